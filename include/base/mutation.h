@@ -196,7 +196,7 @@
     X(nonce_repeats, "a nonce consists only of the offset, which repeats after a crash")           \
     X(data_key_shared, "all segments are encrypted with the same data key")                        \
     X(manifest_unauthenticated, "the manifest's envelope does not cover the rest of the file")     \
-    X(plaintext_accepted, "a node with a master key starts from unencrypted files unasked")        \
+    X(plaintext_accepted, "a node with a master key accepts unencrypted files by default")         \
     X(plaintext_continued, "a node that gets a master key appends to an unencrypted segment")      \
     X(plaintext_kept, "a node that gets a master key does not rewrite its segments")               \
     X(rotation_skipped, "the manifest stays encrypted with the old master key")                    \

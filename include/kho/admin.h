@@ -607,7 +607,7 @@ struct kho_node_change {
     const char *lost;
     /* A data directory that leaves a signed map is listed there as lost (struct
      * kho_lost_directory). The exception is the one with this incarnation, which the caller has
-     * erased after it was drained. It is all zero for none. */
+     * erased after it was drained. If there is no such directory, it is all zero. */
     uint8_t erased[16];
 };
 struct kho_node_change_result {

@@ -1,9 +1,10 @@
 /* erasure.h: erasing records from the disks of a secured cluster, with a receipt that proves it.
  *
- * kho_erase deletes records, and asks every node to rewrite the files that may still hold them. The
- * nodes do that within a day, so the receipt is at first open. kho_receipt_advance collects the
- * nodes' signed statements until the receipt is complete (R14). kho_receipt_read verifies a receipt
- * without a cluster. The rules of kho.h for asynchronous calls apply. See node/doc/erasure.md. */
+ * kho_erase deletes records, and asks every node to rewrite the files that may still hold them. By
+ * default a node starts that within a day, and aims to finish within 72 hours. Until then the
+ * receipt is open. kho_receipt_advance collects the nodes' signed statements until the receipt is
+ * complete (R14). kho_receipt_read verifies a receipt without a cluster. The rules of kho.h for
+ * asynchronous calls apply. See node/doc/erasure.md. */
 #ifndef KHO_ERASURE_H
 #define KHO_ERASURE_H
 
@@ -36,8 +37,8 @@ struct kho_erasure {
      * divided by hash, and this call erases those of `part`, counted from 0. `parts` is a power of
      * two up to 32,768, and 0 means 1. Part p of n equals the parts p and p + n of 2n. */
     uint16_t part, parts;
-    const char
-        *node; /* for admins: the name of a drained node, instead of a collection and items */
+    /* For admins: the name of a drained node, instead of a collection and items. */
+    const char *node;
     uint64_t reserved[2];
 };
 
@@ -80,7 +81,7 @@ struct kho_receipt_key {
 
 /* A receipt, and what it says. Later releases may append members. */
 struct kho_receipt {
-    const void *bytes; /* what to store; it contains the keys in clear */
+    const void *bytes; /* what to store; it contains the keys as plaintext */
     size_t len;
     enum kho_receipt_state state;
     uint8_t id[16]; /* random; it stays the same when the receipt is advanced */
@@ -126,8 +127,9 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
 
 /* Asks the nodes for the statements that a receipt lacks, and returns the new receipt. The call may
  * be repeated at any time, and returns a complete receipt unchanged. It never deletes a key of the
- * receipt again. It does delete older keys of the receipt's groups that only a node which was away
- * knows. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
+ * receipt again. A node that was unreachable may turn out to have more keys of the receipt's
+ * groups. The call deletes those that are older than the erasure. `flags` is 0 or KHO_ERASE_NOW,
+ * and the bytes are copied.
  *
  * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
  * call can return KHO_ERECEIPT. The status can be KHO_ERECEIPT, KHO_ECLUSTER (the receipt is from

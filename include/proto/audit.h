@@ -1,7 +1,7 @@
 /* audit.h: the blocks of the audit log (R13), as a shard signs them and as an auditor keeps them.
  *
- * Each shard has one chain of blocks. A block names the hash of its predecessor, is signed with the
- * node key, and can be decoded without any other block. It contains no key and no value.
+ * Each shard has one chain of blocks. A block contains the hash of its predecessor, is signed with
+ * the node key, and can be decoded without any other block. It contains no key and no value.
  *
  * Block (at most AUDIT_BLOCK_MAX bytes)
  *   off len field
@@ -25,8 +25,8 @@
  * Entry (16 bytes, and a body)
  *     0   1 kind         enum audit_kind
  *     1   1 action       enum audit_action; 0 for a CLIENT entry
- *     2   2 client       the number of CLIENT entries that precede its client's in this block, or
- *                        AUDIT_NO_CLIENT
+ *     2   2 client       the index of its sender among the CLIENT entries of this block, counted
+ *                        from 0, or AUDIT_NO_CLIENT
  *     4   4 collection   its id, KHO_ALL for all collections, or 0 for none
  *     8   4 after_ms     signed; the entry's wall time minus the block's
  *    12   2 body_len
@@ -36,7 +36,7 @@
  * purposes has one entry for each purpose.
  *     0  32 name         NUL-padded; empty without a certificate
  *    32  32 fingerprint  of the certificate (principal.h)
- *    64   8 purpose_id   that the client has stated, or 0
+ *    64   8 purpose_id   the hash of the purpose that the client has stated, or 0
  *    72  48 purpose      of the grant that allowed the access, NUL-padded; empty without a grant
  *   120   1 role         enum kho_role
  *   121   3 reserved
@@ -183,8 +183,8 @@ static inline void audit_header_encode(const struct audit_header *header, uint8_
     memcpy(to + 104, header->node_key, CRYPTO_NODE_KEY_SIZE);
 }
 
-/* Decodes the header of the block that starts `len` bytes. Returns 0, KHO_EVERSION, or
- * KHO_EMALFORMED if they do not start with a whole block. */
+/* Decodes the header of the block at `from`, where `len` bytes are available. Returns 0,
+ * KHO_EVERSION, or KHO_EMALFORMED if those bytes do not start with a whole block. */
 static inline int audit_header_decode(const uint8_t *from, size_t len, struct audit_header *ret)
 {
     if (len < AUDIT_BLOCK_MIN || kho_load32(from) != AUDIT_MAGIC)

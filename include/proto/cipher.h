@@ -18,7 +18,7 @@
  * Its key is HMAC-SHA-256(master key, the text "kho envelope", a zero, the salt). That key is used
  * only once, so the nonce is zero. The tag also covers associated data that the caller chooses,
  * usually the rest of the file. The id of a master key is the first half of HMAC-SHA-256(master
- * key, the text "kho key id", a zero). It tells a missing key from damage. */
+ * key, the text "kho key id", a zero). With it, a reader can tell a missing key from damage. */
 #ifndef KHO_PROTO_CIPHER_H
 #define KHO_PROTO_CIPHER_H
 
@@ -115,8 +115,8 @@ static inline void envelope_derive(struct cipher *cipher, const struct master_ke
     cipher->derive(cipher, &master->key, (struct crypto_bytes){context, sizeof context}, ret_key);
 }
 
-/* Closes an envelope with the first key of the keyring. The caller has put `len` bytes of contents
- * at envelope + ENVELOPE_HEADER, and they are encrypted in place. */
+/* Encrypts an envelope with the first key of the keyring. The caller has put `len` bytes of
+ * contents at envelope + ENVELOPE_HEADER, and they are encrypted in place. */
 static inline void envelope_close(struct cipher *cipher, const struct keyring *keyring,
                                   struct crypto_bytes associated, uint8_t *envelope, size_t len)
 {

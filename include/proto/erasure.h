@@ -11,7 +11,8 @@
  *    48   … keys         { partition 4, reserved 4, hash_low 8, hash_high 8, counter 8, writer 4 },
  *                        each with the version of its tombstone. Only a BOUNDARY has keys
  *
- * Every shard gets all keys, and checks those of which it is a replica in either placement.
+ * Every shard gets all keys, and checks those of which it is a replica. During a rebalance, both
+ * the old and the new placement count.
  *
  * A statement (224 bytes)
  *     0  11 the text "kho erase" and two zeros
@@ -24,11 +25,13 @@
  *    64   8 generation   rises whenever the shard may have stored an older version of a deleted key
  *                        again, because it has gained a partition or has found damage
  *    72   8 segment      BOUNDARY: no segment with this or a higher id holds an older version of
- * the keys, as long as the generation stays the same. PROGRESS: no file of the shard holds data of
- * a segment with a lower id 80   8 time_ms      the node's wall time 88   8 due_ms       when the
- * pending rewrite starts or has started; 0 if none is pending 96  32 subject      the SHA-256 of
- * the request's body from its fifth byte on 128  32 node_key     the public key, whose id is in the
- * map 160  64 signature    of the preceding bytes */
+ *                        the keys, as long as the generation stays the same.
+ *                        PROGRESS: no file of the shard holds data of a segment with a lower id
+ *    80   8 time_ms      the node's wall time
+ *    88   8 due_ms       when the pending rewrite starts or has started; 0 if none is pending
+ *    96  32 subject      the SHA-256 of the request's body from its fifth byte on
+ *   128  32 node_key     the public key, whose id is in the map
+ *   160  64 signature    of the preceding bytes */
 #ifndef KHO_PROTO_ERASURE_H
 #define KHO_PROTO_ERASURE_H
 

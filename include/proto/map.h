@@ -18,7 +18,8 @@
  *                        6 if a collection has the mode cas, because an older reader would ignore
  *                          promises (R8)
  *                        7 if the map is signed, because an older node would enforce nothing
- *                        8 with flags bit 6, because an older node would ignore what it stands for
+ *                        8 with flags bit 6, because an older node would ignore legal holds and
+ *                          could not find the lists of auditors and lost data directories
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -126,7 +127,7 @@
 #define KHO_MAP_FLAG_LONG_HOSTS  8u
 #define KHO_MAP_FLAG_CAS         16u
 #define KHO_MAP_FLAG_SIGNED      32u
-#define KHO_MAP_FLAG_PRIVACY     64u
+#define KHO_MAP_FLAG_PRIVACY     64u /* has a legal hold, an auditor or a lost data directory */
 #define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER           128u
 #define KHO_MAP_NODE             192u

@@ -305,9 +305,10 @@
  *   response  each frame has { oldest 8, next 8 }, then { block } x count
  *
  * ERASE (KHO_FEATURE_PRIVACY) asks for a signed statement; erasure.h has both formats (R14). For a
- * BOUNDARY, the shard responds once it has durably scheduled the rewrite of the older segments. The
- * status is then KHO_ENOTDELETED if the shard is a replica of a key and may lack its tombstone, and
- * KHO_EHELD if the collection is under a legal hold. It is KHO_EUNSIGNED unless the map is signed.
+ * BOUNDARY, the shard responds once it has durably scheduled the rewrite of the older segments. It
+ * refuses a BOUNDARY with KHO_ENOTDELETED if it is a replica of a key and may lack its tombstone,
+ * and with KHO_EHELD if the collection is under a legal hold. Every ERASE request fails with
+ * KHO_EUNSIGNED unless the map is signed.
  *   request   { the request of erasure.h }, and `count` keys
  *   response  { statement 224 }, count 1
  *

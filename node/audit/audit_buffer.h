@@ -9,7 +9,7 @@
 
 enum {
     AUDIT_BUFFER_BYTES = 1 << 20,
-    /* The most that one key or range can take: it may need a CLIENT entry and one of its own. */
+    /* The most that one key or range can take: a CLIENT entry, and a KEYS or RANGE entry. */
     AUDIT_KEY_BYTES_MAX = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_RANGE_SIZE,
     AUDIT_EVENT_MAX = 2048 /* longer texts are cut */
 };

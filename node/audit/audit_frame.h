@@ -33,7 +33,7 @@ enum {
 
 /* The frame began a write, so all earlier frames were durable before it was written. */
 #define AUDIT_FRAME_FIRST 1u
-/* Higher sequences and file ids are invalid, so that counting on cannot overflow. */
+/* Higher sequences and file ids are invalid, so that incrementing them cannot overflow. */
 #define AUDIT_NUMBER_MAX (UINT64_C(1) << 62)
 
 struct audit_frame {

@@ -6,8 +6,9 @@
  * created first, then listed in the state file, and only then written.
  *
  * Nothing is ever written twice to one place. After a failed write, the same bytes go to a new file
- * with the same data key. The first failure is retried at once. After the second one the log is
- * failing, and retries once per second. A crash loses the batches, and the next block says so. */
+ * with the same data key. The first failure is retried at once. After the second one the log counts
+ * as failing (audit_log_failing()), and retries once per second. A crash loses both batches, and
+ * the next block then has AUDIT_BLOCK_GAP. */
 #include "node/audit/audit_log.h"
 
 #include "node/audit/audit_recovery.h"
@@ -28,7 +29,7 @@ enum {
 };
 
 #define WINDOW_NS (AUDIT_WINDOW_MS * UINT64_C(1000000))
-#define FLUSH_NS  (WINDOW_NS / 2) /* which leaves the other half to the disk */
+#define FLUSH_NS  (WINDOW_NS / 2) /* the write may take the other half */
 #define SECOND_NS UINT64_C(1000000000)
 
 static bool is_active(const struct audit_log *log)
@@ -130,7 +131,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
-/* Returns the size at which a file is ended. Recovery reads at most about that much. */
+/* Returns the size at which a file is closed. Recovery reads at most about that much. */
 static uint64_t file_bytes_max(const struct audit_log *log)
 {
     uint64_t limit = log->options->audit_bytes_max;
@@ -368,7 +369,7 @@ static void map_log(struct audit_log *log, const struct map *map, struct kho_now
         audit_log_event(log, AUDIT_ACTION_MAP, known ? &client : NULL, 0, text, now);
 }
 
-/* Keeps a copy of the map, to describe the next one against. */
+/* Keeps a copy of the map, so that the next one can be compared with it. */
 static void map_keep(struct audit_log *log, const struct map *map)
 {
     env_release(log->env, log->map_bytes, log->map.length);

@@ -36,12 +36,11 @@ struct audit_position {
 };
 
 struct audit_log {
-    const struct shard_options *options; /* which reloads change */
+    const struct shard_options *options; /* borrowed; a reload changes some of them */
     struct shard_env *env;
     uint8_t phase; /* enum audit_phase */
     struct audit_buffer buffer;
-    /* The last map that was logged. Without memory for a copy, it has only its cluster and epoch.
-     */
+    /* The last map that was logged. Only its cluster and epoch are set if it was not copied. */
     struct map map;
     uint8_t *map_bytes;
 
@@ -58,7 +57,7 @@ struct audit_log {
 
     struct atomic_file state_file;
     bool state_dirty;
-    /* What the state file has that is being written, and the last one that is durable. */
+    /* Summaries of the state file that is being written, and of the last durable one. */
     struct audit_saved {
         uint64_t next;      /* auditors may get the blocks below it */
         uint64_t last_file; /* 0 until the state file shows that this process runs */
@@ -67,7 +66,7 @@ struct audit_log {
     uint64_t awaited; /* an auditor waits for the blocks below this sequence */
     struct audit_retry state_retry;
 
-    struct file_found *found; /* the audit files at the start that are not yet accounted for */
+    struct file_found *found; /* the audit files from startup that the state file lacks */
     size_t found_count, found_capacity;
     uint64_t scan_end; /* the offset up to which recovery reads the last file */
     struct op unlink_op;
@@ -103,7 +102,7 @@ void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now no
 /* Starts the writes that are due, and frees files. */
 void audit_log_step(struct audit_log *log, struct kho_now now);
 uint64_t audit_log_deadline(const struct audit_log *log);
-/* Ends the chain with a block that has AUDIT_BLOCK_STOP, and then reaches AUDIT_STOPPED. It has no
+/* Writes a last block that has AUDIT_BLOCK_STOP, and then reaches AUDIT_STOPPED. It has no
  * effect during recovery. */
 void audit_log_stop(struct audit_log *log, struct kho_now now);
 /* Adds the log's statistics to `stats`, except audit_full and audit_refusals. */
@@ -133,13 +132,14 @@ uint64_t audit_log_space(const struct audit_log *log);
 
 /* Records that the auditor of this name has stored the blocks up to `sequence`. */
 void audit_log_acknowledge(struct audit_log *log, const char *name, uint64_t sequence);
-/* Makes the blocks below `next` readable, which must be at most log->buffer.next. Returns false
- * while that is in progress, and true once it is done or has failed. */
+/* Makes the blocks below `next` readable for auditors, by saving a state file that covers them.
+ * `next` must be at most log->buffer.next. Returns false while that is in progress, and true once
+ * it is done or has failed. */
 bool audit_log_publish(struct audit_log *log, uint64_t next);
 /* Returns the sequence after the last readable block. */
 uint64_t audit_log_next(const struct audit_log *log);
-/* Returns the first of the consecutive blocks that include `sequence`, or that follow it if it has
- * been freed. */
+/* Returns the first sequence of the unbroken run of stored blocks that includes `sequence`. If that
+ * block has been freed, it uses the next run. */
 uint64_t audit_log_oldest(const struct audit_log *log, uint64_t sequence);
 /* Reads a block, which is valid until the next call. Returns 1, 0 if it is not readable or has been
  * freed, -EAGAIN until an op has completed, KHO_EDAMAGED, or KHO_EBUSY if its file cannot be opened

@@ -1,4 +1,5 @@
-/* audit_reader.h: reads the audit log's files through one window, for recovery and for auditors.
+/* audit_reader.h: reads the audit log's files, for recovery and for auditors. It has one buffer,
+ * the *window*. A *load* fills the window with a range of one file.
  *
  * A function that needs the disk starts a load and returns -EAGAIN. The caller repeats the call
  * once the reader is no longer busy. */
@@ -25,7 +26,7 @@ struct audit_reader {
     uint64_t from, to;
     int32_t result;
     uint8_t *window;
-    uint64_t narrow_until; /* below this offset of the file, a whole window has failed to load */
+    uint64_t narrow_until; /* a window has failed to load, so read frame by frame up to here */
 };
 
 /* Returns 0 or -ENOMEM. */

@@ -1,11 +1,12 @@
-/* audit_recovery.c: finds the head of the chain at the start. It changes no file.
+/* audit_recovery.c: finds the newest block of the chain at startup. It changes no file.
  *
  * It reads the state file. After a crash it also syncs and reads the part of the last audit file
  * that the state file does not cover, which is all that it reads of the log. A damaged frame there
  * is a torn tail, unless a later write follows it. No auditor has seen such a frame, because
  * auditors get only what the state file covers, so its sequence may be used again.
  *
- * The shard does not start without its state file, since it could not continue the chain. */
+ * If there are audit files, the shard does not start without the state file, since it could not
+ * continue the chain. */
 #include "node/audit/audit_recovery.h"
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"

@@ -1,4 +1,4 @@
-/* audit_recovery.h: the part of audit_log.c that runs at the start. */
+/* audit_recovery.h: the part of audit_log.c that runs at startup. */
 #ifndef KHO_NODE_AUDIT_AUDIT_RECOVERY_H
 #define KHO_NODE_AUDIT_AUDIT_RECOVERY_H
 

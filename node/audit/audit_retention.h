@@ -1,9 +1,9 @@
 /* audit_retention.h: decides which audit files must be kept for the auditors (R13).
  *
- * An auditor that the map lists holds back every block that it has not acknowledged. Removing it
- * must not let an admin destroy those blocks, so it still holds them for AUDIT_REMOVAL_MS. If other
- * auditors are listed, they answer for the blocks after its removal. Otherwise it holds those
- * too. */
+ * An auditor *holds back* a block if the shard must keep the block for it. One that the map lists
+ * holds back every block that it has not acknowledged. Removing it must not let an admin destroy
+ * those blocks, so it still holds them back for AUDIT_REMOVAL_MS. If other auditors are listed,
+ * only they hold back the blocks after its removal. Otherwise it holds back those too. */
 #ifndef KHO_NODE_AUDIT_AUDIT_RETENTION_H
 #define KHO_NODE_AUDIT_AUDIT_RETENTION_H
 

@@ -2,8 +2,8 @@
  *
  * The command prints the result (as JSON with --json) once everything is durable. It refuses a
  * directory that is not empty, so that a mistyped path cannot destroy records. With a master key,
- * it also creates the node key. Its envelope stops a start that lacks the key from storing
- * plaintext. */
+ * it also creates the node key. That file is encrypted, so a later start without the master key
+ * fails instead of storing plaintext. */
 #include "node/daemon/init.h"
 
 #include <errno.h>

@@ -394,7 +394,7 @@ static int datadir_check(const struct settings *settings)
     return suitable ? EXIT_DONE : EXIT_USAGE;
 }
 
-/* Loads the node key and the certificate, as far as the node has them. Returns an exit code. */
+/* Loads the node key and the certificate, if the options call for them. Returns an exit code. */
 static int credentials_open(struct settings *settings)
 {
     const struct options *options = &settings->options;

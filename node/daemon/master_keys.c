@@ -159,8 +159,8 @@ int master_keys_check(const struct options *options, const struct datadir *datad
 
 /* --- Reload ----------------------------------------------------------------------------------- */
 
-/* A source that lacks the current key is accepted, because the next start will read that source.
- * The running node is then the only party that can still make the files fit it. */
+/* Logs a reload. A source that lacks the current key is accepted with a warning. The next start
+ * will read that source, and only the running node can still encrypt the envelopes for it. */
 static void reload_log(const struct keyring *old, const struct keyring *wanted)
 {
     uint32_t from = key_id_short(&old->keys[0].id), to = key_id_short(&wanted->keys[0].id);

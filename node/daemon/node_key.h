@@ -1,4 +1,5 @@
-/* node_key.h: the node key, with which a node signs its attestations.
+/* node_key.h: the node key, with which a node signs attestations, audit blocks and erasure
+ * statements.
  *
  * `path` is that of the data directory, and `keyring` is empty unless the node is encrypted. The
  * functions with `error`, which has DATADIR_ERROR_MAX bytes, return 0, or a negative number with

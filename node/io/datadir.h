@@ -3,7 +3,8 @@
  *      DIR/node         the identity, written once (datadir.c describes the format)
  *      DIR/node-key     the node key, once the node has a certificate or a master key
  *      DIR/lock         locked with flock() by the running node; contains its pid
- *      DIR/shard-000/   segment-<id>, manifest, map, and temporary files ending in ".new" */
+ *      DIR/shard-000/   segment-<id>, manifest, map, audit-<id>, audit-state, and temporary files
+ *                       ending in ".new" */
 #ifndef KHO_NODE_IO_DATADIR_H
 #define KHO_NODE_IO_DATADIR_H
 

@@ -378,8 +378,7 @@ int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_
         if (status != 0)
             return status;
     }
-    /* A key that cannot be logged is refused before it is denied, because denials are logged too.
-     */
+    /* This precedes the access check, because a denied key would have to be logged too. */
     struct auditing *auditing = &server_of(conn)->auditing;
     if (auditing->refusing && policy->audited && kind != ACCESS_OBSERVE) {
         auditing->refusals += !auditing->key_refused;

@@ -27,7 +27,7 @@ enum access_kind {
     ACCESS_COPY,     /* storing an existing version without an attestation (R11) */
     ACCESS_GROUP,    /* listing the keys of one group */
     ACCESS_ERASE,    /* asking for an erasure boundary (R14) */
-    ACCESS_PROGRESS, /* asking how far an erasure has come */
+    ACCESS_PROGRESS, /* asking for the progress of an erasure */
     ACCESS_KINDS
 };
 

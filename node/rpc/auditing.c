@@ -39,7 +39,7 @@ static const struct request_type {
     [WIRE_DISCARD] = {AS_EVENT, "DISCARD"},
     [WIRE_PURGE] = {AS_EVENT, "PURGE"},
 
-    /* These reveal and change nothing about a record. A map is logged when it takes effect. */
+    /* These neither return nor change a record. A map is logged when it takes effect. */
     [WIRE_MAP] = {EXEMPT, NULL},
     [WIRE_MAP_PUSH] = {EXEMPT, NULL},
     [WIRE_STATUS] = {EXEMPT, NULL},
@@ -64,11 +64,11 @@ void auditing_apply_map(struct server *server)
         (log->phase == AUDIT_IDLE && store_phase(server->store) != STORE_READY))
         return;
     for (uint32_t i = 0; log->state.auditor_count == 0 && i < accounts->count; i++)
-        accounts->table[i].audit_bytes = 0; /* what could be dropped does not count */
+        accounts->table[i].audit_bytes = 0; /* use without an auditor does not count */
     audit_log_apply_map(log, map, server->shared.now);
 }
 
-/* Credits the files that the log has freed to all principals, in proportion to their use. */
+/* Subtracts the bytes that the log has freed from the principals' use, in proportion to it. */
 static void credit_freed(struct accounts *accounts, struct audit_log *log)
 {
     double total = 0;
@@ -120,7 +120,7 @@ static bool is_auditing(const struct server *server)
     return map != NULL && map->security.level != KHO_SECURITY_OFF;
 }
 
-/* Returns true unless the id is that of an unaudited collection. It may stand for all of them. */
+/* Returns true unless the id is that of an unaudited collection. KHO_ALL and 0 give true. */
 static bool is_audited(const struct server *server, uint32_t collection)
 {
     struct access_policy policy = {0};
@@ -289,7 +289,7 @@ void auditing_denial(struct server *server, struct account *account, const struc
 {
     struct audit_log *log = server->auditing.log;
     struct audit_client client = client_of(peer);
-    /* Denials are not admitted like requests, so they must leave the reserve alone. */
+    /* Denials are not admitted like requests, so they must not use the admins' reserve. */
     if (log != NULL && !is_refused(log, &(struct account){0}) &&
         audit_log_event(log, AUDIT_ACTION_DENIED, &client, collection, text, server->shared.now))
         account->denials_audited++;

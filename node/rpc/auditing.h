@@ -7,7 +7,8 @@
  *
  * - A handler of keys gets KHO_EAUDIT from access_policy() if it must not serve a key. It passes
  *   each key that it serves or denies to auditing_key().
- * - A job that moves request->query through a range needs no call. Its progress is logged for it.
+ * - A job that moves request->query through a range needs no call, because the dispatcher
+ *   logs the range that it has passed.
  * - A request of any other type is logged as an event, unless auditing.c lists it as exempt. */
 #ifndef KHO_NODE_RPC_AUDITING_H
 #define KHO_NODE_RPC_AUDITING_H
@@ -51,7 +52,7 @@ static inline struct audit_key auditing_key_of(const struct access_policy *polic
                                   key != NULL ? audit_group_tag(&policy->keys, key, key_len) : 0};
 }
 
-/* Returns the outcome of a status, and for the status 0 that of a state (enum wire_state). */
+/* Returns the outcome for a status. If that is 0, `state` (enum wire_state) decides. */
 static inline enum audit_outcome auditing_outcome(int status, uint8_t state)
 {
     if (status == KHO_EDENIED || state == WIRE_DENIED)

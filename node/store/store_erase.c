@@ -22,7 +22,7 @@ static const uint64_t HOUR_MS = 3600000;
 static const uint64_t CHECK_NS = 1000000000;
 /* A rewrite aims to end this long before the deadline. */
 static const uint64_t MARGIN_MS = 12 * 3600000;
-/* A slowed compaction charges its throttle up to this many times the size of a segment. */
+/* For each byte of a segment, a slowed compaction counts up to this many against its rate limit. */
 enum { THROTTLE_COST = 3 };
 
 /* --- Boundaries ------------------------------------------------------------------------------- */
@@ -52,7 +52,8 @@ int store_boundary_begin(struct store *store, struct store_boundary *ret_boundar
         return KHO_ESTOPPING;
     if (shared->read_only || shared->metadata_failed)
         return KHO_EREADONLY;
-    /* The partitions that this map brings would not raise the generation any more. */
+    /* The map that is being installed may add partitions. It has passed the point at which that
+     * raises the generation. */
     if (store->map_install.busy)
         return KHO_EBUSY;
     erasure->generation = kho_max(erasure->generation, 1);
@@ -137,16 +138,17 @@ void store_erasure_start(struct store *store, struct kho_now now)
             (unsigned long long)erasure->boundary);
 }
 
-/* Notices the end of the running rewrite, and that compaction has made a waiting one needless. */
+/* Records the end of the running rewrite. It also cancels a waiting one if compaction has already
+ * removed all files below the boundary. */
 static void notice_end(struct store_state *shared)
 {
     struct manifest_erasure *erasure = &shared->manifest.erasure;
     uint64_t oldest = rewrite_oldest_file(shared);
-    bool all = oldest >= erasure->boundary;
-    if (!all && (erasure->running_ms == 0 || oldest < shared->manifest.rewrite_below))
+    bool all_removed = oldest >= erasure->boundary;
+    if (!all_removed && (erasure->running_ms == 0 || oldest < shared->manifest.rewrite_below))
         return;
     erasure->running_ms = 0;
-    if (all)
+    if (all_removed)
         erasure->waiting_ms = 0;
     shared->manifest_dirty = true;
     env_log(shared->env, EVENT_INFO,

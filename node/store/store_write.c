@@ -144,10 +144,11 @@ static struct version promise_for(const struct store *store, struct key_fingerpr
     return promises_get(&store->promises, record->collection, fingerprint);
 }
 
-/* Checks a record that is older than its key's durable version, which is damaged. That version
- * cannot stand in for the record, because repair may discard it (R2). The record must therefore be
- * stored or refused. It may be a value that was erased, so it is never stored below a tombstone,
- * and otherwise only once the damage has durably raised the erasure generation (R14). */
+/* Checks a record that is older than its key's durable version, which is damaged. Repair may
+ * discard that version, so it cannot justify acknowledging the record without storing it (R2). The
+ * record must be stored or refused. It may be a value that was erased, so it is never stored below
+ * a tombstone, and otherwise only once the damage has durably raised the erasure generation
+ * (R14). */
 static int check_below_damaged(const struct store_state *shared, const struct index_entry *durable,
                                const struct record *record)
 {

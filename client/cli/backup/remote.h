@@ -48,8 +48,9 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
  *
  * Expiry and retention stay off until remote_enable_expiry(). If the copy deleted an expired record
  * by itself, that deletion would get a new version. It would then shadow a later change from the
- * source, such as one that has extended the record's life. That call also places the source's legal
- * hold. A copy is always audited, because a backup or another cluster must not decide that. */
+ * source, such as one that has extended the record's life. remote_enable_expiry() also places the
+ * source's legal hold. A copy is always audited, because the settings in a backup or in another
+ * cluster must not be able to turn auditing off. */
 int remote_create_copy(struct remote *remote, const char *name,
                        const struct kho_collection_info *settings);
 int remote_enable_expiry(struct remote *remote, const char *name,

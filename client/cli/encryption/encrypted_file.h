@@ -59,16 +59,15 @@ int encrypted_reader_create(const struct keyring *keyring, encrypted_read_fn rea
 /* NULL is allowed. */
 void encrypted_reader_destroy(struct encrypted_reader *reader);
 
-/* Reads up to `space` bytes of the contents, all of which are authentic. Returns their number, 0 at
- * the authentic end, or an error of the callback, after which the call may be repeated. The errors
- * KHO_EWRONGKEY, KHO_EVERSION and KHO_ECHECKSUM are final. */
+/* Reads up to `space` bytes of the contents, all of which are authentic. Returns their number, 0
+ * after the last chunk, or an error of the callback, after which the call may be repeated. The
+ * errors KHO_EWRONGKEY, KHO_EVERSION and KHO_ECHECKSUM are final. */
 ssize_t encrypted_reader_read(struct encrypted_reader *reader, uint8_t *to, size_t space);
 /* Returns the final error, or 0. After an error, *ret_problem is its cause and remedy, and is valid
  * until the reader is destroyed. */
 int encrypted_reader_error(const struct encrypted_reader *reader, const char **ret_problem);
 
-/* Returns true if these bytes start an encrypted file, and stores the short id of its master key.
- */
+/* Returns true if an encrypted file starts here, and stores the short id of its master key. */
 bool encrypted_key_id(const uint8_t start[ENCRYPTED_HEADER], uint32_t *ret_key_id);
 /* Returns the length of the contents of a complete file with this size. */
 uint64_t encrypted_contents_size(uint64_t file_size);

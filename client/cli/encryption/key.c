@@ -112,7 +112,7 @@ static int remove_key(const struct args *args, const struct keyring *keyring)
             return EXIT_USAGE;
         return exit_code_for_status(key_file_remove(path, &keyring->keys[i].key));
     }
-    /* The argument is not repeated, because it may be a key that was given in place of its id. */
+    /* The message omits the argument, because it may be a key that was given in place of its id. */
     report_message("%s has no key with that id; 'kho key ls' lists the ids", path);
     return EXIT_USAGE;
 }

@@ -15,8 +15,9 @@ _/var/lib/kho/data_
 	the node would forget writes that it has acknowledged.
 
 _/var/lib/kho/data/node-key_
-	The private key with which the node signs attestations. The first start
-	with *--certs* or a master key creates it.
+	The private key with which the node signs attestations, audit blocks and
+	erasure statements. The first start with *--certs* or a master key
+	creates it.
 
 # SEE ALSO
 

@@ -4,7 +4,8 @@
  * A job first waits until the entries from before the request are readable, so that the auditor
  * misses no earlier access. It then takes its turn at the log's reader, and copies consecutive
  * blocks into the response. It ends the response instead of waiting for the client, so that no
- * auditor can keep another one from reading. For the same reason, each gets one request at a time.
+ * auditor can keep another one from reading. For the same reason, an auditor may have only one
+ * request in flight.
  *
  * An unreadable block ends the response too. It is an error only if it is the first. */
 #include "node/server/admin/handle_audit.h"

@@ -5,8 +5,8 @@
  * the statement has the generation of that moment. The request then waits in
  * server->awaiting_boundary until the store has made the boundary durable.
  *
- * Nothing is signed if a key may not be deleted here, if the collection is under a legal hold, or
- * if the request cannot be audited, or if the boundary cannot be stored. If a newer map is
+ * Nothing is signed if this shard may lack a key's tombstone, if the collection is under a legal
+ * hold, if the request cannot be audited, or if the boundary cannot be stored. If a newer map is
  * installed during the wait, the response is KHO_EEPOCHOLD (R5). */
 #include "node/server/erasure/handle_erase.h"
 
@@ -17,7 +17,7 @@
 #include <proto/erasure.h>
 #include <stdio.h>
 
-/* The body of a request from the pool. */
+/* The state of an ERASE request, which is kept in request->body. */
 struct erase {
     struct erasure_request asked;
     uint8_t subject[CRYPTO_DIGEST_SIZE];
@@ -30,8 +30,7 @@ static struct erase *erase_of(const struct request *request)
 }
 
 /* Returns 0 if no key can be stored here again in an older version, and logs the keys that it has
- * checked. A collection that the map lacks
- * has been dropped, so its keys are as good as deleted. */
+ * checked. A collection that the map lacks has been dropped, so its keys count as deleted. */
 static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
 {
     struct server *server = server_of(conn);

@@ -5,10 +5,11 @@
  * placement key. Those are the records in one short range of fingerprints, or in the whole
  * partition if the keys of a group are not adjacent (key.h).
  *
- * The client must learn nothing about other groups, and a short key can be found from its
- * fingerprint. The cursor therefore never follows another group's entry. A page ends after a key
- * of the group, or at one of 256 fixed points. A record that cannot be read may belong to any
- * group. It ends the listing with an entry that has neither a fingerprint nor a version. */
+ * The client must learn nothing about other groups, and a short key can be guessed from its
+ * fingerprint. The returned cursor is therefore never derived from another group's fingerprint. A
+ * page ends after a key of the group, or at a *fixed point*: one of the 256 fingerprints in which
+ * only the first byte may be nonzero. A record that cannot be read may belong to any group. It ends
+ * the listing with an entry that has neither a fingerprint nor a version. */
 #include "node/server/erasure/handle_group.h"
 
 #include "node/rpc/auditing.h"

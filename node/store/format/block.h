@@ -93,9 +93,9 @@ void block_header_encode(const struct block_header *header, const struct identit
 void block_encrypt(const struct block_header *header, const struct identity *identity,
                    uint8_t *block);
 /* Decodes BLOCK_HEADER bytes. Returns 0, KHO_EMALFORMED (not a block, a field is invalid, or the
- * block is not encrypted although its segment is),
- * KHO_ECHECKSUM, KHO_EVERSION (a newer format), or KHO_ECLUSTER, KHO_EINCARNATION or KHO_ESHARD if
- * the block does not match `identity`. The caller must check segment, offset and sequence. */
+ * block is not encrypted although its segment is), KHO_ECHECKSUM, KHO_EVERSION (a newer format), or
+ * KHO_ECLUSTER, KHO_EINCARNATION or KHO_ESHARD if the block does not match `identity`. The caller
+ * must check segment, offset and sequence. */
 int block_header_decode(const uint8_t *from, const struct identity *identity,
                         struct block_header *ret_header);
 

@@ -32,7 +32,7 @@ struct encryption {
     uint64_t nonce_prefix; /* for writing */
 };
 
-/* A block, a commit's header or a footer in memory. */
+/* What one tag covers: a block, a commit's header or a footer, in memory. */
 struct encrypted_unit {
     uint64_t offset;            /* of its header in the segment */
     struct crypto_bytes header; /* the part of its header that the tag covers */

@@ -266,7 +266,7 @@ struct checkpoint {
 /* The state of the shard's erasures; see the layout above. */
 struct manifest_erasure {
     uint64_t generation, boundary, gained_epoch, started_ms, running_ms, waiting_ms;
-    /* Not persisted: the first generation of the manifest that holds the current `generation`. */
+    /* Not persisted: the first manifest.generation whose file has this erasure generation. */
     uint64_t raised_in;
 };
 

@@ -9,8 +9,8 @@
  *            not encrypted
  *
  * A data key is durable before it is used, because the log writes only to segments that a durable
- * manifest lists. It leaves the file together with its segment. To rotate the master key, only the
- * manifest is written again.
+ * manifest lists. It is removed from the manifest together with its segment. To rotate the master
+ * key, only the manifest is written again.
  *
  * The checkpoint is not authenticated. Somebody who changes it can hide the loss of the newest
  * commits, as they can by restoring an older copy of the whole directory. */
@@ -19,7 +19,7 @@
 
 #include "node/store/format/manifest.h"
 
-/* Encrypts all future segments, unless the manifest does so already, and draws the nonce prefix.
+/* Marks all future segments as encrypted, unless they already are, and draws the nonce prefix.
  * Call it in each start with a master key, before anything is written. */
 void manifest_encrypt(struct manifest *manifest);
 /* Gives a new segment its data key, if it is encrypted. */

@@ -308,9 +308,9 @@ static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now
     compaction->rewriting = !frees_space && for_rewrite != MANIFEST_NO_SLOT;
     compaction->reclustering = !frees_space && !compaction->rewriting;
     compaction->urgent = frees_space && is_urgent(compaction, now);
-    bool turn = compaction->rewrite_next && for_rewrite != MANIFEST_NO_SLOT &&
-                !state_disk_low(compaction->shared);
-    return frees_space && !turn ? for_space : for_rewrite;
+    bool rewrite_is_next = compaction->rewrite_next && for_rewrite != MANIFEST_NO_SLOT &&
+                           !state_disk_low(compaction->shared);
+    return frees_space && !rewrite_is_next ? for_space : for_rewrite;
 }
 
 /* Adapts a running compaction to changed conditions. Reclustering and rewriting become a normal

@@ -80,7 +80,7 @@ struct compaction {
     bool out_of_space; /* no segment has space for copies */
     bool reclustering; /* the victim is rewritten to sort its records, not to free space */
     bool rewriting;    /* there is no space to free, so only a rewrite sets the pace */
-    bool rewrite_next; /* the last victim was chosen to free space */
+    bool rewrite_next; /* the last victim was chosen to free space, so a rewrite gets the next */
     bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */
