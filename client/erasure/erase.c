@@ -1,9 +1,10 @@
 /* erase.c: implements CLIENT_ERASE, which starts an erasure or advances its receipt (R14).
  *
  * An attempt goes through the steps of enum erasure_step in one epoch, with all shards in parallel.
- * It ends after the survey if no shard that responds needs a boundary. A shard is asked for its
- * boundary only after it has listed the receipt's groups, so a boundary also shows that the listing
- * has been seen. A new key changes the claim, and every shard then needs a new boundary.
+ * It ends after ERASE_SURVEY if no shard that responds needs a boundary. The client asks a shard
+ * for its boundary only after that shard has listed the receipt's groups. If a shard has a
+ * boundary, its keys have therefore been considered. A new key changes the claim, and every shard
+ * then needs a new boundary.
  *
  * A shard that fails is left out of the rest of the attempt, and the receipt records why. A new map
  * starts a new attempt, with the boundaries collected so far. Once the keys are deleted, the result
@@ -18,7 +19,7 @@
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/routing.h"
 
-/* A replica may need a moment for a tombstone or a map that is already on its way. */
+/* A replica may need a moment to receive a tombstone or a map that has already been sent. */
 #define RETRY_NS    (20 * CLIENT_MS_NS)
 #define RETRIES_MAX 5u
 
@@ -41,7 +42,7 @@ static int statement_store(const struct client *client, struct receipt *receipt,
         return status;
     memcpy(kind == ERASURE_BOUNDARY ? slot->boundary : slot->progress, bytes,
            ERASURE_STATEMENT_SIZE);
-    /* All progress has been signed for the previous boundaries. */
+    /* A new boundary invalidates every PROGRESS, whose challenge covers all boundaries. */
     for (uint32_t i = 0; kind == ERASURE_BOUNDARY && i < receipt->slot_count; i++)
         if (receipt->slots[i].progress[0] != 0)
             memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
@@ -131,7 +132,7 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     return status;
 }
 
-/* Brings the receipt to the map of this attempt. */
+/* Creates the receipt, or updates it to the map of this attempt. */
 static int receipt_prepare(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     if (!map_is_signed(&client->map))
@@ -198,7 +199,7 @@ static bool shard_request(struct erasure_call *call, struct erasure_shard *shard
         return erasure_list_request(call, shard);
     bool boundary = call->step == ERASE_BOUNDARIES;
     uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
-    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* no subject covers it */
+    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* `now`, which is not signed */
     shard->request = (struct request){.type = WIRE_ERASE,
                                       .count = boundary ? (uint16_t)receipt->claim.key_count : 0,
                                       .body = body,
@@ -330,7 +331,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     }
 }
 
-/* Frees the attempt. The receipt records the shards' errors if it has their map. */
+/* Frees the attempt. The receipt records the shards' errors, unless its map may differ from the
+ * attempt's. */
 static void attempt_stop(struct client *client, struct erasure_call *call)
 {
     bool record = call->step != ERASE_CONNECT && !call->outdated;

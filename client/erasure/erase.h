@@ -1,5 +1,6 @@
 /* erase.h: the calls that erase records and advance a receipt. They work like kho_erase and
- * kho_receipt_advance. The verb of both is CLIENT_ERASE, and the result is `receipt`. */
+ * kho_receipt_advance. Both have the verb CLIENT_ERASE, and their result is the member `receipt` of
+ * struct client_done. */
 #ifndef KHO_CLIENT_ERASURE_ERASE_H
 #define KHO_CLIENT_ERASURE_ERASE_H
 

@@ -1,12 +1,12 @@
 /* erase_keys.c: finds the keys of an erasure's groups, deletes keys, and adds them to the receipt.
  *
- * Each replica lists a group by itself, with its tombstones, because any replica may have a key or
- * an older version that the others lack. The first listing takes every key. A later one takes only
- * keys that the receipt lacks and that some replica has in a version from before the erasure. If
- * such a key has been written again since, it is not deleted; the newer version takes the place of
- * a tombstone.
+ * The client asks every replica to list a group, including its tombstones, because any replica may
+ * have a key or an older version that the others lack. The first listing takes every key. A later
+ * one takes only keys that the receipt lacks and that some replica has in a version from before the
+ * erasure. If such a key has been written again since, it is not deleted; the newer version takes
+ * the place of a tombstone.
  *
- * A shard that cannot list a group completely signs no boundary in this attempt. A delete that
+ * If a shard cannot list a group completely, this attempt asks it for no boundary. A delete that
  * fails ends the call, and leaves the receipt as it was. */
 #include "client/erasure/erasure_call.h"
 
@@ -19,8 +19,8 @@ enum {
     FIRST_KEYS_MAX = KHO_RECEIPT_KEYS_MAX * 3 / 4
 };
 
-/* Notes that a newer record of this version is kept. A replica that has exactly the version in a
- * receipt must have it as a tombstone, so the entry gets the version just below. */
+/* Notes that the key keeps a newer record, whose version is `kept`. A replica that has exactly the
+ * version in a receipt must have it as a tombstone, so the entry gets the version just below. */
 static void supersede(struct kho_receipt_key *entry, struct version kept)
 {
     entry->superseded = 1;
@@ -91,7 +91,7 @@ static bool list_record(struct client *client, struct erasure_call *call, uint32
     size_t group_len = key_placement_len(claim->scheme.separator, record->key, record->key_len);
     if (key_list_order(&claim->groups[group], record->key, group_len) != 0)
         return false;
-    if (call->error != 0 || !receipt_has_part(claim, record->key, record->key_len) ||
+    if (call->error != 0 || !receipt_part_has_key(claim, record->key, record->key_len) ||
         receipt_find(claim->keys, claim->key_count, record->key, record->key_len) != NULL)
         return true;
     struct kho_receipt_key *entry;
@@ -99,7 +99,7 @@ static bool list_record(struct client *client, struct erasure_call *call, uint32
     if (call->error != 0)
         return true;
     struct key_notes *notes = key_notes_of(entry);
-    notes->old |= receipt_follows(claim, record_origin(record));
+    notes->old |= receipt_is_later_than(claim, record_origin(record));
     if (version_compare(record->version, notes->highest) > 0) {
         notes->highest = record->version;
         notes->origin = record_origin(record);
@@ -192,7 +192,7 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
             continue;
         if (!notes->old || KHO_MUTATION(receipt_late_keys))
             key_list_remove(client, keys, i);
-        else if (!receipt_follows(claim, notes->origin))
+        else if (!receipt_is_later_than(claim, notes->origin))
             supersede(entry, notes->origin);
     }
     if (keys->count > 0 && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))

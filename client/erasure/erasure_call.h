@@ -8,12 +8,12 @@
 #include "client/erasure/receipt.h"
 
 enum erasure_step {
-    ERASE_CONNECT, /* find the newest map, and the shards that respond */
-    ERASE_SURVEY,  /* ask for progress, which also shows that the client has the right to erase */
-    ERASE_LIST,
-    ERASE_DELETE,
-    ERASE_BOUNDARIES,
-    ERASE_PROGRESS,
+    ERASE_CONNECT,    /* find the newest map, and the shards that respond */
+    ERASE_SURVEY,     /* ask for progress, which shows whether the client is allowed to continue */
+    ERASE_LIST,       /* list the keys of the groups */
+    ERASE_DELETE,     /* delete the keys that the receipt lacks */
+    ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
+    ERASE_PROGRESS,   /* ask for progress again, because it is signed for all boundaries */
     ERASE_DONE
 };
 
@@ -26,7 +26,7 @@ struct erasure_shard {
     bool answered; /* the request has had the response that it needs */
 
     /* The listing. */
-    uint32_t group;
+    uint32_t group;              /* the index in the claim's groups */
     struct key_fingerprint from; /* where the requested page starts */
     struct wire_list_header next;
     uint8_t body[WIRE_LIST_REQUEST + KHO_KEY_MAX];
@@ -63,7 +63,7 @@ struct erasure_call {
 /* --- erase.c ---------------------------------------------------------------------------------- */
 
 /* Replaces the call's receipt with one for this claim and the client's map. It keeps the statements
- * that remain valid. Returns 0 or -ENOMEM. */
+ * that remain valid. Returns 0 or an error of receipt_create(). */
 int erasure_rebuild(struct client *client, struct erasure_call *call,
                     const struct receipt_claim *claim);
 /* Continues after the delete has ended with `status`. */
@@ -80,8 +80,9 @@ void erasure_list_frame(struct client *client, struct erasure_call *call,
                         const uint8_t *body, size_t len);
 /* Moves the shard to its next page, after a complete response. */
 void erasure_list_continue(struct erasure_shard *shard);
-/* Leaves those of the listed keys in call->keys that the receipt must gain. Returns 0, -E2BIG,
- * KHO_ERECEIPT, or KHO_EUNAVAILABLE if too few replicas of some group have responded. */
+/* Keeps in call->keys only the listed keys that must be added to the receipt. Returns 0, -E2BIG,
+ * KHO_ERECEIPT if there are such keys and the receipt is not `authentic`, or KHO_EUNAVAILABLE if
+ * too few replicas of some group have responded. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
 
 /* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be

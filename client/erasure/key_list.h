@@ -22,7 +22,7 @@ struct key_list {
 
 /* Compares an entry with a key: by length, and then by bytes. */
 int key_list_order(const struct kho_receipt_key *entry, const void *key, size_t key_len);
-/* Returns the position that the key has among sorted entries, or would have. */
+/* Returns the key's position among sorted entries, or the position at which to insert it. */
 size_t key_list_position(const struct kho_receipt_key *entries, size_t count, const void *key,
                          size_t key_len);
 

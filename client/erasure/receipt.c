@@ -295,13 +295,13 @@ bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *
     return kho_id_is_zero(&claim->node) || kho_id_equal(&claim->node, &node->incarnation);
 }
 
-bool receipt_has_part(const struct receipt_claim *claim, const void *key, size_t key_len)
+bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len)
 {
     struct key_hash hash = key_hash(claim->scheme.collection, key, key_len, claim->scheme.seed);
     return ((hash.low >> 32) & (claim->parts - 1u)) == claim->part;
 }
 
-bool receipt_follows(const struct receipt_claim *claim, struct version version)
+bool receipt_is_later_than(const struct receipt_claim *claim, struct version version)
 {
     return version.counter >> KHO_COUNTER_TIME_BITS < claim->time_ms;
 }

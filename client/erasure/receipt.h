@@ -1,10 +1,13 @@
 /* receipt.h: the format of a receipt (R14). All integers are little-endian.
  *
- * A receipt is a claim, a signed map, and two statements (proto/erasure.h) from each shard of that
- * map. The challenge of each BOUNDARY is the SHA-256 of the claim. The challenge of each PROGRESS
- * starts as that digest, and is replaced by the SHA-256 of itself and the boundary of each slot in
- * turn. Every byte
- * except the slots' `cause` is therefore signed, and the format needs no checksum.
+ * A receipt has a claim, which says what is erased, and evidence. The evidence is a signed map and
+ * one slot per shard of that map. A slot stores the shard's two signed statements, BOUNDARY and
+ * PROGRESS (proto/erasure.h).
+ *
+ * A shard signs the challenge of the request, but never sees the claim. The challenge of each
+ * BOUNDARY is the SHA-256 of the claim. The challenge of each PROGRESS starts as that hash. For
+ * each slot in turn, it is then replaced by the SHA-256 of itself and the slot's boundary. Every
+ * byte except the slots' `cause` is therefore signed, and the format needs no checksum.
  *
  * The claim
  *   off len field
@@ -17,8 +20,8 @@
  *    48  16 node         the incarnation of the one drained node that is erased, or zero
  *    64   8 time_ms      the cluster's time when the erasure was requested
  *    72   4 collection   its id; KHO_ALL if `node` is set, and there are then no entries
- *    76   2 part         the groups' keys are limited to this part (receipt_has_part())
- *    78   2 parts        a power of two
+ *    76   2 part         the receipt covers only the groups' keys in this part, counted from 0
+ *    78   2 parts        into how many parts those keys are divided by hash; a power of two
  *    80   4 group_count
  *    84   4 key_count
  *    88  64 name         of the collection, NUL-padded
@@ -54,7 +57,7 @@ struct receipt_claim {
     uint32_t group_count, key_count;
 };
 
-/* A decoded receipt. One block holds this struct and everything that it points to. */
+/* A decoded receipt. One allocation contains this struct and everything that it points to. */
 struct receipt {
     struct kho_receipt view; /* must be the first member; receipt_judge() completes it */
     struct receipt_claim claim;
@@ -65,7 +68,8 @@ struct receipt {
     struct kho_receipt_node *nodes;
     char current_name[KHO_NAME_MAX + 1], signer[KHO_PRINCIPAL_NAME_MAX + 1];
 
-    /* The bodies of the two requests and their subjects, which receipt_bind() sets. */
+    /* The bodies of the two requests, and their subjects, which are the hashes that the shards
+     * sign. receipt_bind() sets them. */
     uint8_t *boundary_request;
     uint32_t boundary_request_len;
     uint8_t progress_request[ERASURE_REQUEST_SIZE];
@@ -90,9 +94,9 @@ struct receipt_slot *receipt_slots(const struct receipt *receipt, uint32_t node)
 /* Returns true if the claim needs statements from this node. */
 bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *node);
 /* Returns true if a key of the claim's groups belongs to the claim's part. */
-bool receipt_has_part(const struct receipt_claim *claim, const void *key, size_t key_len);
-/* Returns true if a version is from before the erasure. */
-bool receipt_follows(const struct receipt_claim *claim, struct version version);
+bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len);
+/* Returns true if the erasure was requested after this version was written. */
+bool receipt_is_later_than(const struct receipt_claim *claim, struct version version);
 /* Finds a key among the sorted entries, or returns NULL. */
 const struct kho_receipt_key *receipt_find(const struct kho_receipt_key *entries, size_t count,
                                            const void *key, size_t key_len);

@@ -1,9 +1,12 @@
 /* verify.c: decides whether a receipt is invalid, open or complete (R14).
  *
- * Trust flows from the CA to the admin who has signed the receipt's map, from that map to the node
- * keys, and from those to the statements. A receipt is invalid if any link fails, even if it would
- * be open anyway. It is complete if every shard has shown, in the map's epoch, that it has no file
- * from before its boundary, and if the map lists no lost data directory. */
+ * The CA must have certified the admin who has signed the receipt's map. That map must list the
+ * node keys, and those keys must have signed the statements. A receipt is invalid if any of these
+ * checks fails, even if it would be open anyway.
+ *
+ * A receipt is complete if every shard has shown, in the map's epoch, that it has no file from
+ * before its boundary, and if the map lists no lost data directory. The receipt for a drained node
+ * needs only the shards of that node. */
 #include "client/erasure/verify.h"
 
 #include <proto/map_signature.h>
@@ -104,7 +107,7 @@ bool receipt_needs_boundary(const struct receipt_slot *slot)
 
 /* --- The state -------------------------------------------------------------------------------- */
 
-/* Returns what a shard is waited for, if its statements do not suffice. */
+/* Returns why the receipt waits for a shard whose statements do not suffice. */
 static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise)
 {
     if (cause == KHO_EUNAVAILABLE || cause == KHO_EDEADLINE)
@@ -227,5 +230,5 @@ bool receipt_erases(const struct kho_receipt *view, const void *key, size_t key_
                                (struct version){entry->version.counter, entry->version.writer}) < 0;
     size_t group_len = key_placement_len(claim->scheme.separator, key, key_len);
     return receipt_find(claim->groups, claim->group_count, key, group_len) != NULL &&
-           receipt_follows(claim, given) && receipt_has_part(claim, key, key_len);
+           receipt_is_later_than(claim, given) && receipt_part_has_key(claim, key, key_len);
 }

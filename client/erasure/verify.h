@@ -9,9 +9,9 @@ struct receipt;
 struct receipt_slot;
 struct map;
 
-/* Works like kho_receipt_read, and verifies nothing if `crypto` is NULL. *ret_receipt is one block
- * from `heap`, or from malloc() if that is NULL, and has a copy of the bytes. Returns 0, -ENOMEM,
- * or KHO_ERECEIPT with a static text in *ret_reason. */
+/* Works like kho_receipt_read, and verifies nothing if `crypto` is NULL. *ret_receipt is one
+ * allocation from `heap`, or from malloc() if that is NULL, and has a copy of the bytes. Returns 0,
+ * -ENOMEM, or KHO_ERECEIPT with a static text in *ret_reason. */
 int receipt_verify(const struct crypto *crypto, const struct kho_heap *heap, const uint8_t *bytes,
                    size_t len, struct kho_receipt **ret_receipt, const char **ret_reason);
 /* Works like kho_receipt_erases. */
@@ -22,14 +22,15 @@ bool receipt_erases(const struct kho_receipt *receipt, const void *key, size_t k
 
 /* Verifies a decoded receipt, and sets its state and its nodes. Returns like receipt_verify(). */
 int receipt_judge(const struct crypto *crypto, struct receipt *receipt, const char **ret_reason);
-/* Checks that a statement of this kind may be stored in the slot of a shard, in a receipt that has
- * been bound (receipt_bind()). Returns like receipt_verify(). */
+/* Checks that a statement of this kind may be stored in the slot of a shard. Call receipt_bind()
+ * first. Returns like receipt_verify(). */
 int receipt_check_statement(const struct crypto *crypto, const struct receipt *receipt,
                             uint32_t node, uint32_t shard, enum erasure_kind kind,
                             const uint8_t bytes[ERASURE_STATEMENT_SIZE], const char **ret_reason);
 /* Returns true if the slot has no boundary, or one that its progress shows to be outdated. */
 bool receipt_needs_boundary(const struct receipt_slot *slot);
-/* Returns 0 if the map has this incarnation without any partition, and else -ENOENT or -EBUSY. */
+/* Returns 0 if the node with this incarnation is drained, -EBUSY if it is still a replica of some
+ * partition, or -ENOENT if the map lacks it. */
 int receipt_check_drained(const struct map *map, const struct kho_id *incarnation);
 
 #endif

@@ -43,8 +43,7 @@ static inline bool key_op_in_doubt(const struct key_op *key_op)
     return key_op->has_token || key_op->sent_before;
 }
 /* Returns true if a legal hold forbids the write (R14). `live` says whether the key has a record.
- * The modes ask this only after a round trip, because the hold may have been lifted in a newer map.
- */
+ * Call it only after a round trip, which reveals whether a newer map has lifted the legal hold. */
 static inline bool key_op_held(const struct key_op *key_op, bool live)
 {
     return key_op->call->held && (live || key_op->call->verb == CLIENT_DEL);

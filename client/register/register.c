@@ -101,7 +101,8 @@ static uint64_t register_estimate_node_time(const struct key_op *key_op, struct 
 
 static void register_write_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    /* A version from before a legal hold is dropped, unless a replica may have it. */
+    /* Under a legal hold, the version of an earlier attempt is reused only if a replica may have
+     * stored the write. Otherwise the version query runs again, and checks for a record. */
     if (key_op->has_version && (!key_op->call->held || key_op_in_doubt(key_op))) {
         register_write_begin(client, key_op, now);
         return;

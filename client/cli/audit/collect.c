@@ -69,7 +69,7 @@ static int certs_load(struct session *session, char ret_error[CREDENTIALS_ERROR_
     return 0;
 }
 
-/* The client watches the same files, and logs why they are invalid. */
+/* It ignores errors, because the client watches the same files and logs why they are invalid. */
 static void certs_reload(struct session *session)
 {
     char error[CREDENTIALS_ERROR_SIZE];
@@ -194,8 +194,9 @@ static int archive_fill(struct session *session)
     return status;
 }
 
-/* Returns true for an error of writer_open() that says that the files are not as they were left. */
-static bool is_foreign(int status)
+/* Returns true if an error of writer_open() is permanent, because the files have been changed or
+ * belong to another cluster or release. */
+static bool archive_is_unusable(int status)
 {
     return status == KHO_ECHECKSUM || status == KHO_ESIGNATURE || status == KHO_ECLUSTER ||
            status == KHO_EVERSION || status == KHO_ECERTISSUER || status == KHO_ECERTNAME ||
@@ -235,7 +236,7 @@ static int collect(struct session *session)
         certs_reload(session);
         writer->now_ms = collector_now_ms();
         int status = writer_open(writer, &session->cluster);
-        bool foreign = is_foreign(status);
+        bool unusable = archive_is_unusable(status);
         if (status == 0 && writer->truncated)
             logger_event(LEVEL_ERROR, "archive_damaged", KHO_ECHECKSUM, NULL,
                          "%s: the last volume has been truncated; see 'kho audit verify'",
@@ -245,7 +246,7 @@ static int collect(struct session *session)
         writer_close(writer);
         if (status == 0)
             return result_report(session);
-        if (foreign)
+        if (unusable)
             return report_error(status == KHO_ECLUSTER ? CLI_EUSAGE : KHO_ECHECKSUM,
                                 "cannot continue the archive %s: %s (%s); keep it, and collect "
                                 "into a new directory",

@@ -1,6 +1,6 @@
 /* collector.c: owns the requests that copy each shard's audit log into the archive (collector.h).
  *
- * Each shard is polled by itself, so a slow node delays no other. Its blocks are appended as they
+ * Each shard is polled separately, so a slow node delays no other. Its blocks are appended as they
  * arrive, and the archive is committed a few times per second. A request acknowledges only the
  * blocks that a commit has covered.
  *
@@ -23,8 +23,9 @@ enum { STEP_MS = 25, UNREADABLE_TRIES = 3 };
 #define POLL_S        0.2
 #define RETRY_S       1.0
 #define COMMIT_S      0.2
-#define IDLE_COMMIT_S 5.0 /* keeps the time up to which the archive is complete fresh */
+#define IDLE_COMMIT_S 5.0 /* without new blocks, a commit only updates the chains' collected_ms */
 
+/* The requests to one shard. */
 struct source {
     struct collector *collector;
     uint32_t chain;
@@ -36,7 +37,8 @@ struct source {
     double due_s;
     int error;           /* of the latest request */
     uint32_t unreadable; /* how often the shard could not read the block at the cursor */
-    bool in_flight, rewound, done;
+    bool in_flight, done;
+    bool rewound; /* source_rewind() has moved the cursor, and no block has arrived since */
 };
 
 uint64_t collector_now_ms(void)
@@ -68,7 +70,7 @@ static json_t *source_json(const struct source *source)
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-static void listing_check(const struct map *map, const char *own_name)
+static void warn_if_not_listed(const struct map *map, const char *own_name)
 {
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     for (uint32_t i = 0; i < map->security.auditor_count; i++) {
@@ -94,7 +96,7 @@ static void map_follow(struct collector *collector)
         map_decode(bytes, len, &map) != 0 || !map_is_signed(&map))
         return;
     collector->map_hash = kho_load64(map.bytes + 32);
-    listing_check(&map, writer->crypto->self.name);
+    warn_if_not_listed(&map, writer->crypto->self.name);
     collector->error = writer_add_map(writer, &map);
     for (uint32_t i = collector->source_count; i < writer->head.chain_count; i++) {
         struct source *source = exit_if_null(calloc(1, sizeof *source));
@@ -154,7 +156,8 @@ static void source_rewind(struct source *source, const struct kho_audit_result *
     source->cursor = kho_max(result->oldest, 1);
 }
 
-/* The next block that is archived shows the hole. */
+/* Skips a block that the node cannot read. The next archived block then has FLAW_HOLE, or FLAW_LATE
+ * if it is the chain's first. */
 static void unreadable_skip(struct source *source, const struct kho_audit_result *result)
 {
     uint64_t block = kho_max(source->cursor, result->oldest);

@@ -113,7 +113,7 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
     if (!chain->departed || (chain->collected_ms != 0 && chain->collected_ms < head->expired_ms))
         return;
     if (chain->collected_ms == 0)
-        print_wrapped(stdout, 0, 2, "Node %s has left the cluster before shard %u was collected.",
+        print_wrapped(stdout, 0, 2, "Node %s left the cluster before shard %u was collected.",
                       chain->node, chain->shard);
     else
         print_wrapped(stdout, 0, 2,

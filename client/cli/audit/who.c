@@ -150,7 +150,8 @@ static void access_print(const struct access *access, const int widths[2], bool 
     sender_fini(&sender);
 }
 
-/* A `struct table` would be split if it is wide, which would tear the lines of an access apart. */
+/* This uses no `struct table`, because a wide one is printed in several parts, and each access must
+ * stay on one line. */
 static void accesses_print(const struct search *search, bool group)
 {
     int widths[2] = {sizeof "SERVICE" - 1, sizeof "PURPOSE" - 1};

@@ -195,7 +195,8 @@ static int set_run(const struct args *args)
     int code;
     if (!parse_settings(args, &settings, &which))
         return EXIT_USAGE;
-    /* An older release has created kho.health with auditing. */
+    /* Allow --audit alone for a reserved collection, because kho.health is audited if an older
+     * release has created it. */
     if (which != KHO_SET_AUDIT && refuse_reserved_collection(settings.name))
         return EXIT_USAGE;
     if (which == 0) {

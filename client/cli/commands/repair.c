@@ -190,9 +190,8 @@ static int expire_command(const struct args *args)
     if (rc == KHO_EHELD)
         return report_error(rc, "%s: %s", expiry.only, kho_strerror(rc));
     if (rc == -ENOENT)
-        report_message("no record can expire without a retention or expiry times, or under a legal "
-                       "hold; see 'kho help "
-                       "collection set'");
+        report_message("no record can expire, because that needs a retention or expiry times, and "
+                       "no legal hold; see 'kho help collection set'");
     else if (rc != 0)
         return report_error(rc, "cannot get the time from a majority of the nodes: %s",
                             kho_strerror(rc));

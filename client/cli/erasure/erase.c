@@ -46,7 +46,8 @@ static void clear_items(struct erase *erase)
         free((void *)erase->items[--erase->count].key);
 }
 
-/* A UUID may name a text key or a key of 16 bytes. An erasure must not miss, so it takes both. */
+/* A UUID may name a text key or a key of 16 bytes. An erasure must miss neither, so both are
+ * added. */
 static int add_key(struct erase *erase, const char *text)
 {
     struct input key;
@@ -147,7 +148,8 @@ static int store_receipt(struct erase *erase, const struct kho_receipt *receipt)
     return code;
 }
 
-/* Erases the parts of one batch. Those that have too many keys are halved, depth first. */
+/* Erases one batch. If its groups have too many keys for a receipt, it splits them into two parts
+ * (struct kho_erasure), and repeats that for each part, depth first. */
 static int erase_batch(struct erase *erase, struct kho_erasure erasure)
 {
     int code = EXIT_OK;
@@ -191,7 +193,8 @@ static int erase_items(struct erase *erase)
     return code;
 }
 
-/* Returns the collection as the client's map has it, or zeros, and the cluster's id. */
+/* Returns the collection from the client's map, or zeros if the map lacks it. Stores the cluster's
+ * id in `ret_cluster`. */
 static struct kho_collection_info find_collection(const struct erase *erase,
                                                   uint8_t ret_cluster[16])
 {
@@ -205,7 +208,8 @@ static struct kho_collection_info find_collection(const struct erase *erase,
     return (struct kho_collection_info){0};
 }
 
-/* Both mistakes would give a receipt that erases less than its owner believes. */
+/* Refuses --group for a collection without groups, and warns if --group seems to be missing. Both
+ * mistakes would erase less than the user expects. */
 static int erase_given_keys(struct erase *erase)
 {
     uint8_t cluster[16];
@@ -225,7 +229,8 @@ static int erase_given_keys(struct erase *erase)
 
 /* --- Repeating an erasure --------------------------------------------------------------------- */
 
-/* In a cas collection, the copy of a record that was written after the erasure is kept. */
+/* In a cas collection, a record that was written after the erasure is kept. A register collection
+ * has no conditional delete, so it loses such a record too. */
 static void add_receipt_keys(struct erase *erase, const struct kho_receipt *receipt,
                              enum kho_mode mode)
 {
@@ -249,7 +254,8 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     size_t used = 0;
     for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
         const struct kho_receipt *receipt = files->files[i].receipt;
-        /* Only the name in the map has an admin's signature. */
+        /* Only the name in the map has an admin's signature. If the map lacks the collection, the
+         * name comes from the claim, which the client that requested the erasure has written. */
         const char *name =
             receipt->current_name[0] != '\0' ? receipt->current_name : receipt->collection;
         if (strcmp(name, source) != 0 ||

@@ -1,4 +1,4 @@
-/* erased.c: see erased.h.
+/* erased.c: looks up a record in a set of receipts (erased.h).
  *
  * Years of erasures leave many receipts, so a record is not compared with each. One sorted array
  * finds the few receipts that name the record's key or group, and those decide.
@@ -72,7 +72,7 @@ int erased_load(struct erased *erased, const char *path, const struct erased_col
     return EXIT_OK;
 }
 
-/* Asks the receipts that name the first `prefix_len` bytes of the key. */
+/* Returns true if a receipt lists the first `prefix_len` bytes of the key and erases the record. */
 static bool prefix_erases(const struct erased *erased, size_t prefix_len, const void *key,
                           size_t key_len, struct kho_version version)
 {

@@ -9,7 +9,7 @@
 
 #include "client/cli/erasure/receipt_files.h"
 
-/* The collection whose receipts count. It matches by name, or by cluster and id. */
+/* The collection whose receipts are used. It matches by name, or by cluster and id. */
 struct erased_collection {
     const char *name;
     const uint8_t *cluster; /* 16 bytes, or NULL if it and the id are unknown */

@@ -2,8 +2,8 @@
  *
  * The erasure is a receipt for this one node, which is advanced until it is complete and is not
  * stored. A node that is unreachable from the start, or cannot rewrite its files, is removed
- * without it and becomes a lost data directory. One that fails later stops the command instead,
- * because it may only be restarting. */
+ * without an erasure, and its data directory is listed as lost. If a node becomes unreachable
+ * later, the command fails instead, because the node may only be restarting. */
 #include "client/cli/erasure/node_erase.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
-/* receipt_call.h: runs the calls of kho/erasure.h to their end. */
-#ifndef KHO_CLIENT_CLI_CLUSTER_RECEIPT_CALL_H
-#define KHO_CLIENT_CLI_CLUSTER_RECEIPT_CALL_H
+/* receipt_call.h: blocking wrappers for the asynchronous calls of kho/erasure.h. */
+#ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_CALL_H
+#define KHO_CLIENT_CLI_ERASURE_RECEIPT_CALL_H
 
 #include <kho/erasure.h>
 

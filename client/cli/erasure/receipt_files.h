@@ -13,7 +13,7 @@ struct receipt_file {
 };
 
 struct receipt_files {
-    struct receipt_file *files; /* sorted by name, which starts with the time of the erasure */
+    struct receipt_file *files; /* within one directory, sorted by name and thus by time */
     size_t count;
 };
 

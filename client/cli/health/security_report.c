@@ -1,9 +1,8 @@
 /* security_report.c: owns the figures on certificates, grants, quotas, the audit log, encryption
  * and erasure. findings.c judges them.
  *
- * The settings come from the client's map, the totals from the
- * nodes' statistics, and the principals from kho_principals(). If that call fails, "principals" is
- * null.
+ * The settings come from the client's map, the totals from the nodes' statistics, and the
+ * principals from kho_principals(). If that call fails, "principals" is null.
  */
 #include "client/cli/health/security_report.h"
 

@@ -1,13 +1,13 @@
 /* access.c: decides which entries belong to one access (access.h).
  *
- * Nodes share no id of a request, so entries are matched by their client, their key and their time.
- * A get leaves a read on one replica and probes on others. A put leaves a probe or a prepare, and
- * then a put, on each replica. The first pass joins the replicas' entries with the same action. The
- * second adds each prepare to the nearest write, and each probe to the nearest access that has none
- * from its shard.
+ * A request has no id that is the same on all nodes, so entries are matched by their client, their
+ * key and their time. A get leaves a read on one replica and probes on others. A put leaves a probe
+ * or a prepare, and then a put, on each replica. The first pass joins the replicas' entries with
+ * the same action. The second adds each prepare to the nearest write, and each probe to the nearest
+ * access that has none from its shard.
  *
- * In doubt, entries stay apart. Two reads are never merged, and neither is a denial with a request
- * that was served. A wrong match can therefore only misplace a probe. */
+ * If a match is uncertain, the entries stay separate. Two reads are never merged, and neither is a
+ * denial with a request that was served. A wrong match can therefore only misplace a probe. */
 #include "client/cli/audit/archive/access.h"
 
 #include "client/cli/audit/archive/array.h"
@@ -69,7 +69,7 @@ static uint64_t distance_ms(const struct access *access, uint64_t time_ms)
 }
 
 /* Returns true if `entry` is what another replica has logged for the same step of `access`. */
-static bool repeats(const struct access *access, const struct access *entry)
+static bool is_same_step(const struct access *access, const struct access *entry)
 {
     if (entry->action != access->action || entry->action == AUDIT_ACTION_READ ||
         entry->action == AUDIT_ACTION_STAT)
@@ -85,7 +85,7 @@ static bool repeats(const struct access *access, const struct access *entry)
 
 /* Returns true if the probe or prepare `entry` may be a step of `access`. A write prepares again if
  * its first ballot is refused. */
-static bool precedes(const struct access *access, const struct access *entry)
+static bool is_query_of(const struct access *access, const struct access *entry)
 {
     if (is_query(access) || distance_ms(access, entry->time_ms) > SAME_ACCESS_MS)
         return false;
@@ -132,7 +132,7 @@ static size_t repetitions_merge(struct access *accesses, size_t count, bool quer
         struct access *entry = &accesses[kept], *partner = NULL;
         *entry = accesses[i];
         if (entry->entries > 0 && is_query(entry) == queries)
-            partner = partner_find(accesses, kept, kept, repeats);
+            partner = partner_find(accesses, kept, kept, is_same_step);
         if (partner != NULL)
             absorb(partner, entry);
         kept += entry->entries > 0;
@@ -146,7 +146,7 @@ size_t accesses_merge(struct access *accesses, size_t count)
     count = repetitions_merge(accesses, count, false);
     for (size_t i = 0; i < count; i++) {
         struct access *partner =
-            is_query(&accesses[i]) ? partner_find(accesses, i, count, precedes) : NULL;
+            is_query(&accesses[i]) ? partner_find(accesses, i, count, is_query_of) : NULL;
         if (partner != NULL)
             absorb(partner, &accesses[i]);
     }

@@ -13,8 +13,9 @@ struct access {
     uint64_t time_ms, until_ms; /* of the first and the last entry */
     uint64_t place;             /* identifies the first entry, and rises through the archive */
     uint64_t entries;
-    /* Equal contents have equal addresses. `client` is the body of a CLIENT entry, or NULL. `text`
-     * is that of an event, or NULL. Both come from a node, and must be escaped. */
+    /* These are interned, so equal contents have equal addresses. `client` is the body of a CLIENT
+     * entry, or NULL. `text` is that of an event, or NULL. Both come from a node, and must be
+     * escaped. */
     const struct crypto_bytes *client, *text;
     uint32_t collection;
     struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
@@ -24,8 +25,8 @@ struct access {
     bool unverified;                    /* its block is not signed with the node's key */
     uint8_t source_count;
     struct access_source {
-        uint32_t chain; /* the position in the head */
-        bool lookup;    /* the shard has reported its version, and has not stored a record */
+        uint32_t chain; /* the shard that has logged an entry, as an index into the head's chains */
+        bool lookup;    /* the entry is a probe, a prepare, a stat or a read */
     } sources[ACCESS_SOURCES_MAX];
 };
 

@@ -94,7 +94,8 @@ int archive_read_maps(const char *dir, const struct checkpoint *head, const stru
     return status;
 }
 
-/* Returns the volumes that the head names by now, in a checkpoint without chains. */
+/* Reads the head again, without checking its signature. Returns a checkpoint with only its
+ * `first_volume` and `volume`, or with those of `head` if the file is unreadable. */
 static struct checkpoint current_volumes(const char *dir, const struct checkpoint *head)
 {
     struct checkpoint current = {.first_volume = head->first_volume, .volume = head->volume};

@@ -1,5 +1,9 @@
 /* format.h: the format of an auditor's archive, which holds the audit logs of one cluster.
  *
+ * The blocks of the nodes are appended to files called volumes. A checkpoint is the auditor's
+ * signed summary of the archive at one time. It is unrelated to the checkpoint of a shard's
+ * manifest.
+ *
  * The archive is a directory with these files:
  *   head        the latest checkpoint. Replacing it commits everything that was appended before
  *   maps        the signed cluster maps (proto/map.h) that introduced a node key or the name of a
@@ -24,7 +28,7 @@
  *    44   4 chain_count
  *    48  32 volume_hash      of those bytes; see volume_hash_start() and volume_hash_add()
  *    80   8 maps_length      of the file `maps`; later bytes are not committed
- *    88  32 maps_hash        zero at first. Each map makes it the SHA-256 of itself and that map
+ *    88  32 maps_hash        zero at first; then SHA-256(maps_hash, map) for each map in turn
  *   120   8 expired_ms       when the last removed volume was ended, or 0
  *   128   4 retention_s      the retention period that removed it, or 0
  *   132   4 certificate_len
@@ -38,7 +42,7 @@
  *    48  32 hash             of the last block
  *    80   8 sequence         of the last block, or 0
  *    88   8 time_ms          of the last block
- *    96   8 collected_ms     the archive has all that the shard had logged by this time, or 0
+ *    96   8 collected_ms     the archive has every entry of the shard up to this time, or 0
  *   104   2 shard
  *   106   1 departed         1 if the node has left the cluster map
  *   107   1 reserved
@@ -47,7 +51,7 @@
  * A volume starts with the checkpoint that ended the previous volume, so it can be verified without
  * that one. Items follow, in the order in which they were collected.
  *
- * Item
+ * Item: one block, and the rules that it broke when it was collected (its flaws)
  *     0  16 incarnation      of the node that sent the block
  *    16   2 shard
  *    18   2 flaws            FLAW_*, as the collector judged the block
@@ -77,7 +81,8 @@ enum {
 #define FLAW_FORK      8u  /* the block does not continue the blocks before it */
 #define FLAW_FORGED    16u /* the shard has not signed it with a key that a map lists */
 #define FLAW_MALFORMED 32u /* an entry cannot be decoded, which also hides the later ones */
-/* The flaws that an honest node with an intact disk does not cause. */
+/* The flaws that break a chain. An honest node with an intact disk causes only FLAW_HOLE, and only
+ * if it has dropped blocks that this auditor had not collected. */
 #define FLAWS_BROKEN (FLAW_HOLE | FLAW_FORK | FLAW_FORGED | FLAW_MALFORMED)
 
 struct chain {
@@ -152,9 +157,9 @@ static inline uint64_t item_time_ms(const struct item *item, int32_t after_ms)
     return time_ms < 0 ? 0 : kho_min((uint64_t)time_ms, ARCHIVE_TIME_MAX_MS);
 }
 
-/* The hash of a volume starts as the SHA-256 of its checkpoint. Each item makes it the SHA-256 of
- * itself, the item's header, the block's hash and the block's signature. Both functions return 0
- * or -ENOMEM. */
+/* The hash of a volume starts as the SHA-256 of its checkpoint. After each item, it is the SHA-256
+ * of the previous hash, the item's header, the block's hash and the block's signature. Both
+ * functions return 0 or -ENOMEM. */
 int volume_hash_start(const struct crypto *crypto, struct crypto_bytes checkpoint,
                       uint8_t ret_hash[CRYPTO_DIGEST_SIZE]);
 int volume_hash_add(const struct crypto *crypto, const uint8_t header[ITEM_HEADER],

@@ -1,6 +1,6 @@
 /* index.h: the index of a volume, which says where the entries about one partition are.
  *
- * An index is a function of its volume. It can therefore be rebuilt, and it is verified by building
+ * An index depends only on its volume. It can therefore be rebuilt, and it is verified by building
  * it again. It only selects entries, and everything that a search reports comes from the blocks.
  *
  * Header (40 bytes)
@@ -23,7 +23,7 @@
  *     0   4 key          For a key: the low half of its fingerprint's `high`. For a range: its
  *                        first and last position, with the first in the high half. A position is a
  *                        partition in BUCKET_WIDE, and else the first 16 bits of a fingerprint
- *     4   4 owner        index_owner() of the entry
+ *     4   4 owner        the group or the collection of the entry; see index_owner()
  *     8   8 place        bits 0 to 25: the item's offset in the volume
  *                        bits 26 to 43: the entry's offset in the block, or 0 in BUCKET_GAPS
  *                        bits 44 to 61: the offset of its CLIENT entry, or 0 if it has none
@@ -59,7 +59,8 @@ static inline bool periods_overlap(struct period a, struct period b)
     return a.from_ms <= b.until_ms && b.from_ms <= a.until_ms;
 }
 
-/* Returns an odd number that stands for a group, or else an even one for the collection. */
+/* `group` is a tag from audit_group_tag(), or 0. Returns an odd number that stands for that group,
+ * or for the tag 0 an even number that stands for the collection. */
 static inline uint32_t index_owner(uint32_t collection, uint32_t group)
 {
     return group != 0 ? group | 1 : collection << 1;

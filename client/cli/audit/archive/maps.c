@@ -1,5 +1,6 @@
 /* maps.c: collects the node keys and the collections' names from an archive's maps (maps.h). It
- * does no I/O. A map that no admin has signed adds nothing. */
+ * does no I/O. An unsigned map adds nothing, and neither does one whose signature is checked and
+ * is invalid. */
 #include "client/cli/audit/archive/maps.h"
 
 #include <proto/map_signature.h>
@@ -57,8 +58,8 @@ int maps_hash_add(const struct crypto *crypto, const struct map *map,
     return crypto->digest(parts, KHO_COUNT_OF(parts), hash);
 }
 
-static int map_trust(const struct crypto *crypto, const struct map *map,
-                     const struct kho_id *cluster)
+static int map_check_signature(const struct crypto *crypto, const struct map *map,
+                               const struct kho_id *cluster)
 {
     struct map_judgement judgement;
     if (!map_is_signed(map) || !kho_id_equal(&map->cluster, cluster))
@@ -77,7 +78,7 @@ int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoi
         size_t length = end - at >= KHO_MAP_HEADER ? kho_load32(file.data + at + 76) : SIZE_MAX;
         if (length > end - at || map_decode(file.data + at, length, &map) != 0)
             return KHO_ECHECKSUM;
-        int status = map_trust(crypto, &map, &head->cluster);
+        int status = map_check_signature(crypto, &map, &head->cluster);
         if (status == -ENOMEM || (crypto != NULL && maps_hash_add(crypto, &map, hash) != 0))
             return -ENOMEM;
         if (status == 0)

@@ -1,5 +1,5 @@
 /* maps.h: what an archive knows from its signed maps: the nodes' keys, and the names that the
- * collections have had. Both outlive the node and the collection. */
+ * collections have had. The archive keeps both after a node or a collection has left the map. */
 #ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
 #define KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
 

@@ -1,12 +1,13 @@
-/* search.c: answers a question from an archive (search.h).
+/* search.c: finds accesses and events in an archive (search.h).
  *
  * A search has three steps. It selects candidates from the rows of each volume, reads their entries
  * from the blocks, and merges those into accesses. The rows come from a few buckets of the index.
  * A volume is scanned instead if it is the last one, or if its index is missing or damaged.
  *
- * An entry has no group tag if its request contained only the fingerprint. In the search for a
- * group, such an entry is attributed through the tagged entries with the same fingerprint. It is
- * uncertain if there are none.
+ * A group tag is a hash that identifies the group of a key (audit_group_tag()). An entry has no
+ * tag if its request contained only the fingerprint. In the search for a group, such an entry is
+ * attributed through the tagged entries with the same fingerprint. It is uncertain if there are
+ * none.
  *
  * A volume that cannot be read is counted, so that the caller can say that entries may be missing.
  */
@@ -21,7 +22,8 @@
 
 enum { DAMAGED_VOLUMES_MAX = 1000 };
 
-/* A key or a group in one collection. Its keys have fingerprints from `first` to `last`. */
+/* A key or a group that is searched for, in one collection. Its keys have fingerprints from `first`
+ * to `last`. */
 struct target {
     uint32_t collection, tag;
     uint16_t partition;
@@ -367,7 +369,7 @@ static int by_fingerprint(const void *left, const void *right)
 
 /* Attributes the entries without a tag. Then drops the entries outside the period, and a range that
  * several targets have found. */
-static void entries_settle(struct search *search)
+static void entries_filter(struct search *search)
 {
     struct access *all = search->accesses, previous = {0};
     size_t kept = 0;
@@ -395,7 +397,7 @@ void search_run(struct search *search)
         volume_select(search);
     other_groups_drop(search);
     candidates_read(search);
-    entries_settle(search);
+    entries_filter(search);
     search->access_count = accesses_merge(search->accesses, search->access_count);
 }
 

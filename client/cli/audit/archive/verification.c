@@ -19,8 +19,8 @@
 struct replay {
     struct verification *result;
     struct maps maps;
-    struct checkpoint state; /* what the volumes so far amount to */
-    bool anchored;           /* `state` is complete up to the start of state.volume */
+    struct checkpoint state; /* the result of replaying the volumes so far */
+    bool comparable;         /* `state` can be compared with the next checkpoint */
     bool changed;            /* a change of state.volume has been recorded */
 };
 
@@ -90,7 +90,7 @@ static void chain_compare(struct replay *replay, const struct chain *signed_chai
 static void checkpoint_compare(struct replay *replay, const struct checkpoint *end)
 {
     const struct checkpoint *state = &replay->state;
-    if (!replay->anchored)
+    if (!replay->comparable)
         return;
     for (uint32_t i = 0; i < end->chain_count && !gave_up(replay); i++)
         chain_compare(replay, &end->chains[i]);
@@ -120,7 +120,7 @@ static int volume_start(struct replay *replay, uint32_t number, struct crypto_by
     replay->state = start;
     replay->state.volume = number;
     replay->state.length = (uint32_t)checkpoint_size(volume);
-    replay->anchored = true;
+    replay->comparable = true;
     replay->changed = false;
     if (status == -ENOMEM)
         return status;
@@ -209,7 +209,7 @@ static int volume_verify(struct replay *replay, uint32_t number)
     struct crypto_bytes volume;
     int status = archive_map_volume(result->dir, &result->head, number, &volume);
     if (status == KHO_ENOTFOUND) {
-        replay->anchored = false;
+        replay->comparable = false;
         return 0;
     }
     if (status != 0) {
@@ -269,7 +269,7 @@ int verification_run(struct verification *verification)
     int status = head_verify(verification);
     if (status != 0)
         return status;
-    struct replay replay = {.result = verification, .anchored = head->first_volume == 1};
+    struct replay replay = {.result = verification, .comparable = head->first_volume == 1};
     status = maps_verify(&replay);
     for (uint32_t number = head->first_volume;
          status == 0 && number <= head->volume && !gave_up(&replay); number++) {

@@ -7,7 +7,8 @@
  *
  * A crash or an error at any point leaves the previous head, and at most some bytes that it does
  * not cover. writer_open() discards those. The hashes always continue from the head and are never
- * recomputed from the files, so the writer never signs a change that somebody else has made. */
+ * recomputed from the files, so the writer never signs a change that somebody else has made to a
+ * volume or to the maps. It accepts a head that any auditor of a trusted CA has signed. */
 #include "client/cli/audit/archive/writer.h"
 
 #include <errno.h>
@@ -237,7 +238,7 @@ static int head_open(struct writer *writer, const struct kho_id *cluster)
         return failed(writer, KHO_ECLUSTER, "it is the archive of another cluster");
     if (archive_head_is_outdated(writer->dir, &writer->head))
         return failed(writer, KHO_ECHECKSUM, "the file 'head' is older than the volumes");
-    /* The process that wrote this head may have died before its name was durable. */
+    /* The process that wrote this head may have died before its directory entry was durable. */
     return failed(writer, sync_fd(writer->dir_fd), "cannot sync the directory");
 }
 
@@ -266,8 +267,8 @@ int writer_open(struct writer *writer, const struct kho_id *cluster)
     int status = head_open(writer, cluster);
     if (status != 0)
         return status;
-    /* The head vouches for the maps. One that a retired CA has signed is only left out, and the
-     * current map then supplies the keys again. */
+    /* The head has the hash of the maps. A map whose signer's CA is no longer trusted is therefore
+     * skipped without an error, and the current map supplies the node keys again. */
     status = archive_read_maps(writer->dir, &writer->head, writer->crypto, &writer->maps);
     if (status != 0 && status != KHO_EUNSIGNED)
         return failed(writer, status, "cannot use the file 'maps'");
@@ -354,8 +355,8 @@ int writer_add_block(struct writer *writer, uint32_t chain, struct item *item)
 
 /* --- Retention -------------------------------------------------------------------------------- */
 
-/* Returns a time by which the first volume had ended, or UINT64_MAX. A later volume answers in
- * place of a damaged one. */
+/* Returns a time by which the first volume had ended, or UINT64_MAX. If the checkpoint of
+ * the second volume is damaged, that of a later volume is used. */
 static uint64_t first_volume_end_ms(const struct writer *writer)
 {
     uint64_t time_ms = UINT64_MAX;

@@ -36,8 +36,8 @@ int writer_lock(const char *dir);
 int writer_open(struct writer *writer, const struct kho_id *cluster);
 void writer_close(struct writer *writer);
 
-/* Follows a signed map that the caller has verified. Each of its shards gets a chain, and the other
- * chains are marked as departed. */
+/* Updates the archive to a signed map that the caller has verified. Each of its shards gets a
+ * chain, and the other chains are marked as departed. */
 int writer_add_map(struct writer *writer, const struct map *map);
 /* Judges a block and appends it to the chain at this position, whatever its flaws are. The caller
  * has set the item's `block` and `header`, and this function sets the rest. */
