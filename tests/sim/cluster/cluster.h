@@ -161,6 +161,7 @@ struct node {
     bool crash_on_zeroing;
     uint64_t paused_until; /* the process is suspended until this time */
     int64_t skew_ms;
+    uint64_t clock_changes; /* how often a fault has changed `skew_ms` */
     bool step_scheduled;
     uint64_t tick_at;
     char failure[320];      /* the last error that the node logged */

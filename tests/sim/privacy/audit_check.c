@@ -395,20 +395,25 @@ static const struct entry *entry_take(struct audit_check *check, const struct ex
         else
             end = middle;
     }
+    struct block *blocks = check->chains[check->processes[e->process].chain].blocks;
+    struct entry *taken = NULL;
+    /* The node's clock may have been set back, so it is the order of the blocks that counts. */
     for (; at < check->entry_count && check->entries[at].subject == lowest.subject &&
            check->entries[at].time_ms <= a->response_ms;
          at++) {
-        struct block *block =
-            &check->chains[check->processes[e->process].chain].blocks[check->entries[at].block];
-        if (block->signed_ns < a->request_ns || !entry_fits(&check->entries[at], a))
-            continue;
-        /* The entry may be that of an equal request in the same millisecond. */
-        if (a->response_ms != UINT64_MAX && a->request_ns > SIM_MS)
-            block->reached_ns = kho_max(block->reached_ns, a->request_ns - SIM_MS);
-        check->entries[at].used = true;
-        return &check->entries[at];
+        struct entry *entry = &check->entries[at];
+        if ((taken == NULL || entry->block < taken->block) &&
+            blocks[entry->block].signed_ns >= a->request_ns && entry_fits(entry, a))
+            taken = entry;
     }
-    return NULL;
+    if (taken == NULL)
+        return NULL;
+    /* The entry may be that of an equal request in the same millisecond. */
+    if (a->response_ms != UINT64_MAX && a->request_ns > SIM_MS)
+        blocks[taken->block].reached_ns =
+            kho_max(blocks[taken->block].reached_ns, a->request_ns - SIM_MS);
+    taken->used = true;
+    return taken;
 }
 
 /* Several consecutive entries may cover a range together. */
@@ -484,7 +489,8 @@ static void trace_similar(struct workload *w, const struct expected *e)
         subject_of(e->process, a->client, a->kind, a->collection, a->partition, a->first);
     for (const struct entry *entry = w->audit->entries;
          entry < w->audit->entries + w->audit->entry_count; entry++)
-        if (entry->subject == subject)
+        if (entry->subject == subject && entry->time_ms + 1000 > a->request_ms &&
+            entry->time_ms - 1000 < a->response_ms)
             sim_trace(w->sim,
                       "audit: %lld ms after the request, the log has action %u with outcome %u%s%s",
                       (long long)(entry->time_ms - a->request_ms), entry->action,

@@ -26,7 +26,7 @@ struct stream {
 struct open_request {
     struct open_request *next;
     uint8_t *frame;
-    uint64_t received_ns, wall_ms, clock_faults;
+    uint64_t received_ns, wall_ms, clock_changes;
     int64_t skew_ms;
 };
 
@@ -430,14 +430,6 @@ static uint8_t *stream_next(struct stream *s, const uint8_t **bytes, size_t *len
     return NULL;
 }
 
-static uint64_t clock_faults(const struct sim *sim)
-{
-    uint64_t count = 0;
-    for (int fault = SIM_FAULT_clock_jump; fault <= SIM_FAULT_clock_back; fault++)
-        count += sim->faults[fault];
-    return count;
-}
-
 /* A node serves a request only under the map that the request names (R5). */
 static void response_examine(struct responses *responses, const struct node_shard *shard,
                              const struct connection *c, const struct open_request *request,
@@ -450,8 +442,8 @@ static void response_examine(struct responses *responses, const struct node_shar
         map = access_map_find(w, map_hash);
     if (map == NULL || map->security.level == KHO_SECURITY_OFF)
         return;
-    bool steady =
-        request->clock_faults == clock_faults(w->sim) && request->skew_ms == shard->node->skew_ms;
+    bool steady = request->clock_changes == shard->node->clock_changes &&
+                  request->skew_ms == shard->node->skew_ms;
     const struct exchange x = {
         .responses = responses,
         .shard = shard,
@@ -523,7 +515,7 @@ void responses_received(struct responses *responses, const struct node_shard *sh
                                          .frame = frame,
                                          .received_ns = sim->now_ns,
                                          .wall_ms = node_now(shard->node).wall_ms,
-                                         .clock_faults = clock_faults(sim),
+                                         .clock_changes = shard->node->clock_changes,
                                          .skew_ms = shard->node->skew_ms};
         c->requests = request;
     }

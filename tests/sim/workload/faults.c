@@ -239,6 +239,7 @@ static void inject_clock_fault(struct injector *injector)
     }
     sim_trace(w->sim, "fault: the clock of %s is off by %lld ms", node->name, (long long)skew);
     node->skew_ms = skew;
+    node->clock_changes++;
     w->skew_max_ms = kho_max(w->skew_max_ms, skew > 0 ? (uint64_t)skew : 0);
 }
 
