@@ -66,6 +66,16 @@ static int report_failure(struct restore *restore, int status)
     return status;
 }
 
+/* Prints the error, and returns it. */
+static int refuse_unencrypted(const struct catalog_entry *entry)
+{
+    report_error(KHO_ECHECKSUM,
+                 "the chain of %s is not encrypted, so it could be forged; if you trust it, repeat "
+                 "the command without a key",
+                 entry->path);
+    return KHO_ECHECKSUM;
+}
+
 /* --- Copying ---------------------------------------------------------------------------------- */
 
 /* Waits until the slot's block has been written, and repeats the write if necessary. */
@@ -110,6 +120,9 @@ static int copy_point(struct restore *restore, const struct catalog_entry *entry
 {
     struct catalog_file file;
     int rc = catalog_file_open(&file, entry);
+    /* The file may have been replaced since the chain was checked. */
+    if (rc == 0 && restore->keyring.count > 0 && !file.reader.point.encrypted)
+        rc = refuse_unencrypted(entry);
     while (rc == 0) {
         struct slot *slot = &restore->slots[restore->blocks % BLOCKS_IN_FLIGHT];
         rc = slot_finish(restore, slot);
@@ -267,10 +280,7 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
             catalog->dir, number != 0 ? "such point" : "backup", collection, catalog->dir);
     int rc = catalog_chain(catalog, last, &restore->chain);
     if (rc == 0 && restore->keyring.count > 0 && !restore->chain.encrypted)
-        return report_error(KHO_ECHECKSUM,
-                            "the chain of %s is not encrypted, so it could be forged; if you trust "
-                            "it, repeat the command without a key",
-                            last->path);
+        rc = refuse_unencrypted(last);
     restore->settings = restore->chain.point.settings;
     if (args_flag(args, "to-cas"))
         restore->settings.mode = KHO_MODE_CAS;
