@@ -350,23 +350,41 @@ static void activate(struct audit_log *log, struct kho_now now)
          now);
 }
 
+/* The entries that describe one map. */
+struct map_entries {
+    struct audit_log *log;
+    const struct map *map;
+    const struct audit_client *signer; /* NULL if it cannot be verified */
+    struct kho_now now;
+    bool cut; /* the buffer has no room for further entries */
+};
+
+static void map_entry_add(void *arg, const char *changes)
+{
+    struct map_entries *entries = arg;
+    char text[MAP_CHANGES_TEXT_SIZE + 256];
+    if (entries->cut || KHO_MUTATION(audit_map_unlogged))
+        return;
+    entries->cut = !audit_buffer_has_room(&entries->log->buffer, 2 * EVENT_BYTES_MAX);
+    snprintf(text, sizeof text, "map of epoch %llu (hash %016llx), signed by %s: %s%s",
+             (unsigned long long)entries->map->epoch, (unsigned long long)entries->map->hash,
+             entries->signer != NULL ? entries->signer->name
+                                     : "an admin who cannot be verified now",
+             changes, entries->cut ? "; further changes may be left out for lack of space" : "");
+    audit_log_event(entries->log, AUDIT_ACTION_MAP, entries->signer, 0, text, entries->now);
+}
+
 static void map_log(struct audit_log *log, const struct map *map, struct kho_now now)
 {
-    char changes[MAP_CHANGES_TEXT_SIZE], text[MAP_CHANGES_TEXT_SIZE + 128];
     struct principal signer = {0};
     bool known = map_signer(log->options->crypto, map, map->changed_ms / 1000, &signer) == 0;
     struct audit_client client = {.role = signer.role};
     memcpy(client.name, signer.name, sizeof client.name);
     memcpy(client.fingerprint, signer.fingerprint, sizeof client.fingerprint);
-    if (log->map.bytes != NULL)
-        map_changes_describe(&log->map, map, changes);
-    else
-        snprintf(changes, sizeof changes, "the map in use, without a previous one to compare with");
-    snprintf(text, sizeof text, "map of epoch %llu (hash %016llx), signed by %s: %s",
-             (unsigned long long)map->epoch, (unsigned long long)map->hash,
-             known ? signer.name : "an admin who cannot be verified now", changes);
-    if (!KHO_MUTATION(audit_map_unlogged))
-        audit_log_event(log, AUDIT_ACTION_MAP, known ? &client : NULL, 0, text, now);
+    struct map_entries entries = {
+        .log = log, .map = map, .signer = known ? &client : NULL, .now = now};
+    map_changes_describe_all(log->map.bytes != NULL ? &log->map : NULL, map, map_entry_add,
+                             &entries);
 }
 
 /* Keeps a copy of the map, so that the next one can be compared with it. */

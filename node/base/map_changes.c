@@ -16,6 +16,8 @@ struct changes {
     char *text;
     size_t len;
     uint32_t omitted;
+    map_changes_part_cb cb; /* if not NULL, it receives the text whenever that is full */
+    void *arg;
 };
 
 __attribute__((format(printf, 2, 3))) static void add(struct changes *changes, const char *format,
@@ -27,8 +29,12 @@ __attribute__((format(printf, 2, 3))) static void add(struct changes *changes, c
     vsnprintf(item, sizeof item, format, arguments);
     va_end(arguments);
     if (changes->len + strlen(item) + 2 >= MAP_CHANGES_TEXT_SIZE - TAIL_SIZE) {
-        changes->omitted++;
-        return;
+        if (changes->cb == NULL) {
+            changes->omitted++;
+            return;
+        }
+        changes->cb(changes->arg, changes->text);
+        changes->len = 0;
     }
     changes->len +=
         (size_t)snprintf(changes->text + changes->len, MAP_CHANGES_TEXT_SIZE - changes->len, "%s%s",
@@ -280,6 +286,21 @@ static void privacy_compare(struct changes *changes)
     auditors_compare(changes, &after->security, &before->security, "added");
 }
 
+static void maps_compare(struct changes *changes)
+{
+    privacy_compare(changes);
+    nodes_compare(changes);
+    authority_compare(changes);
+    rebalancing_compare(changes);
+    collections_compare(changes);
+    security_compare(changes);
+    if (changes->after->watermark != changes->before->watermark)
+        add(changes, "the purge watermark rose");
+    /* A repair raises the epoch without another change before it clears damage markers (R2). */
+    if (changes->len == 0)
+        add(changes, "nodes and collections are unchanged");
+}
+
 void map_changes_describe(const struct map *before, const struct map *after, char *ret_text)
 {
     struct changes changes = {.before = before, .after = after, .text = ret_text};
@@ -289,18 +310,32 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
             plural(after->collection_count));
         return;
     }
-    privacy_compare(&changes);
-    nodes_compare(&changes);
-    authority_compare(&changes);
-    rebalancing_compare(&changes);
-    collections_compare(&changes);
-    security_compare(&changes);
-    if (after->watermark != before->watermark)
-        add(&changes, "the purge watermark rose");
-    /* A repair raises the epoch without another change before it clears damage markers (R2). */
-    if (changes.len == 0)
-        add(&changes, "nodes and collections are unchanged");
+    maps_compare(&changes);
     if (changes.omitted > 0)
         snprintf(ret_text + changes.len, TAIL_SIZE, "; and %u more change%s", changes.omitted,
                  plural(changes.omitted));
+}
+
+/* A crash may have lost the entry that said when a collection's auditing was turned off. */
+static void unaudited_list(struct changes *changes)
+{
+    add(changes, "the map in use, without a previous one to compare with");
+    for (uint32_t i = 0; i < changes->after->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(changes->after, i, &collection);
+        if (collection.unaudited)
+            add(changes, "'%s' is not audited", collection.name);
+    }
+}
+
+void map_changes_describe_all(const struct map *before, const struct map *after,
+                              map_changes_part_cb cb, void *arg)
+{
+    char text[MAP_CHANGES_TEXT_SIZE];
+    struct changes changes = {.before = before, .after = after, .text = text, .cb = cb, .arg = arg};
+    if (before != NULL)
+        maps_compare(&changes);
+    else
+        unaudited_list(&changes);
+    cb(arg, text);
 }

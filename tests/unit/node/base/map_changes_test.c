@@ -197,12 +197,43 @@ static void too_many(void **state)
     assert_string_equal(text + strlen(text) - strlen(tail), tail);
 }
 
+struct occurrences {
+    const char *wanted;
+    uint32_t count, parts;
+};
+
+static void count_occurrences(void *arg, const char *text)
+{
+    struct occurrences *found = arg;
+    found->parts++;
+    for (const char *at = text; (at = strstr(at, found->wanted)) != NULL; at++)
+        found->count++;
+}
+
+/* For the audit log, many changes cannot displace one, and a start names what is not audited. */
+static void nothing_is_left_out(void **state)
+{
+    struct occurrences added = {.wanted = " added "}, off = {.wanted = "'drafts' is not audited"};
+    (void)state;
+    after.parts.node_count = NODES_MAX;
+    after.collections[1].unaudited = true;
+    map_changes_describe_all(encoded(&before), encoded(&after), count_occurrences, &added);
+    assert_int_equal(added.count, NODES_MAX - 3);
+    assert_true(added.parts > 1);
+    map_changes_describe_all(NULL, encoded(&after), count_occurrences, &off);
+    assert_int_equal(off.count, 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(nodes, reset),   cmocka_unit_test_setup(collections, reset),
-        cmocka_unit_test_setup(cluster, reset), cmocka_unit_test_setup(security, reset),
-        cmocka_unit_test_setup(privacy, reset), cmocka_unit_test_setup(too_many, reset),
+        cmocka_unit_test_setup(nodes, reset),
+        cmocka_unit_test_setup(collections, reset),
+        cmocka_unit_test_setup(cluster, reset),
+        cmocka_unit_test_setup(security, reset),
+        cmocka_unit_test_setup(privacy, reset),
+        cmocka_unit_test_setup(too_many, reset),
+        cmocka_unit_test_setup(nothing_is_left_out, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
