@@ -176,7 +176,9 @@ static void source_failed(struct source *source, int status)
     if (status != source->error)
         logger_event(LEVEL_WARNING, "shard_failed", status, source_json(source),
                      "cannot collect from node %s, shard %u: %s", chain_of(source)->node,
-                     chain_of(source)->shard, collector_strerror(status));
+                     chain_of(source)->shard,
+                     status == KHO_ENOMAP ? "it has no cluster map yet, as is normal while it joins"
+                                          : collector_strerror(status));
     source->error = collector->shard_error = status;
     source->due_s = seconds_now() + RETRY_S;
     source->done = collector->once;

@@ -67,17 +67,19 @@ static const char *fingerprint_text(const struct access *access, struct small_te
     return access->kind == AUDIT_KEYS ? text->text : "-";
 }
 
-/* Returns the names of the nodes that have logged an access, each once. */
+/* Returns the names of the nodes that have logged an access, each once and sorted. */
 static json_t *nodes_json(const struct search *search, const struct access *access)
 {
     json_t *nodes = exit_if_null(json_array());
     for (size_t i = 0; i < access->source_count; i++) {
         const char *name = search->head.chains[access->sources[i].chain].node;
-        size_t first = 0;
-        while (strcmp(search->head.chains[access->sources[first].chain].node, name) != 0)
-            first++;
-        if (first == i)
-            json_array_append_new(nodes, exit_if_null(json_string(name)));
+        size_t at = 0;
+        int order = 1;
+        while (at < json_array_size(nodes) &&
+               (order = strcmp(name, json_string_value(json_array_get(nodes, at)))) > 0)
+            at++;
+        if (order != 0)
+            json_array_insert_new(nodes, at, exit_if_null(json_string(name)));
     }
     return nodes;
 }
@@ -273,9 +275,11 @@ static int search_report(struct search *search, const struct args *args)
         result_print_json(search);
     else
         result_print(search, !search->events && args_flag(args, "group"));
+    fflush(stdout);
+    if (search->key_names_group)
+        report_message("only this exact key was searched; for all keys of its group, use --group");
     if (search->damaged_volumes == 0)
         return EXIT_OK;
-    fflush(stdout);
     return report_error(KHO_ECHECKSUM,
                         "parts of the archive are missing or unreadable, so this answer may be "
                         "incomplete; run 'kho audit verify %s'",
@@ -346,7 +350,7 @@ const struct command command_audit_who = {
         "With --group, a line is marked as uncertain if it may concern another group. The last "
         "lines say how recent the archive is, and which gaps it has in the period. The command "
         "checks no signatures, so run 'kho audit verify' before you rely on its answer.",
-    .examples = "kho audit who /var/lib/kho-audit people 001099012345\n"
+    .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
                 "kho audit who /var/lib/kho-audit people --group 001099012345 --since 30d",
     .options = who_options,
     .words_min = 2,

@@ -212,6 +212,15 @@ bool certs_options(const struct args *args, struct kho_options *options)
     return true;
 }
 
+bool certs_are_auditors(const struct args *args)
+{
+    const char *certs = args_text(args, "certs");
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    return certs != NULL && credentials_read_principal(certs, &own, error) == 0 &&
+           own.role == KHO_ROLE_AUDITOR;
+}
+
 bool certs_role_check(const struct args *args, const char *option, unsigned roles)
 {
     const char *certs = args_text(args, option);

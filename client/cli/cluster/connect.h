@@ -59,6 +59,8 @@ bool certs_options(const struct args *args, struct kho_options *options);
 /* Returns false after printing an error if `option` names a certificate whose role is not among
  * `roles`. It only explains early what the nodes would deny, so it accepts unreadable files. */
 bool certs_role_check(const struct args *args, const char *option, unsigned roles);
+/* Returns true if --certs names the certificate of an auditor. */
+bool certs_are_auditors(const struct args *args);
 /* Returns the client options that connection_open_at() uses, which the caller destroys, or NULL
  * after printing an error. */
 struct kho_options *connection_options(const struct args *args, const char *addresses,

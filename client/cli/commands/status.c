@@ -127,7 +127,7 @@ static int status_run(const struct args *args)
         .args = args,
         .deadline_ms = CONNECT_DEADLINE_MS,
         .options = {.args = args,
-                    .probe = !args_flag(args, "no-probe"),
+                    .probe = !args_flag(args, "no-probe") && !certs_are_auditors(args),
                     .patience_ms = args_text(args, "deadline") == NULL ? SNAPSHOT_PATIENCE_MS : 0,
                     .collections_interval_ms = WATCH_COLLECTIONS_MS,
                     .sample_ms = watching ? 0 : SAMPLE_MS}};
@@ -154,7 +154,7 @@ static const struct option_spec status_options[] = {
      "and the principals, quotas and legal holds."},
     {"why", NULL, "Explain what blocks a rebalancing: the partition, node, record or error."},
     {"watch", NULL, "Refresh every 2 s. With --json, print one line per refresh."},
-    {"no-probe", NULL, "Do not write and read test records."},
+    {"no-probe", NULL, "Do not write and read test records (the default for an auditor)."},
     {NULL, NULL, NULL},
 };
 

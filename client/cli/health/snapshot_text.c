@@ -608,7 +608,10 @@ static void add_privacy_cells(struct table *table, const json_t *node)
     table_add(table, member_text(node, "name"));
     table_add(table, member_known(node, "key_id") ? member_text(node, "key_id") : "-");
     table_add(table, human_count(member_count(stats, "old_key_files"), &text));
-    table_add(table, human_count(member_count(stats, "plaintext_files"), &text));
+    /* A node without a master key does not count its files. */
+    table_add(table, member_known(node, "key_id")
+                         ? human_count(member_count(stats, "plaintext_files"), &text)
+                         : "all");
     table_add(table, human_bytes(member_count(stats, "audit_bytes"), &text));
     table_add(table, human_bytes(member_count(stats, "audit_backlog_bytes"), &text));
     table_add(table, human_bytes(member_count(stats, "erasure_pending_bytes"), &text));

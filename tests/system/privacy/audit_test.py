@@ -5,6 +5,7 @@ unnoticed."""
 import ctypes
 import glob
 import os
+import re
 import resource
 import shutil
 import socket
@@ -138,6 +139,14 @@ check([row[2] for row in summary(group.json())].count("put") == 2, "the group ha
 check(who(KEY, "--until", "2001-01-01")["accesses"] == [], "the period is applied")
 events = site.follow(*blocks("audit.md", "What have the admins done?")).text
 check("admin lan" in events and "reader" in events, "the grants are events: " + events)
+for event in run(KHO, "audit", "events", "audit", "--json").json()["events"]:
+    check(event["nodes"] == sorted(set(event["nodes"])), "the nodes are sorted: %s" % event)
+check("--group" in run(KHO, "audit", "who", "audit", "people", "001099012345").text
+      and "--group" not in table.text, "a group that is given as a key gets a hint")
+status = site.kho("status", "--json", "--deadline", "10s", certs=AUDITOR).json()
+check("probe_denied" not in str(status["warnings"]), "an auditor's status does not write: %s" % status)
+details = site.kho("status", "--details", "--deadline", "10s").text
+check(re.search(r"^a +- +0 +all ", details, re.M), "a node without a key is unencrypted: " + details)
 
 say("nothing audited is served while the logs are full")
 for node in site.nodes:
@@ -183,6 +192,8 @@ os.truncate(last, os.path.getsize(last) - 1)
 change = verify("copy", expect=5)["changes"][-1]
 blocks_of = {shard["node"]: shard["last_block"] for shard in who()["shards"]}
 check(change["block"] == blocks_of[change["node"]], "the last block is missing: %s" % change)
+text = run(KHO, "audit", "verify", "copy", "--ca", "pki/ca.pem", expect=5).text
+check("No gap" not in text and "up to date" not in text, "the text does not call it complete: " + text)
 
 say("a crash is a gap, and a node that deletes its log stays on record")
 site.nodes[0].kill()

@@ -73,6 +73,9 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
             status = status == 0 ? 0 : KHO_EMODE;
             continue;
         }
+        if (!group && known->scheme.separator != KHO_NO_SEPARATOR &&
+            memchr(key.data, known->scheme.separator, key.len) == NULL)
+            search->key_names_group = true;
         struct target target = target_make(&known->scheme, key, group);
         search->targets = array_extend(search->targets, search->target_count, sizeof target);
         search->targets[search->target_count++] = target;

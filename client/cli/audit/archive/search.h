@@ -19,6 +19,7 @@ struct search {
     struct gap *gaps; /* those that overlap the period */
     size_t gap_count;
     uint32_t damaged_volumes; /* missing or not fully readable, so entries may be missing */
+    bool key_names_group;     /* a key of search_add() lacks its collection's separator */
 
     /* Private. */
     const char *dir;
