@@ -18,11 +18,13 @@ struct check {
     struct receipt_report report;
 };
 
-static int report_advance_error(const char *path, int status)
+static int report_advance_error(const char *path, int status, bool now)
 {
     const char *cause = kho_strerror(status);
     if (status == KHO_ECLUSTER)
         cause = "it is from another cluster; give that cluster's address with --cluster";
+    else if (status == KHO_EDENIED && now)
+        cause = "--now needs an admin's certificate; with the right 'erase', use --online";
     else if (status == KHO_ERECEIPT)
         cause = "its groups have more keys, but no node has signed it; run 'kho erase' again";
     else if (status == -E2BIG)
@@ -36,7 +38,7 @@ static int advance(struct check *check, const struct receipt_file *file)
     struct receipt_call call = {0};
     unsigned flags = args_flag(check->args, "now") ? KHO_ERASE_NOW : 0;
     int status = receipt_call_advance(check->connection, file->receipt, flags, &call);
-    int code = status != 0 ? report_advance_error(file->path, status) : EXIT_OK;
+    int code = status != 0 ? report_advance_error(file->path, status, flags != 0) : EXIT_OK;
     status = call.updated ? receipt_file_write(file->path, call.receipt) : 0;
     if (status != 0)
         code = more_serious_exit_code(

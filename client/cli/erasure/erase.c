@@ -298,6 +298,18 @@ static int load_receipts(const struct args *args, struct receipt_files *files)
 
 /* --- The command ------------------------------------------------------------------------------ */
 
+/* The command repeats the options that select the cluster, which may be a mirror's target. */
+static void print_next_command(const struct erase *erase)
+{
+    static const char *const options[] = {"cluster", "dir", "certs"};
+    printf("The records are deleted. Follow their erasure with:\n  kho receipt check %s --online",
+           erase->directory);
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+        if (args_given(erase->args, options[i]))
+            printf(" --%s %s", options[i], args_text(erase->args, options[i]));
+    putchar('\n');
+}
+
 static int erase_connected(struct erase *erase, const struct receipt_files *files)
 {
     int status = receipt_directory_create(erase->directory);
@@ -309,9 +321,7 @@ static int erase_connected(struct erase *erase, const struct receipt_files *file
     int code = files->count > 0 ? erase_from_receipts(erase, files) : erase_given_keys(erase);
     receipt_report_fini(&erase->report);
     if (code == EXIT_OK && erase->report.open > 0 && !args_flag(erase->args, "json"))
-        printf("The records are deleted. Follow their erasure with:\n"
-               "  kho receipt check %s --online\n",
-               erase->directory);
+        print_next_command(erase);
     return code;
 }
 

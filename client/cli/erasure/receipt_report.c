@@ -3,10 +3,22 @@
 #include "client/cli/erasure/receipt_report.h"
 
 #include <string.h>
+#include <time.h>
 
 #include "client/cli/local/local_dir.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
+
+/* A receipt is read in other places than it was made, so its times name their zone. */
+static const char *receipt_time(uint64_t time_ms, struct small_text *text)
+{
+    time_t seconds = (time_t)(time_ms / 1000);
+    struct tm fields;
+    if (gmtime_r(&seconds, &fields) == NULL ||
+        strftime(text->text, sizeof text->text, "%Y-%m-%d %H:%M:%S UTC", &fields) == 0)
+        return "?";
+    return text->text;
+}
 
 static const char *const wait_names[] = {
     [KHO_WAIT_NOTHING] = "nothing",         [KHO_WAIT_REWRITE] = "rewrite",
@@ -58,7 +70,7 @@ static void print_wait(const struct kho_receipt_node *node)
     case KHO_WAIT_REWRITE:
         if (node->due_ms > node->time_ms)
             printf("  waiting for node %s: its rewrite is due at %s\n", node->name,
-                   clock_time(node->due_ms, true, &time));
+                   receipt_time(node->due_ms, &time));
         else
             printf("  waiting for node %s: it is rewriting its files\n", node->name);
         break;
@@ -107,8 +119,7 @@ static void print_subject(const struct kho_receipt *receipt)
         printf(" (since dropped)");
     else if (strcmp(receipt->current_name, receipt->collection) != 0)
         printf(" (now '%s')", receipt->current_name);
-    printf("\n  covers:   what was written before %s\n",
-           clock_time(receipt->before_ms, true, &time));
+    printf("\n  covers:   what was written before %s\n", receipt_time(receipt->before_ms, &time));
     if (superseded > 0)
         printf("  kept:     a newer record of %zu key%s\n", superseded, plural(superseded));
 }
@@ -124,7 +135,7 @@ static void print_receipt(const char *path, const struct kho_receipt *receipt, b
     printf("  cluster:  %s, epoch %llu, signed by %s\n", cluster,
            (unsigned long long)receipt->epoch, receipt->signer);
     if (receipt_signed_ms(receipt) != 0)
-        printf("  as of:    %s\n", clock_time(receipt_signed_ms(receipt), true, &time));
+        printf("  as of:    %s\n", receipt_time(receipt_signed_ms(receipt), &time));
     for (size_t i = 0; show_keys && i < receipt->group_count; i++)
         printf("  group:    %s\n",
                key_escape(receipt->groups[i].key, receipt->groups[i].key_len, &key));
@@ -229,8 +240,8 @@ int receipt_report_invalid(struct receipt_report *report, const char *path, int 
                                    "invalid", "reason", message_json(error))));
     if (status == KHO_ERECEIPT)
         return report_error(status,
-                            "%s is invalid: %s; check that the CA is the right one, or use another "
-                            "copy of the receipt",
+                            "%s is invalid: %s; check that --ca or --certs has the CA of its "
+                            "cluster, or use another copy of the receipt",
                             path, error);
     return report_error(status, "cannot check %s: %s", path, error);
 }

@@ -49,7 +49,11 @@ follow("Erase a person's records", main, "pki/service/dpo")
 main.kho("put", "citizens", "001099012345/tax", "marker-new")
 mirror()
 check("001099012345/name" not in records(spare, "citizens"), "the mirror has repeated the deletion")
-main.kho("erase", "citizens", "2/name", "--receipt", "receipts")
+text = main.kho("erase", "citizens", "2/name", "--receipt", "receipts", "--certs", "pki/service/dpo").text
+check(re.search(r"--online .*--certs pki/service/dpo", text), "the next command is complete: " + text)
+check(re.search(r"written before .* UTC", text), "the time names its zone: " + text)
+text = main.kho("receipt", "check", "receipts", "--now", "--certs", "pki/service/dpo", expect=10).text
+check("use --online" in text, "the officer learns what to do instead of --now: " + text)
 complete(main, "receipts")
 follow("Follow a receipt until it is complete", main, "pki/service/dpo")
 check("001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown")
