@@ -174,7 +174,11 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
     struct chain chain;
     int rc = catalog_chain(&backup->catalog, last, &chain);
     if (rc != 0) {
-        report_message("%s was not backed up; repair its chain, or start a new one with --full",
+        report_message(rc == KHO_EWRONGKEY
+                           ? "%s was not backed up; give the key of its chain, or start a new "
+                             "chain with --full, which is encrypted only if you give a key"
+                           : "%s was not backed up; repair its chain, or start a new one with "
+                             "--full",
                        point->collection);
         return rc;
     }

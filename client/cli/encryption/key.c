@@ -85,12 +85,14 @@ static int ls_run(const struct args *args)
 /* Returns true if the user confirms at the terminal, or has given --yes. */
 static bool confirm_removal(const struct args *args, const char *id)
 {
-    static const char warning[] = "data that still needs it would be permanently lost";
+    static const char warning[] = "any data that still needs it would be permanently lost";
     char reply[8];
     if (args_flag(args, "yes"))
         return true;
     if (!isatty(STDIN_FILENO)) {
-        report_message("key %s was not removed, because %s; add --yes to remove it", id, warning);
+        report_message("key %s was not removed; check that no node or backup needs it, and then "
+                       "add --yes, because %s",
+                       id, warning);
         return false;
     }
     fprintf(stderr, "Without key %s, %s.\nRemove it? [y/N] ", id, warning);

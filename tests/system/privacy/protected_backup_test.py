@@ -65,7 +65,8 @@ before = collections(cluster).keys()
 for key in ((), ("--key-file", OTHER_KEYS)):
     refused(cluster.kho("restore", DIR, "people", "--as", "x", "--json", *key, expect=6), "EWRONGKEY", first_key)
     check("--key-file" in cluster.kho("import", "x", EXPORT, "--create", *key, expect=6).text, "the remedy is named")
-refused(cluster.kho("backup", DIR, "people", "--json", expect=6), "EWRONGKEY", "--full")
+refused(cluster.kho("backup", DIR, "people", "--json", expect=6), "EWRONGKEY", "--full",
+        "only if you give a key")
 refused(cluster.kho("restore", DIR, "people", "--point", "1", "--as", "x", "--json", *KEY, expect=5), "ECHECKSUM",
         "not encrypted")
 shutil.copytree(DIR, path("bad"))
