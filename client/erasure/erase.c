@@ -8,7 +8,10 @@
  *
  * A shard that fails is left out of the rest of the attempt, and the receipt records why. A new map
  * starts a new attempt, with the boundaries collected so far. Once the keys are deleted, the result
- * has the receipt, whatever the status is. */
+ * has the receipt, whatever the status is.
+ *
+ * Anybody can write a receipt without boundaries, and later calls trust one that has a boundary.
+ * The call therefore gets such a claim signed only as far as the cluster confirms it. */
 #include "client/erasure/erase.h"
 
 #include <proto/map_signature.h>
@@ -111,13 +114,18 @@ static int claim_resolve(const struct client *client, struct erasure_call *call)
     return collection.held ? KHO_EHELD : 0;
 }
 
+static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t time_ms = skew_majority_time(client, now);
+    return time_ms != 0 ? time_ms : now.wall_ms;
+}
+
 /* Creates the receipt of a new erasure, which has no keys yet. */
 static int receipt_begin(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     struct receipt_claim *claim = &call->request;
     int status = claim_resolve(client, call);
-    uint64_t time_ms = skew_majority_time(client, now);
-    claim->time_ms = time_ms != 0 ? time_ms : now.wall_ms;
+    claim->time_ms = cluster_time_ms(client, now);
     struct key_list groups = {0};
     for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
         struct kho_receipt_key given = call->groups.entries[i], *entry;
@@ -132,6 +140,20 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     return status;
 }
 
+/* Limits a claim that no node has signed. A time in the future would make a later call delete new
+ * records, and the nodes sign for any keys of a collection that they do not know. Returns 0 or
+ * KHO_ERECEIPT. */
+static int claim_restrict(const struct client *client, struct receipt_claim *claim,
+                          struct kho_now now)
+{
+    struct map_collection collection = {.id = KHO_ALL};
+    int index = map_collection_by_name(&client->map, claim->name);
+    if (index >= 0)
+        map_collection(&client->map, (uint32_t)index, &collection);
+    claim->time_ms = kho_min(claim->time_ms, cluster_time_ms(client, now));
+    return collection.id == claim->scheme.collection ? 0 : KHO_ERECEIPT;
+}
+
 /* Creates the receipt, or updates it to the map of this attempt. */
 static int receipt_prepare(struct client *client, struct erasure_call *call, struct kho_now now)
 {
@@ -140,13 +162,15 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     int status = call->started ? 0 : receipt_begin(client, call, now);
     if (status != 0)
         return status;
-    const struct receipt_claim *claim = &call->receipt->claim;
-    call->base.call.done.collection = claim->scheme.collection;
-    if (claim->group_count > 0)
+    struct receipt_claim claim = call->receipt->claim;
+    call->base.call.done.collection = claim.scheme.collection;
+    if (claim.group_count > 0)
         key_list_clear(client, &call->keys); /* of an earlier attempt's listing */
-    if (!kho_id_is_zero(&claim->node))
-        status = receipt_check_drained(&client->map, &claim->node);
-    return status == 0 && call->started ? erasure_rebuild(client, call, claim) : status;
+    if (!kho_id_is_zero(&claim.node))
+        status = receipt_check_drained(&client->map, &claim.node);
+    else if (!call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
+        status = claim_restrict(client, &claim, now);
+    return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -343,6 +367,8 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
         if (record)
             kho_store32(shard_slot(call, shard)->cause, (uint32_t)cause);
     }
+    if (call->started && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
+        erasure_discard_unconfirmed(call->receipt);
     erasure_delete_stop(client, call);
     client_release(client, call->shards);
     call->shards = NULL;

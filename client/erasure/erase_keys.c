@@ -200,6 +200,35 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
     return claim->key_count + keys->count > KHO_RECEIPT_KEYS_MAX ? -E2BIG : 0;
 }
 
+/* --- Confirming ------------------------------------------------------------------------------- */
+
+static bool replica_has_signed(const struct receipt *receipt, const struct kho_receipt_key *entry)
+{
+    struct key_hash hash;
+    uint32_t partition = key_locate(&receipt->claim.scheme, entry->key, entry->key_len, &hash);
+    uint32_t replicas = collection_replicas(receipt);
+    for (uint32_t i = 0; i < receipt->map.node_count; i++) {
+        struct map_node node;
+        if (!map_is_replica_in_any_placement(&receipt->map, partition, replicas, i))
+            continue;
+        map_node(&receipt->map, i, &node);
+        if (receipt_is_present(receipt_slots(receipt, i)[partition % node.shards].boundary))
+            return true;
+    }
+    return false;
+}
+
+void erasure_discard_unconfirmed(struct receipt *receipt)
+{
+    bool confirmed = true;
+    for (uint32_t i = 0; i < receipt->claim.key_count && confirmed; i++)
+        confirmed = replica_has_signed(receipt, &receipt->claim.keys[i]);
+    for (uint32_t i = 0; i < receipt->slot_count && !confirmed; i++) {
+        memset(receipt->slots[i].boundary, 0, ERASURE_STATEMENT_SIZE);
+        memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
+    }
+}
+
 /* --- Deleting --------------------------------------------------------------------------------- */
 
 /* Sets the version that every replica must have. Nodes compare ballots, and the origin of a

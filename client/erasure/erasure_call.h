@@ -85,6 +85,10 @@ void erasure_list_continue(struct erasure_shard *shard);
  * too few replicas of some group have responded. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
 
+/* Removes all statements unless a replica of every key has signed its boundary. The other shards
+ * sign without checking that key. */
+void erasure_discard_unconfirmed(struct receipt *receipt);
+
 /* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be
  * deleted, or an error. */
 int erasure_delete(struct client *client, struct erasure_call *call, struct kho_now now);

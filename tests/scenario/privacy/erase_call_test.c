@@ -192,20 +192,90 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
 }
 
 /* Anybody can write a receipt without statements, and put it where an admin checks receipts. */
-static void a_receipt_without_statements_deletes_nothing(void **state)
+/* Erases a group, and returns the decoded receipt, whose claim the caller edits for forge(). */
+static struct receipt *receipt_to_edit(void)
 {
-    struct receipt *real, *forged;
-    (void)state;
+    struct receipt *real;
     begin(true, 3);
     assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
     assert_int_equal(receipt_decode(NULL, receipt->bytes, receipt->len, &real), 0);
-    real->claim.groups = &(struct kho_receipt_key){.key = "421", .key_len = 3};
-    real->claim.time_ms += 1000;
-    assert_int_equal(receipt_create(NULL, &real->claim, &real->map, &forged), 0);
-    free(real);
+    return real;
+}
+
+/* Replaces the latest receipt with one that has the edited claim and no statements. */
+static void forge(struct receipt *edited)
+{
+    struct receipt *forged;
+    assert_int_equal(receipt_create(NULL, &edited->claim, &edited->map, &forged), 0);
+    free(edited);
     free(receipt);
     receipt = &forged->view;
+}
+
+static void a_receipt_without_statements_deletes_nothing(void **state)
+{
+    struct receipt *edited = receipt_to_edit();
+    (void)state;
+    edited->claim.groups = &(struct kho_receipt_key){.key = "421", .key_len = 3};
+    edited->claim.time_ms += 1000;
+    forge(edited);
     assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
+    end();
+}
+
+static void a_forged_time_does_not_reach_later_records(void **state)
+{
+    struct receipt *edited = receipt_to_edit();
+    (void)state;
+    edited->claim.groups = &(struct kho_receipt_key){.key = "7", .key_len = 1};
+    edited->claim.key_count = 0;
+    edited->claim.time_ms += 3600000;
+    forge(edited);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(advance(s->client, 0), 0);
+    bring_back(2);
+    story_put(s, "7/name", "Chi");
+    complete();
+    story_expect(s, "7/name", "Chi");
+    end();
+}
+
+static void a_forged_collection_is_not_signed(void **state)
+{
+    (void)state;
+    for (int renamed = 0; renamed < 2; renamed++) {
+        struct receipt *edited = receipt_to_edit();
+        if (renamed)
+            edited->claim.name[0] = 'x';
+        else
+            edited->claim.scheme.collection = 9999;
+        forge(edited);
+        assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
+        end();
+    }
+}
+
+/* The shards that do not have the key would sign, and a mirror would then trust the receipt. */
+static void a_forged_key_is_not_signed(void **state)
+{
+    struct receipt *edited = receipt_to_edit();
+    struct kho_receipt_key live = {.key = "421/name", .key_len = 8};
+    (void)state;
+    live.version = edited->claim.keys[0].version;
+    edited->claim.keys = &live;
+    edited->claim.key_count = 1;
+    forge(edited);
+    assert_int_equal(advance(s->client, 0), 0);
+    for (size_t i = 0; i < receipt->node_count; i++)
+        assert_int_equal(receipt->nodes[i].time_ms, 0);
+    end();
+}
+
+static void a_true_receipt_without_statements_completes(void **state)
+{
+    (void)state;
+    forge(receipt_to_edit());
+    complete();
     end();
 }
 
@@ -369,6 +439,10 @@ int main(void)
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
+        cmocka_unit_test(a_forged_time_does_not_reach_later_records),
+        cmocka_unit_test(a_forged_collection_is_not_signed),
+        cmocka_unit_test(a_forged_key_is_not_signed),
+        cmocka_unit_test(a_true_receipt_without_statements_completes),
         cmocka_unit_test(a_rebalance_and_a_lost_directory_reopen_the_work),
         cmocka_unit_test(a_drained_node_is_erased_alone),
         cmocka_unit_test(a_refused_erasure_deletes_nothing),
