@@ -53,7 +53,7 @@ const char *collector_strerror(int status)
     if (status == KHO_EUNAVAILABLE)
         return "the node is unreachable; check 'kho status'";
     if (status == KHO_EDAMAGED)
-        return "the node cannot read the end of its audit log; check its disk";
+        return "the node cannot write or read the end of its audit log; check its disk";
     return kho_strerror(status);
 }
 
@@ -197,6 +197,8 @@ static void source_advanced(struct source *source, const struct kho_audit_result
         source->goal = result->next;
         source->goal_ms = source->asked_ms - AUDIT_WINDOW_MS;
     }
+    /* A crash may have lost blocks that were not written yet. The next block shows that gap. */
+    source->goal = kho_min(source->goal, result->next);
     source->due_s = seconds_now() + (progressed && source->cursor < result->next ? 0 : POLL_S);
     /* A block that was skipped is a gap only once a later one is in the archive. */
     if (chain->sequence + 1 >= source->goal && !source->rewound) {
@@ -302,7 +304,9 @@ int collector_finish(struct collector *collector)
     for (uint32_t i = 0; i < collector->source_count && collector->error == 0; i++) {
         struct source *source = collector->sources[i];
         const struct chain *chain = chain_of(source);
-        if (!source->in_flight && source->error == 0 && !chain->departed &&
+        /* A shard whose disk is full needs the acknowledgement most. */
+        bool responds = source->error == 0 || source->error == KHO_EDAMAGED;
+        if (!source->in_flight && responds && !chain->departed &&
             source->acknowledged != chain->committed)
             source_ask(source);
     }

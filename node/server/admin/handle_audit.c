@@ -7,7 +7,9 @@
  * auditor can keep another one from reading. For the same reason, an auditor may have only one
  * request in flight.
  *
- * An unreadable block ends the response too. It is an error only if it is the first. */
+ * If the disk fails, the response's `next` still counts the blocks that could not be written, so
+ * that the auditor does not take its copy for complete. An unreadable block ends the response too.
+ * It is an error only if it is the first. */
 #include "node/server/admin/handle_audit.h"
 
 #include "node/audit/audit_log.h"
@@ -87,7 +89,7 @@ enum job_result handle_audit_run(struct request *request)
     server->auditing.reading = request;
     if (request->page_bytes == 0) {
         request->after = audit_log_oldest(log, request->sequence);
-        request->mark = audit_log_next(log);
+        request->mark = kho_max(request->mark, audit_log_next(log));
         if (request->sequence == 0)
             return audit_finish(request, 0);
         request->sequence = kho_max(request->sequence, request->after);

@@ -449,6 +449,9 @@ static void a_full_disk_serves_nothing_audited(void **state)
     assert_int_equal(read_ann(t, &t->admin), KHO_EAUDIT);
     story_expect(t->s, "ann/address", "secret");
     assert_int_equal(LOGGED(t, READ, .name = "tax"), 0);
+    /* The auditor learns that it lacks a block. */
+    struct message m = audit_of(0, 0);
+    assert_true(kho_load64(ask(&t->auditor, &m).body + 8) > t->chain.next);
     faults->space_max = space;
     story_run_ms(t->s, 2100);
     assert_int_equal(LOGGED(t, READ, .name = "tax"), 1);
