@@ -148,10 +148,14 @@ static bool changes_list_batch(struct server *server, struct request *request)
     uint32_t count = (uint32_t)kho_min(changes.count, cursor->limit - request->page_entries);
     changes_write(request, changes.entries, count);
     server->work_units_left -= (uint32_t)kho_min(server->work_units_left, count);
-    if (count < changes.count)
-        cursor->fingerprint = changes.entries[count].fingerprint;
-    else if (changes.more)
+    if (count < changes.count) {
+        /* The fingerprint of the next entry would reveal a change that is not audited (R13). */
+        KHO_ASSERT(count > 0);
+        cursor->fingerprint = changes.entries[count - 1].fingerprint;
+        cursor->fingerprint.high += ++cursor->fingerprint.low == 0;
+    } else if (changes.more) {
         cursor->fingerprint = changes.next;
+    }
     return count < changes.count || changes.more;
 }
 

@@ -253,7 +253,7 @@ static bool list_group_write(struct request *request, const struct store_read *r
 }
 
 /* Looks up the next STORE_LOOKUP_BATCH entries at the cursor, and writes them until one is not
- * cached or does not fit. The cursor is left at that entry. Returns false if not even the first
+ * cached or does not fit. That entry is then the next one. Returns false if not even the first
  * entry could be written; the caller must then read it through a slot. */
 static bool list_write_cached(struct request *request)
 {
@@ -278,9 +278,13 @@ static bool list_write_cached(struct request *request)
     for (uint32_t remaining = done; remaining != 0; remaining &= remaining - 1)
         store_read_end(server->store, &reads[__builtin_ctz(remaining)]);
     request->query = cursor;
-    if (written < count) {
-        request->query.partition_from = entries[written].partition;
-        request->query.fingerprint = entries[written].fingerprint;
+    /* If the page ends here, its cursor must not reveal an entry that is not audited (R13). */
+    if (written > 0 && written < count) {
+        list_cursor_after(&entries[written - 1], &request->query.partition_from,
+                          &request->query.fingerprint);
+    } else if (written < count) {
+        request->query.partition_from = entries[0].partition;
+        request->query.fingerprint = entries[0].fingerprint;
     }
     return written > 0 || count == 0;
 }

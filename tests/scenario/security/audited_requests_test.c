@@ -331,6 +331,29 @@ static void listings_are_logged(void **state)
     scene_end(t);
 }
 
+/* The range that is logged ends before the cursor, so the cursor must not be the fingerprint of the
+ * next key. That would show that the key exists. */
+static void a_cursor_does_not_reveal_the_next_key(void **state)
+{
+    static const char *const keys[] = {"ann/address", "ann/name"};
+    struct scene *t = scene_begin();
+    struct message m = list_of(t->s, RECORDS, KHO_LIST_RECORDS);
+    struct wire_list_header page;
+    (void)state;
+    story_put(t->s, "ann/name", "Ann");
+    story_flush(t->s);
+    assert_int_equal(ask(&t->tax, &m).header.count, 2); /* which fills the cache */
+    kho_store32(m.body + 24, 1);
+    struct reply reply = ask(&t->tax, &m);
+    assert_int_equal(reply.header.count, 1);
+    wire_list_header_decode(reply.body, &page);
+    const struct audit_key cursor = {.partition = (uint16_t)page.next_partition,
+                                     .fingerprint = page.next_fingerprint};
+    for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
+        assert_int_not_equal(key_compare(cursor, locate(t->s, RECORDS, keys[i])), 0);
+    scene_end(t);
+}
+
 /* An admin leaves a trace of each map and of each request that changes something, and cannot read
  * the log. */
 static void an_admin_is_audited(void **state)
@@ -530,6 +553,7 @@ int main(void)
         cmocka_unit_test(a_tombstone_in_a_damaged_partition_is_logged_as_absent),
         cmocka_unit_test(writes_are_logged),
         cmocka_unit_test(listings_are_logged),
+        cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
         cmocka_unit_test(an_admin_is_audited),
         cmocka_unit_test(a_full_log_serves_nothing_audited),
         cmocka_unit_test(a_full_disk_serves_nothing_audited),

@@ -73,6 +73,9 @@ static void test_pages(void **state)
             for (uint32_t i = 0; i < page.count; before = page.entries[i++], listed++) {
                 const struct wire_list_entry *entry = &page.entries[i];
                 assert_true(entry->version.counter > request.after);
+                /* The cursor of the previous page has not revealed this entry. */
+                assert_true(
+                    key_fingerprint_compare(entry->fingerprint, request.range.fingerprint) != 0);
                 assert_true(entry->partition > before.partition ||
                             key_fingerprint_compare(entry->fingerprint, before.fingerprint) > 0);
             }
