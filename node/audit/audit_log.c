@@ -25,6 +25,8 @@ enum {
     /* The part of the buffer that requests leave to maps, denials and notes. */
     EVENT_RESERVE_BYTES = 32 << 10,
     EVENT_BYTES_MAX = AUDIT_KEY_BYTES_MAX + AUDIT_EVENT_MAX,
+    SETTING_TEXT_SIZE = 96,
+    SETTING_BYTES_MAX = AUDIT_KEY_BYTES_MAX + SETTING_TEXT_SIZE,
     BLOCK_BUFFER_BYTES = AUDIT_BLOCK_MAX + CRYPTO_DIGEST_SIZE
 };
 
@@ -374,6 +376,49 @@ static void map_entry_add(void *arg, const char *changes)
     audit_log_event(entries->log, AUDIT_ACTION_MAP, entries->signer, 0, text, entries->now);
 }
 
+/* Returns true if a collection's auditing differs from that in the last map that was logged. A
+ * collection that this map lacks counts as audited. */
+static bool setting_changed(const struct audit_log *log, const struct map_collection *collection)
+{
+    struct map_collection before = {0};
+    int index = map_collection_by_id(&log->map, collection->id);
+    if (index >= 0)
+        map_collection(&log->map, (uint32_t)index, &before);
+    return before.unaudited != collection->unaudited;
+}
+
+/* Returns the most that logging a map can add to the buffer. */
+static uint32_t map_log_bytes(const struct audit_log *log, const struct map *map)
+{
+    uint32_t bytes = EVENT_BYTES_MAX;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        bytes += setting_changed(log, &collection) ? SETTING_BYTES_MAX : 0;
+    }
+    return bytes;
+}
+
+/* Each change gets a note with its collection's id, which a search for accesses shows. Without a
+ * previous map, it is unknown who has made the change, and when. */
+static void settings_log(struct audit_log *log, const struct map *map,
+                         const struct audit_client *signer, struct kho_now now)
+{
+    bool compared = log->map.bytes != NULL;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        char text[SETTING_TEXT_SIZE];
+        map_collection(map, i, &collection);
+        if (!setting_changed(log, &collection))
+            continue;
+        snprintf(text, sizeof text, "auditing of '%s' %s %s", collection.name,
+                 compared ? "was turned" : "is", collection.unaudited ? "off" : "on");
+        audit_buffer_add_event(&log->buffer, AUDIT_ACTION_NOTE, compared ? signer : NULL,
+                               collection.id, text, now);
+        log->entries++;
+    }
+}
+
 static void map_log(struct audit_log *log, const struct map *map, struct kho_now now)
 {
     struct principal signer = {0};
@@ -383,6 +428,7 @@ static void map_log(struct audit_log *log, const struct map *map, struct kho_now
     memcpy(client.fingerprint, signer.fingerprint, sizeof client.fingerprint);
     struct map_entries entries = {
         .log = log, .map = map, .signer = known ? &client : NULL, .now = now};
+    settings_log(log, map, entries.signer, now); /* first, because the rest may fill the buffer */
     map_changes_describe_all(log->map.bytes != NULL ? &log->map : NULL, map, map_entry_add,
                              &entries);
 }
@@ -404,7 +450,8 @@ void audit_log_apply_map(struct audit_log *log, const struct map *map, struct kh
 {
     if (log->phase == AUDIT_IDLE)
         activate(log, now);
-    if (log->phase != AUDIT_RUNNING || !audit_buffer_has_room(&log->buffer, EVENT_BYTES_MAX))
+    if (log->phase != AUDIT_RUNNING ||
+        !audit_buffer_has_room(&log->buffer, map_log_bytes(log, map)))
         return;
     map_log(log, map, now);
     map_keep(log, map);

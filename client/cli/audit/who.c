@@ -120,12 +120,21 @@ static json_t *access_json(const struct search *search, const struct access *acc
     return json;
 }
 
-static void result_print_json(const struct search *search)
+static json_t *accesses_json(const struct search *search, const struct access *all, size_t count)
 {
     json_t *list = exit_if_null(json_array());
-    for (size_t i = 0; i < search->access_count; i++)
-        json_array_append_new(list, access_json(search, &search->accesses[i]));
+    for (size_t i = 0; i < count; i++)
+        json_array_append_new(list, access_json(search, &all[i]));
+    return list;
+}
+
+static void result_print_json(const struct search *search)
+{
+    json_t *list = accesses_json(search, search->accesses, search->access_count);
     json_t *json = exit_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
+    if (!search->events)
+        json_object_set_new(json, "notes",
+                            accesses_json(search, search->notes, search->note_count));
     coverage_json(json, &search->head, search->gaps, search->gap_count);
     print_json_result(json, true);
 }
@@ -200,6 +209,10 @@ static void result_print(const struct search *search, bool group)
         event_print(search, &search->accesses[i]);
     putchar('\n');
     coverage_print(&search->head, search->gaps, search->gap_count, GAPS_SHOWN_MAX);
+    if (search->note_count > 0)
+        puts("\nAccesses are missing for as long as the collection's auditing was off:");
+    for (size_t i = 0; i < search->note_count; i++)
+        event_print(search, &search->notes[i]);
 }
 
 /* --- The commands ----------------------------------------------------------------------------- */

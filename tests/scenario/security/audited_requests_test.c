@@ -402,6 +402,20 @@ static void unaudit_other(struct scene *t)
     story_run_ms(t->s, 100);
 }
 
+/* The log names the collection, so that a search can say that accesses to it may be missing. */
+static void turning_auditing_off_is_noted(void **state)
+{
+    struct scene *t = scene_begin();
+    const char *admin = t->s->cluster->admin.crypto.self.name;
+    (void)state;
+    unaudit_other(t);
+    assert_int_equal(LOGGED(t, NOTE, .collection = OTHER, .name = admin, .text = "turned off"), 1);
+    scene_restart(t, node_stop);
+    assert_int_equal(LOGGED(t, NOTE, .collection = OTHER, .text = "is off"), 1);
+    assert_int_equal(LOGGED(t, NOTE, .collection = RECORDS), 0);
+    scene_end(t);
+}
+
 static void expect_only_unaudited(struct scene *t)
 {
     struct message write = {.type = WIRE_WRITE}, list = list_of(t->s, RECORDS, 0);
@@ -555,6 +569,7 @@ int main(void)
         cmocka_unit_test(listings_are_logged),
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
         cmocka_unit_test(an_admin_is_audited),
+        cmocka_unit_test(turning_auditing_off_is_noted),
         cmocka_unit_test(a_full_log_serves_nothing_audited),
         cmocka_unit_test(a_full_disk_serves_nothing_audited),
         cmocka_unit_test(a_hung_disk_does_not_widen_the_window),

@@ -148,6 +148,16 @@ check("probe_denied" not in str(status["warnings"]), "an auditor's status does n
 details = site.kho("status", "--details", "--deadline", "10s").text
 check(re.search(r"^a +- +0 +all ", details, re.M), "a node without a key is unencrypted: " + details)
 
+say("an admin who turns auditing off for a moment appears in the answer")
+for setting in "off", "on":
+    site.kho("collection", "set", "people", "--audit", setting)
+collect()
+notes = who(KEY, "--since", "2100-01-01")["notes"]
+check({(note["service"], note["text"].split()[-1]) for note in notes} == {("lan", "off"), ("lan", "on")},
+      "the notes: %s" % notes)
+check(who(KEY, "--until", "2001-01-01")["notes"] == [], "later changes do not matter")
+check("turned off" in run(KHO, "audit", "who", "audit", "people", KEY).text, "the table has them too")
+
 say("nothing audited is served while the logs are full")
 for node in site.nodes:
     replica = Replica(node, "reader")

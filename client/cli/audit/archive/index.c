@@ -62,6 +62,14 @@ static void scan_range(const struct scan *scan, const struct audit_entry *entry,
     scan->fn(&row, scan->arg);
 }
 
+static void scan_event(const struct scan *scan, const struct audit_entry *entry,
+                       struct index_row row)
+{
+    if (entry->action == AUDIT_ACTION_NOTE)
+        row.owner = index_owner(entry->collection, 0);
+    scan->fn(&row, scan->arg);
+}
+
 static void scan_item(struct scan *scan, const struct item *item, uint32_t offset)
 {
     uint32_t clients[BLOCK_CLIENTS_MAX], client_count = 0;
@@ -87,7 +95,7 @@ static void scan_item(struct scan *scan, const struct item *item, uint32_t offse
         else if (entry.kind == AUDIT_RANGE)
             scan_range(scan, &entry, row);
         else
-            scan->fn(&row, scan->arg);
+            scan_event(scan, &entry, row);
     }
 }
 

@@ -113,12 +113,27 @@ static void candidate_add(struct search *search, const struct index_row *row, si
         (struct candidate){.row = *row, .volume = search->volume, .target = (uint32_t)target};
 }
 
+static bool is_note_on_target(const struct search *search, const struct index_row *row)
+{
+    for (size_t i = 0; i < search->target_count; i++)
+        if (row->owner == index_owner(search->targets[i].collection, 0))
+            return true;
+    return false;
+}
+
+/* A note that auditing was turned off concerns all later times, so it may precede the period. */
+static struct period period_of(const struct search *search, bool events)
+{
+    return events && !search->events ? (struct period){0, search->period.until_ms} : search->period;
+}
+
 static void row_consider(const struct index_row *row, void *arg)
 {
     struct search *search = arg;
     if (!search->wanted[row->bucket])
         return;
-    if (row->bucket > BUCKET_WIDE)
+    if (row->bucket > BUCKET_WIDE &&
+        (row->bucket != BUCKET_EVENTS || search->events || is_note_on_target(search, row)))
         candidate_add(search, row, 0);
     for (size_t i = 0; i < search->target_count; i++)
         if (row_matches(row, &search->targets[i]))
@@ -137,7 +152,8 @@ static bool index_select(struct search *search, size_t volume_len)
     bool usable = index_open(index, search->volume, &indexed_len, &period);
     search->damaged_volumes += usable && indexed_len != volume_len;
     for (uint16_t bucket = 0; usable && bucket < INDEX_BUCKETS; bucket++)
-        if (search->wanted[bucket] && periods_overlap(period, search->period))
+        if (search->wanted[bucket] &&
+            periods_overlap(period, period_of(search, bucket == BUCKET_EVENTS)))
             usable = index_lookup(index, bucket, row_consider, search);
     if (!usable)
         search->candidate_count = before;
@@ -383,17 +399,32 @@ static void entries_filter(struct search *search)
             key_fingerprint_compare(entry.fingerprint, previous.fingerprint) == 0)
             entry.uncertain = false;
         if (entry.place != previous.place &&
-            periods_overlap((struct period){entry.time_ms, entry.time_ms}, search->period))
+            periods_overlap((struct period){entry.time_ms, entry.time_ms},
+                            period_of(search, entry.kind == AUDIT_EVENT)))
             all[kept++] = entry;
         previous = entry;
     }
     search->access_count = kept;
 }
 
+static void notes_separate(struct search *search)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < search->access_count; i++) {
+        const struct access access = search->accesses[i];
+        if (access.kind != AUDIT_EVENT) {
+            search->accesses[kept++] = access;
+            continue;
+        }
+        search->notes = array_extend(search->notes, search->note_count, sizeof access);
+        search->notes[search->note_count++] = access;
+    }
+    search->access_count = kept;
+}
+
 void search_run(struct search *search)
 {
-    search->wanted[BUCKET_GAPS] = true;
-    search->wanted[BUCKET_EVENTS] = search->events;
+    search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = true;
     for (search->volume = search->head.first_volume;
          search->volume <= search->head.volume && search->damaged_volumes < DAMAGED_VOLUMES_MAX;
          search->volume++)
@@ -402,6 +433,8 @@ void search_run(struct search *search)
     candidates_read(search);
     entries_filter(search);
     search->access_count = accesses_merge(search->accesses, search->access_count);
+    if (!search->events)
+        notes_separate(search);
 }
 
 void search_fini(struct search *search)
@@ -409,6 +442,7 @@ void search_fini(struct search *search)
     checkpoint_fini(&search->head);
     maps_fini(&search->maps);
     free(search->accesses);
+    free(search->notes);
     free(search->gaps);
     free(search->targets);
     free(search->candidates);

@@ -16,6 +16,9 @@ struct search {
     struct checkpoint head;
     struct access *accesses; /* merged, and sorted by time */
     size_t access_count;
+    /* The events that turned the collection's auditing off or on, up to the end of the period. */
+    struct access *notes;
+    size_t note_count;
     struct gap *gaps; /* those that overlap the period */
     size_t gap_count;
     uint32_t damaged_volumes; /* missing or not fully readable, so entries may be missing */
