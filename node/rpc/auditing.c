@@ -88,7 +88,9 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
         return true;
     if (KHO_MUTATION(audit_fails_open))
         return false;
-    if (role == KHO_ROLE_ADMIN || role == KHO_ROLE_AUDITOR || KHO_MUTATION(audit_no_reserve))
+    /* An auditor uses space only for keys that it was denied, and then loses the reserve. */
+    if (role == KHO_ROLE_ADMIN || (role == KHO_ROLE_AUDITOR && account->audit_bytes == 0) ||
+        KHO_MUTATION(audit_no_reserve))
         return space == 0;
     return space <= reserve ||
            (account->audit_bytes / SHARE_FACTOR > space - reserve && !KHO_MUTATION(audit_unfair));

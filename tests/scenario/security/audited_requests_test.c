@@ -470,6 +470,18 @@ static void a_full_log_serves_nothing_audited(void **state)
     scene_end(t);
 }
 
+/* The denied keys of an auditor are logged too, so it could otherwise lock out everybody. */
+static void an_auditor_cannot_fill_the_log(void **state)
+{
+    struct scene *t = scene_begin();
+    (void)state;
+    limit_log(t);
+    flood(t, &t->auditor);
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    assert_int_equal(LOGGED(t, READ, .name = "tax"), 1);
+    scene_end(t);
+}
+
 /* On a full disk, a node refuses audited requests, and the other replicas serve the client. The
  * entries that were waiting are written once there is space. */
 static void a_full_disk_serves_nothing_audited(void **state)
@@ -571,6 +583,7 @@ int main(void)
         cmocka_unit_test(an_admin_is_audited),
         cmocka_unit_test(turning_auditing_off_is_noted),
         cmocka_unit_test(a_full_log_serves_nothing_audited),
+        cmocka_unit_test(an_auditor_cannot_fill_the_log),
         cmocka_unit_test(a_full_disk_serves_nothing_audited),
         cmocka_unit_test(a_hung_disk_does_not_widen_the_window),
         cmocka_unit_test(a_crash_leaves_a_declared_gap),
