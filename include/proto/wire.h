@@ -298,9 +298,9 @@
  * is the first block that the shard still has, and `next` the first that is not durable yet. If
  * later blocks were freed before earlier ones, `oldest` starts the consecutive blocks that include
  * or follow `first`, and the response ends with them. The shard responds once the entries from
- * before the request are durable, unless its disk fails. The status is KHO_EBUSY if the auditor has
- * another AUDIT request in flight, and KHO_EUNSIGNED unless the map is signed. It is KHO_EDAMAGED
- * if the first block to return cannot be read; the client may then ask for the following one.
+ * before the request are durable. If its disk fails, `next` is past their blocks. The status is
+ * KHO_EBUSY if the auditor has another AUDIT request in flight, KHO_EUNSIGNED unless the map is
+ * signed, and KHO_EDAMAGED if the first block cannot be read; the client may then ask for the next.
  *   request   { first 8, acknowledged 8 }, count 1
  *   response  each frame has { oldest 8, next 8 }, then { block } x count
  *

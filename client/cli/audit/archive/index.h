@@ -23,7 +23,7 @@
  *     0   4 key          For a key: the low half of its fingerprint's `high`. For a range: its
  *                        first and last position, with the first in the high half. A position is a
  *                        partition in BUCKET_WIDE, and else the first 16 bits of a fingerprint
- *     4   4 owner        the group or the collection of the entry; see index_owner()
+ *     4   4 owner        index_owner() of the entry, or 0 for an event that is not a note
  *     8   8 place        bits 0 to 25: the item's offset in the volume
  *                        bits 26 to 43: the entry's offset in the block, or 0 in BUCKET_GAPS
  *                        bits 44 to 61: the offset of its CLIENT entry, or 0 if it has none
