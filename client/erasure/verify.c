@@ -40,7 +40,9 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
     if (!kho_id_is_zero(&claim->node))
         return receipt_check_drained(map, &claim->node) == 0;
     struct key_scheme scheme = map_key_scheme(map, claim->scheme.collection);
-    return map_collection_by_id(map, scheme.collection) < 0 || KHO_MUTATION(receipt_scheme) ||
+    if (map_collection_by_id(map, scheme.collection) < 0)
+        return scheme.collection < map->epoch; /* an id is the epoch of its creation */
+    return KHO_MUTATION(receipt_scheme) ||
            (scheme.separator == claim->scheme.separator && scheme.grouped == claim->scheme.grouped);
 }
 
@@ -90,8 +92,10 @@ int receipt_check_statement(const struct crypto *crypto, const struct receipt *r
                CRYPTO_DIGEST_SIZE) != 0 &&
         !KHO_MUTATION(receipt_subject))
         return refuse("a statement was made for other keys or for another receipt", ret_reason);
-    if (progress && (statement.epoch != map->epoch || statement.map_hash != map->hash) &&
-        !KHO_MUTATION(receipt_epoch))
+    /* In a map from before the boundary, the collection could be missing or have another name. */
+    bool fits_map = progress ? statement.epoch == map->epoch && statement.map_hash == map->hash
+                             : statement.epoch <= map->epoch;
+    if (!fits_map && !KHO_MUTATION(receipt_epoch))
         return refuse("a statement was made under another cluster map", ret_reason);
     return 0;
 }

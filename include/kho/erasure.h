@@ -86,7 +86,9 @@ struct kho_receipt {
     enum kho_receipt_state state;
     uint8_t id[16]; /* random; it stays the same when the receipt is advanced */
     uint8_t cluster[16];
-    const char *collection;   /* its name at the time of the erasure; empty for a drained node */
+    /* The name that the requester of the erasure gave; empty for a drained node. Nobody has checked
+     * it, so identify the collection by `current_name` or `collection_id`. */
+    const char *collection;
     const char *current_name; /* its name in the receipt's map; empty if it has been dropped */
     uint32_t collection_id;
     int separator; /* as in struct kho_collection_info */

@@ -22,6 +22,7 @@ struct erase {
     const char *collection, *directory;
     struct kho_item *items; /* each owns its key */
     size_t count, capacity;
+    uint64_t dropped_id; /* of --dropped, or UINT64_MAX */
     struct connection *connection;
     struct receipt_report report;
 };
@@ -244,6 +245,25 @@ static void add_receipt_keys(struct erase *erase, const struct kho_receipt *rece
     }
 }
 
+/* Only a name in the receipt's map has an admin's signature. The name of a dropped collection is
+ * whatever the client that requested the erasure has written, so the user must confirm its id. */
+static bool is_of_source(const struct erase *erase, const struct receipt_file *file,
+                         const char *source)
+{
+    const struct kho_receipt *receipt = file->receipt;
+    if (receipt->current_name[0] != '\0')
+        return strcmp(receipt->current_name, source) == 0;
+    if (strcmp(receipt->collection, source) != 0)
+        return false;
+    if (receipt->collection_id == erase->dropped_id)
+        return true;
+    report_message("warning: %s is skipped, because its collection has been dropped, and nothing "
+                   "proves that it was named '%s'; if that collection had the id %u, add "
+                   "--dropped %u",
+                   file->path, source, receipt->collection_id, receipt->collection_id);
+    return false;
+}
+
 static int erase_from_receipts(struct erase *erase, const struct receipt_files *files)
 {
     const char *source =
@@ -254,12 +274,8 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     size_t used = 0;
     for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
         const struct kho_receipt *receipt = files->files[i].receipt;
-        /* Only the name in the map has an admin's signature. If the map lacks the collection, the
-         * name comes from the claim, which the client that requested the erasure has written. */
-        const char *name =
-            receipt->current_name[0] != '\0' ? receipt->current_name : receipt->collection;
-        if (strcmp(name, source) != 0 ||
-            (receipt->collection_id == target.id && memcmp(receipt->cluster, cluster, 16) == 0))
+        if ((receipt->collection_id == target.id && memcmp(receipt->cluster, cluster, 16) == 0) ||
+            !is_of_source(erase, &files->files[i], source))
             continue;
         used++;
         add_receipt_keys(erase, receipt, target.mode);
@@ -327,11 +343,15 @@ static int erase_connected(struct erase *erase, const struct receipt_files *file
 
 static int erase_run(const struct args *args)
 {
-    struct erase erase = {
-        .args = args, .collection = args->words[0], .directory = args_text(args, "receipt")};
+    struct erase erase = {.args = args,
+                          .collection = args->words[0],
+                          .directory = args_text(args, "receipt"),
+                          .dropped_id = UINT64_MAX};
     struct receipt_files files = {0};
     if (erase.directory == NULL)
         return report_error(CLI_EUSAGE, "name the directory for the receipt with --receipt DIR");
+    if (!args_number(args, "dropped", 1, UINT32_MAX, &erase.dropped_id))
+        return EXIT_USAGE;
     int code = args_flag(args, "from-receipt") ? load_receipts(args, &files) : add_keys(&erase);
     if (code == EXIT_OK)
         erase.connection = connection_open(args, &code);
@@ -351,6 +371,7 @@ static const struct option_spec erase_options[] = {
     {"now", NULL, "Start the nodes' rewrites at once, instead of within a day (admins only)."},
     {"from-receipt", "DIR", "Erase the keys of these receipts in a mirror or a restored copy."},
     {"source", "NAME", "With --from-receipt: the original collection (default: COLLECTION)."},
+    {"dropped", "ID", "With --from-receipt: confirm the id of the original, if it was dropped."},
     RECEIPT_CA_OPTION,
     {"escaped", NULL, "In keys, %XX stands for one byte."},
     {"literal", NULL, "A key in the form of a UUID is only that text."},

@@ -114,11 +114,13 @@ static void print_subject(const struct kho_receipt *receipt)
         printf(" of %zu group%s", receipt->group_count, plural(receipt->group_count));
     if (receipt->parts > 1)
         printf(" (part %u of %u)", receipt->part + 1u, receipt->parts);
-    printf(" in '%s'", receipt->collection);
-    if (receipt->current_name[0] == '\0')
-        printf(" (since dropped)");
-    else if (strcmp(receipt->current_name, receipt->collection) != 0)
-        printf(" (now '%s')", receipt->current_name);
+    if (receipt->current_name[0] != '\0')
+        printf(" in '%s'", receipt->current_name);
+    else
+        printf(" in the dropped collection with the id %u", receipt->collection_id);
+    if (strcmp(receipt->current_name, receipt->collection) != 0)
+        printf("\n  claimed:  that it was named '%s'; this cannot be verified",
+               receipt->collection);
     printf("\n  covers:   what was written before %s\n", receipt_time(receipt->before_ms, &time));
     if (superseded > 0)
         printf("  kept:     a newer record of %zu key%s\n", superseded, plural(superseded));
@@ -193,15 +195,17 @@ static void add_keys_json(json_t *json, const struct kho_receipt *receipt)
 
 static json_t *receipt_json(const char *path, const struct kho_receipt *receipt, bool show_keys)
 {
+    const char *name = receipt->current_name[0] != '\0' ? receipt->current_name : NULL;
     json_t *json = exit_if_null(json_pack(
-        "{s:o, s:s, s:o, s:o, s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:i, s:i, s:I, s:s, s:o}", "file",
-        message_json(path), "state", state_name(receipt), "id", id_json(receipt->id), "cluster",
-        id_json(receipt->cluster), "collection", receipt->collection, "current_name",
-        receipt->current_name, "time_ms", (json_int_t)receipt->time_ms, "before_ms",
-        (json_int_t)receipt->before_ms, "key_count", (json_int_t)receipt->key_count, "kept_count",
-        (json_int_t)count_superseded(receipt), "group_count", (json_int_t)receipt->group_count,
-        "part", receipt->part + 1, "parts", (int)receipt->parts, "epoch",
-        (json_int_t)receipt->epoch, "signer", receipt->signer, "nodes", nodes_json(receipt)));
+        "{s:o, s:s, s:o, s:o, s:s?, s:I, s:s, s:I, s:I, s:I, s:I, s:I, s:i, s:i, s:I, s:s, s:o}",
+        "file", message_json(path), "state", state_name(receipt), "id", id_json(receipt->id),
+        "cluster", id_json(receipt->cluster), "collection", name, "collection_id",
+        (json_int_t)receipt->collection_id, "claimed_name", receipt->collection, "time_ms",
+        (json_int_t)receipt->time_ms, "before_ms", (json_int_t)receipt->before_ms, "key_count",
+        (json_int_t)receipt->key_count, "kept_count", (json_int_t)count_superseded(receipt),
+        "group_count", (json_int_t)receipt->group_count, "part", receipt->part + 1, "parts",
+        (int)receipt->parts, "epoch", (json_int_t)receipt->epoch, "signer", receipt->signer,
+        "nodes", nodes_json(receipt)));
     if (show_keys)
         add_keys_json(json, receipt);
     return json;

@@ -144,6 +144,29 @@ static void progress_must_be_of_the_maps_epoch(void **state)
     expect_state(real, KHO_RECEIPT_OPEN, KHO_WAIT_LOST_DIRECTORY);
 }
 
+static void postdate_boundary(struct erasure_statement *statement, uint32_t node)
+{
+    statement->epoch += node == 2 && statement->kind == ERASURE_BOUNDARY;
+}
+
+/* An older map could lack the collection, or show a name that it had earlier. */
+static void the_map_must_not_be_older_than_a_boundary(void **state)
+{
+    (void)state;
+    fake.edit = postdate_boundary;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
+/* The nodes sign for any keys of a collection that they do not know. */
+static void a_missing_collection_must_be_older_than_the_map(void **state)
+{
+    (void)state;
+    fake.claim.scheme.collection = (uint32_t)fake.parts.epoch - 1;
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+    fake.claim.scheme.collection++;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
 static void an_unfinished_rewrite_keeps_it_open(void **state)
 {
     (void)state;
@@ -220,6 +243,8 @@ int main(void)
         cmocka_unit_test_setup(statements_do_not_move_to_other_keys, begin),
         cmocka_unit_test_setup(progress_must_follow_all_boundaries, begin),
         cmocka_unit_test_setup(progress_must_be_of_the_maps_epoch, begin),
+        cmocka_unit_test_setup(the_map_must_not_be_older_than_a_boundary, begin),
+        cmocka_unit_test_setup(a_missing_collection_must_be_older_than_the_map, begin),
         cmocka_unit_test_setup(an_unfinished_rewrite_keeps_it_open, begin),
         cmocka_unit_test_setup(a_new_generation_needs_a_new_boundary, begin),
         cmocka_unit_test_setup(one_missing_statement_keeps_it_open, begin),

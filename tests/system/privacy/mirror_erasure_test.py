@@ -72,4 +72,19 @@ check(in_mirror() == {b"marker-d", b"marker-new"}, "only the live records are le
 main.kho("put", "citizens", "2/name", "again")
 mirror()
 check_equal(records(spare, "citizens"), records(main, "citizens"), "the mirror continues")
+
+say("the unverified name of a dropped collection selects nothing, unless its id is confirmed")
+main.kho("collection", "create", "drafts")
+main.kho("erase", "drafts", "3/name", "--receipt", "drafts")
+main.kho("collection", "drop", "drafts", "--yes")
+receipt, = main.kho("receipt", "check", "drafts", "--online", "--json", expect=None).json()["receipts"]
+check((receipt["collection"], receipt["claimed_name"]) == (None, "drafts"), "no name: %s" % receipt)
+text = main.kho("receipt", "check", "drafts", expect=None).text
+check("in 'drafts'" not in text and "cannot be verified" in text, "the name is only a claim: " + text)
+repeat = ("erase", "citizens", "--from-receipt", "drafts", "--source", "drafts", "--ca", "pki/ca.pem",
+          "--receipt", "x")
+check("--dropped" in spare.kho(*repeat, expect=2).text, "the warning names the remedy")
+check("3/name" in records(spare, "citizens"), "nothing was deleted")
+spare.kho(*repeat, "--dropped", str(receipt["collection_id"]))
+check("3/name" not in records(spare, "citizens"), "the confirmed receipt is used")
 done()
