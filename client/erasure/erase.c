@@ -10,8 +10,9 @@
  * starts a new attempt, with the boundaries collected so far. Once the keys are deleted, the result
  * has the receipt, whatever the status is.
  *
- * Anybody can write a receipt without boundaries, and later calls trust one that has a boundary.
- * The call therefore gets such a claim signed only as far as the cluster confirms it. */
+ * Anybody can write a receipt without boundaries, and a compromised node can add its own. A call
+ * trusts a claim only if a majority of the nodes has signed a boundary for it. Otherwise it gets
+ * such a claim signed only as far as the cluster confirms it. */
 #include "client/erasure/erase.h"
 
 #include <proto/map_signature.h>
@@ -140,7 +141,28 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     return status;
 }
 
-/* Limits a claim that no node has signed. A time in the future would make a later call delete new
+/* Returns true if a majority of the nodes of `map` has a boundary in the verified receipt. The
+ * receipt's own map could be an old one, with few nodes or with keys that were stolen since. */
+static bool majority_has_signed(const struct receipt *receipt, const struct map *map)
+{
+    uint32_t signers = 0;
+    for (uint32_t i = 0; i < receipt->map.node_count; i++) {
+        const struct receipt_slot *slots = receipt_slots(receipt, i);
+        struct map_node node, current;
+        bool has_signed = false;
+        map_node(&receipt->map, i, &node);
+        int index = map_node_by_incarnation(map, &node.incarnation);
+        if (index < 0)
+            continue;
+        map_node(map, (uint32_t)index, &current);
+        for (uint32_t shard = 0; shard < node.shards; shard++)
+            has_signed |= receipt_is_present(slots[shard].boundary);
+        signers += has_signed && kho_id_equal(&node.key_id, &current.key_id);
+    }
+    return signers > map->node_count / 2u;
+}
+
+/* Limits a claim that is not authentic. A time in the future would make a later call delete new
  * records, and the nodes sign for any keys of a collection that they do not know. Returns 0 or
  * KHO_ERECEIPT. */
 static int claim_restrict(const struct client *client, struct receipt_claim *claim,
@@ -164,6 +186,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
         return status;
     struct receipt_claim claim = call->receipt->claim;
     call->base.call.done.collection = claim.scheme.collection;
+    call->authentic |= majority_has_signed(call->receipt, &client->map);
     if (claim.group_count > 0)
         key_list_clear(client, &call->keys); /* of an earlier attempt's listing */
     if (!kho_id_is_zero(&claim.node))
@@ -367,7 +390,7 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
         if (record)
             kho_store32(shard_slot(call, shard)->cause, (uint32_t)cause);
     }
-    if (call->started && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
+    if (call->step != ERASE_CONNECT && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
         erasure_discard_unconfirmed(call->receipt);
     erasure_delete_stop(client, call);
     client_release(client, call->shards);
@@ -442,8 +465,6 @@ static int erasure_admit(const struct client *client, struct erasure_call *call)
     call->receipt = call->given;
     call->given = NULL;
     call->started = true;
-    for (uint32_t i = 0; i < call->receipt->slot_count; i++)
-        call->authentic |= receipt_is_present(call->receipt->slots[i].boundary);
     return call->receipt->view.state == KHO_RECEIPT_COMPLETE;
 }
 

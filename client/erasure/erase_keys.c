@@ -202,27 +202,26 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
 
 /* --- Confirming ------------------------------------------------------------------------------- */
 
-static bool replica_has_signed(const struct receipt *receipt, const struct kho_receipt_key *entry)
+static bool replicas_have_signed(const struct receipt *receipt, const struct kho_receipt_key *entry)
 {
     struct key_hash hash;
     uint32_t partition = key_locate(&receipt->claim.scheme, entry->key, entry->key_len, &hash);
-    uint32_t replicas = collection_replicas(receipt);
+    uint32_t replicas = collection_replicas(receipt), signers = 0;
     for (uint32_t i = 0; i < receipt->map.node_count; i++) {
         struct map_node node;
         if (!map_is_replica_in_any_placement(&receipt->map, partition, replicas, i))
             continue;
         map_node(&receipt->map, i, &node);
-        if (receipt_is_present(receipt_slots(receipt, i)[partition % node.shards].boundary))
-            return true;
+        signers += receipt_is_present(receipt_slots(receipt, i)[partition % node.shards].boundary);
     }
-    return false;
+    return signers > replicas / 2;
 }
 
 void erasure_discard_unconfirmed(struct receipt *receipt)
 {
     bool confirmed = true;
     for (uint32_t i = 0; i < receipt->claim.key_count && confirmed; i++)
-        confirmed = replica_has_signed(receipt, &receipt->claim.keys[i]);
+        confirmed = replicas_have_signed(receipt, &receipt->claim.keys[i]);
     for (uint32_t i = 0; i < receipt->slot_count && !confirmed; i++) {
         memset(receipt->slots[i].boundary, 0, ERASURE_STATEMENT_SIZE);
         memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);

@@ -43,8 +43,8 @@ struct erasure_call {
     bool started;
     struct receipt *given; /* the receipt to advance, until it has been verified */
     struct receipt *receipt;
-    /* The receipt's groups come from this call, or a node has signed them for a holder of the
-     * right to erase. Only then may they make this client delete records. */
+    /* The receipt's groups come from this call, or a majority of the nodes has signed them for a
+     * holder of the right to erase. Only then may they make this client delete records. */
     bool authentic;
 
     struct key_list keys;  /* to be deleted, and then added to the receipt */
@@ -85,8 +85,8 @@ void erasure_list_continue(struct erasure_shard *shard);
  * too few replicas of some group have responded. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
 
-/* Removes all statements unless a replica of every key has signed its boundary. The other shards
- * sign without checking that key. */
+/* Removes all statements unless a majority of every key's replicas has signed a boundary. The other
+ * shards sign without checking that key. */
 void erasure_discard_unconfirmed(struct receipt *receipt);
 
 /* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be

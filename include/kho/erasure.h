@@ -130,8 +130,8 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
 /* Asks the nodes for the statements that a receipt lacks, and returns the new receipt. The call may
  * be repeated at any time, and returns a complete receipt unchanged. It never deletes a key of the
  * receipt again. A node that was unreachable may turn out to have more keys of the receipt's
- * groups. The call deletes those that are older than the erasure. `flags` is 0 or KHO_ERASE_NOW,
- * and the bytes are copied.
+ * groups. The call deletes those that are older than the erasure, provided that a majority of the
+ * nodes has signed the receipt. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
  *
  * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
  * call can return KHO_ERECEIPT. The status can be KHO_ERECEIPT, KHO_ECLUSTER (the receipt is from

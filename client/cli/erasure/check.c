@@ -26,7 +26,8 @@ static int report_advance_error(const char *path, int status, bool now)
     else if (status == KHO_EDENIED && now)
         cause = "--now needs an admin's certificate; with the right 'erase', use --online";
     else if (status == KHO_ERECEIPT)
-        cause = "no node has signed it, and the cluster has other keys in its groups, or lacks its "
+        cause = "too few nodes have signed it, and the cluster has other keys in its groups, or "
+                "lacks its "
                 "collection; run 'kho erase' again";
     else if (status == -E2BIG)
         cause = "its groups have more keys than fit into it; run 'kho erase' again";

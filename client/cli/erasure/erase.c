@@ -290,6 +290,17 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     return code;
 }
 
+/* One compromised node can sign a receipt with any keys. */
+static bool majority_has_signed(const struct kho_receipt *receipt)
+{
+    size_t nodes = 0, signers = 0;
+    for (size_t i = 0; i < receipt->node_count; i++) {
+        nodes += receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY;
+        signers += receipt->nodes[i].time_ms != 0;
+    }
+    return signers > nodes / 2;
+}
+
 static int load_receipts(const struct args *args, struct receipt_files *files)
 {
     if (args->word_count > 1 || args_flag(args, "keys") || args_flag(args, "group"))
@@ -303,9 +314,9 @@ static int load_receipts(const struct args *args, struct receipt_files *files)
         if (file->status != 0)
             code = receipt_report_invalid(&(struct receipt_report){0}, file->path, file->status,
                                           file->error);
-        else if (receipt_signed_ms(file->receipt) == 0)
+        else if (file->receipt->key_count > 0 && !majority_has_signed(file->receipt))
             code = report_error(KHO_ERECEIPT,
-                                "no node has signed %s, so anybody could have written it; "
+                                "too few nodes have signed %s, so it may be forged; "
                                 "first run 'kho receipt check --online' against its cluster",
                                 file->path);
     }

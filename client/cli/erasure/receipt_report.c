@@ -49,7 +49,8 @@ static size_t count_superseded(const struct kho_receipt *receipt)
     return count;
 }
 
-uint64_t receipt_signed_ms(const struct kho_receipt *receipt)
+/* Returns the time of the latest statement, or 0 if no shard has signed a boundary. */
+static uint64_t receipt_signed_ms(const struct kho_receipt *receipt)
 {
     uint64_t latest_ms = 0;
     for (size_t i = 0; i < receipt->node_count; i++)

@@ -29,8 +29,6 @@ int receipt_report_invalid(struct receipt_report *report, const char *path, int 
 /* Prints the totals, or sets the JSON result. */
 void receipt_report_fini(struct receipt_report *report);
 
-/* Returns the time of the latest statement, or 0 if no shard has signed a boundary. */
-uint64_t receipt_signed_ms(const struct kho_receipt *receipt);
 /* Returns the file or directory with the CAs that verify receipts, or NULL after printing an
  * error. */
 const char *receipt_ca(const struct args *args);

@@ -1,6 +1,7 @@
 /* A client erases keys and groups, and advances their receipt until it is complete, although nodes
  * are away and the map changes. It never deletes what was written after the erasure. */
 #include "client/erasure/receipt.h"
+#include "client/erasure/verify.h"
 #include "tests/scenario/lib/story.h"
 
 enum { RECORDS = 1, REWRITE_MS = 3000 };
@@ -223,6 +224,41 @@ static void a_receipt_without_statements_deletes_nothing(void **state)
     end();
 }
 
+/* Adds the boundaries of the first node to a forged receipt, as a thief of its key can do. */
+static void sign_with_one_node(void)
+{
+    struct receipt *forged = KHO_CONTAINER_OF(receipt, struct receipt, view);
+    struct fake_crypto stolen;
+    struct map_node node;
+    map_node(&forged->map, 0, &node);
+    fake_crypto_init(&stolen, KHO_ROLE_NODE, node.name, 0);
+    assert_int_equal(receipt_bind(&stolen.crypto, forged), 0);
+    struct erasure_statement statement = {.kind = ERASURE_BOUNDARY,
+                                          .cluster = forged->map.cluster,
+                                          .incarnation = node.incarnation,
+                                          .epoch = forged->map.epoch,
+                                          .time_ms = forged->claim.time_ms};
+    memcpy(statement.subject, forged->boundary_subject, sizeof statement.subject);
+    for (; statement.shard < node.shards; statement.shard++) {
+        uint8_t *to = forged->slots[statement.shard].boundary;
+        assert_int_equal(erasure_statement_sign(&stolen.crypto, &statement, to), 0);
+    }
+    const char *reason;
+    assert_int_equal(receipt_judge(&stolen.crypto, forged, &reason), 0);
+}
+
+static void a_receipt_that_one_node_has_signed_deletes_nothing(void **state)
+{
+    struct receipt *edited = receipt_to_edit();
+    (void)state;
+    edited->claim.groups = &(struct kho_receipt_key){.key = "421", .key_len = 3};
+    edited->claim.time_ms += 1000;
+    forge(edited);
+    sign_with_one_node();
+    assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
+    end();
+}
+
 static void a_forged_time_does_not_reach_later_records(void **state)
 {
     struct receipt *edited = receipt_to_edit();
@@ -265,6 +301,7 @@ static void a_forged_key_is_not_signed(void **state)
     edited->claim.keys = &live;
     edited->claim.key_count = 1;
     forge(edited);
+    sign_with_one_node();
     assert_int_equal(advance(s->client, 0), 0);
     for (size_t i = 0; i < receipt->node_count; i++)
         assert_int_equal(receipt->nodes[i].time_ms, 0);
@@ -439,6 +476,7 @@ int main(void)
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
+        cmocka_unit_test(a_receipt_that_one_node_has_signed_deletes_nothing),
         cmocka_unit_test(a_forged_time_does_not_reach_later_records),
         cmocka_unit_test(a_forged_collection_is_not_signed),
         cmocka_unit_test(a_forged_key_is_not_signed),

@@ -422,6 +422,16 @@ static bool must_complete(const struct eraser *e, const struct receipt_state *st
            (state->node == NULL || (index >= 0 && entry.state == MAP_NODE_DRAINING));
 }
 
+static bool majority_has_signed(const struct kho_receipt *receipt)
+{
+    size_t nodes = 0, signers = 0;
+    for (size_t i = 0; i < receipt->node_count; i++) {
+        nodes += receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY;
+        signers += receipt->nodes[i].time_ms != 0;
+    }
+    return signers > nodes / 2;
+}
+
 /* Does what the receipt asks for, as its owner would. Nobody asks for an immediate rewrite. */
 static void receipt_finish(struct eraser *e, struct receipt_state *state)
 {
@@ -441,6 +451,8 @@ static void receipt_finish(struct eraser *e, struct receipt_state *state)
         }
         receipt_advance(e, state, false);
         status = call_wait(e);
+        if (status == KHO_ERECEIPT && !majority_has_signed(state->receipt))
+            return; /* it may not delete the keys that were found late; its owner erases again */
         for (size_t i = 0; i < state->receipt->node_count; i++) {
             if (state->receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY)
                 continue;

@@ -11,7 +11,7 @@ from guide import blocks
 from harness import BIN, Cluster, Program, check, done, path, say, wait_for
 
 MARKER = re.compile(rb"marker-\w+")
-SLOT = 452  # the statements of one shard in a receipt
+SLOT, PROGRESS = 452, 224  # the statements of one shard in a receipt, and the last of them
 main = Cluster(None, "main", secure=True)
 spare = Cluster(None, "spare", secure=True, encrypt=True)
 decoders = [Decoder(spare.data(name), spare.key_file(name)) for name in spare.names]
@@ -59,11 +59,12 @@ follow("Follow a receipt until it is complete", main, "pki/service/dpo")
 check("001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown")
 check(in_mirror() == {b"marker-" + x for x in b"a b c d new".split()}, "the mirror's disks have all")
 
-say("a receipt whose statements were removed could have any keys, and erases nothing")
+say("a receipt that only one node has signed could have any keys, and erases nothing")
 with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("forged"), "wb") as forged:
-    forged.write(file.read()[:-len(main.names) * SLOT] + bytes(len(main.names) * SLOT))
+    original, others = file.read(), len(main.names) - 1
+    forged.write(original[:-others * SLOT - PROGRESS] + bytes(others * SLOT + PROGRESS))
 refused(spare.kho("erase", "citizens", "--from-receipt", "forged", "--ca", "pki/ca.pem", "--receipt", "x",
-                  "--json", expect=5), "ERECEIPT", "no node has signed")
+                  "--json", expect=5), "ERECEIPT", "too few nodes have signed")
 
 say("one command erases both in the target")
 check("a newer record of 1 key" in follow("Erase in a mirror", spare, spare.admin).text, "one is kept")
