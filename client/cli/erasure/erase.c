@@ -47,19 +47,39 @@ static void clear_items(struct erase *erase)
         free((void *)erase->items[--erase->count].key);
 }
 
-/* A UUID may name a text key or a key of 16 bytes. An erasure must miss neither, so both are
- * added. */
+/* A UUID is added as text here. add_binary_uuids() adds its other meaning. */
 static int add_key(struct erase *erase, const char *text)
 {
     struct input key;
     int code = input_key(erase->args, text, &key);
     if (code != EXIT_OK)
         return code;
-    add_item(erase, key.bytes, key.len);
-    if (key.owned != NULL && !args_flag(erase->args, "escaped"))
+    if (args_flag(erase->args, "escaped"))
+        add_item(erase, key.bytes, key.len);
+    else
         add_item(erase, text, strlen(text));
     input_fini(&key);
     return EXIT_OK;
+}
+
+/* A UUID may name a text key or a key of 16 bytes, and an erasure must miss neither. `separator` is
+ * -1 unless groups are erased. If the 16 bytes contain it, they would select an unrelated group. */
+static void add_binary_uuids(struct erase *erase, int separator)
+{
+    if (args_flag(erase->args, "literal") || args_flag(erase->args, "escaped"))
+        return;
+    for (size_t i = 0, count = erase->count; i < count; i++) {
+        char *text = exit_if_null(strndup(erase->items[i].key, erase->items[i].key_len));
+        uint8_t uuid[UUID_SIZE];
+        bool is_uuid = uuid_parse(text, uuid);
+        if (is_uuid && separator >= 0 && memchr(uuid, separator, sizeof uuid) != NULL)
+            report_message("%s is erased only as text, because its 16 bytes contain the separator "
+                           "and so are not a group",
+                           text);
+        else if (is_uuid)
+            add_item(erase, uuid, sizeof uuid);
+        free(text);
+    }
 }
 
 static int add_key_file(struct erase *erase, const char *path)
@@ -225,6 +245,7 @@ static int erase_given_keys(struct erase *erase)
     if (collection.id != 0 && !groups && has_groups &&
         memchr(first->key, collection.separator, first->key_len) == NULL)
         report_message("only the given keys are erased; add --group to erase their groups too");
+    add_binary_uuids(erase, groups ? collection.separator : -1);
     return erase_items(erase);
 }
 

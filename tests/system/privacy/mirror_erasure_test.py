@@ -88,4 +88,10 @@ check("--dropped" in spare.kho(*repeat, expect=2).text, "the warning names the r
 check("3/name" in records(spare, "citizens"), "nothing was deleted")
 spare.kho(*repeat, "--dropped", str(receipt["collection_id"]))
 check("3/name" not in records(spare, "citizens"), "the confirmed receipt is used")
+
+say("a UUID whose bytes contain the separator does not select the group before that byte")
+main.kho("put", "citizens", "A/name", "unrelated")
+for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):
+    receipt, = main.kho("erase", "citizens", uuid, "--group", "--receipt", "x", "--json").json()["receipts"]
+    check((receipt["group_count"], receipt["key_count"]) == (groups, 0), "no other group: %s" % receipt)
 done()
