@@ -178,15 +178,16 @@ static int erase_batch(struct erase *erase, struct kho_erasure erasure)
     while (code == EXIT_OK) {
         struct receipt_call call = {0};
         int status = receipt_call_erase(erase->connection, &erasure, &call);
-        if (status == -E2BIG && erasure.parts < PARTS_MAX) {
+        bool split = status == -E2BIG && erasure.parts < PARTS_MAX;
+        if (call.updated)
+            code = store_receipt(erase, call.receipt);
+        if (code == EXIT_OK && status != 0 && !split)
+            code = report_failure(erase, status, call.updated);
+        receipt_call_fini(&call);
+        if (split) {
             erasure.parts *= 2;
             continue;
         }
-        if (call.updated)
-            code = store_receipt(erase, call.receipt);
-        if (code == EXIT_OK && status != 0)
-            code = report_failure(erase, status, call.updated);
-        receipt_call_fini(&call);
         while (erasure.parts > 1 && erasure.part >= erasure.parts / 2) {
             erasure.parts /= 2;
             erasure.part -= erasure.parts;
