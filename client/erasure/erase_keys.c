@@ -4,7 +4,8 @@
  * have a key or an older version that the others lack. The first listing takes every key. A later
  * one takes only keys that the receipt lacks and that some replica has in a version from before the
  * erasure. If such a key has been written again since, it is not deleted; the newer version takes
- * the place of a tombstone.
+ * the place of a tombstone. In a cas collection the delete is conditional, so that it also keeps a
+ * record that is written after the listing.
  *
  * If a shard cannot list a group completely, this attempt asks it for no boundary. A delete that
  * fails ends the call, and leaves the receipt as it was. */
@@ -37,14 +38,14 @@ static uint32_t group_partition(const struct receipt_claim *claim, uint32_t grou
                       &hash);
 }
 
-/* Returns 0 if the collection has been dropped. */
-static uint32_t collection_replicas(const struct receipt *receipt)
+/* Returns zeros if the collection has been dropped. */
+static struct map_collection collection_of(const struct receipt *receipt)
 {
     struct map_collection collection = {0};
     int index = map_collection_by_id(&receipt->map, receipt->claim.scheme.collection);
     if (index >= 0)
         map_collection(&receipt->map, (uint32_t)index, &collection);
-    return collection.replicas;
+    return collection;
 }
 
 static bool shard_serves(const struct receipt *receipt, const struct erasure_shard *shard,
@@ -53,8 +54,8 @@ static bool shard_serves(const struct receipt *receipt, const struct erasure_sha
     struct map_node node;
     map_node(&receipt->map, shard->node, &node);
     return partition % node.shards == shard->shard &&
-           map_is_replica_in_any_placement(&receipt->map, partition, collection_replicas(receipt),
-                                           shard->node);
+           map_is_replica_in_any_placement(&receipt->map, partition,
+                                           collection_of(receipt).replicas, shard->node);
 }
 
 bool erasure_list_request(const struct erasure_call *call, struct erasure_shard *shard)
@@ -161,7 +162,7 @@ static bool group_has_quorum(const struct client *client, const struct erasure_c
                              uint32_t group)
 {
     uint32_t partition = group_partition(&call->receipt->claim, group);
-    uint32_t replicas = collection_replicas(call->receipt);
+    uint32_t replicas = collection_of(call->receipt).replicas;
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t listed = 0;
@@ -187,13 +188,15 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
         return claim->group_count > 0 && keys->count > FIRST_KEYS_MAX ? -E2BIG : 0;
     for (uint32_t i = keys->count; i-- > 0;) {
         struct kho_receipt_key *entry = &keys->entries[i];
-        const struct key_notes *notes = key_notes_of(entry);
+        struct key_notes *notes = key_notes_of(entry);
         if (KHO_MUTATION(receipt_deletes_newer))
             continue;
         if (!notes->old || KHO_MUTATION(receipt_late_keys))
             key_list_remove(client, keys, i);
         else if (!receipt_is_later_than(claim, notes->origin))
             supersede(entry, notes->origin);
+        else if (collection_of(call->receipt).mode == MAP_MODE_CAS)
+            notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
     }
     if (keys->count > 0 && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
         return KHO_ERECEIPT;
@@ -206,7 +209,7 @@ static bool replicas_have_signed(const struct receipt *receipt, const struct kho
 {
     struct key_hash hash;
     uint32_t partition = key_locate(&receipt->claim.scheme, entry->key, entry->key_len, &hash);
-    uint32_t replicas = collection_replicas(receipt), signers = 0;
+    uint32_t replicas = collection_of(receipt).replicas, signers = 0;
     for (uint32_t i = 0; i < receipt->map.node_count; i++) {
         struct map_node node;
         if (!map_is_replica_in_any_placement(&receipt->map, partition, replicas, i))

@@ -192,6 +192,37 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
     end();
 }
 
+/* One put follows the other, so some are applied between the listing and the delete. */
+static void a_late_key_that_is_written_during_the_check_is_kept(void **state)
+{
+    enum { KEYS = 24 };
+    struct call_result result = {0};
+    char keys[KEYS][16];
+    bool written[KEYS];
+    (void)state;
+    begin(true, 3);
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(keys[i], sizeof keys[i], "42/late%d", i);
+        plant(keys[i]);
+    }
+    node_kill(&s->nodes[2]);
+    assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+    bring_back(2);
+    story_grant(s, "officer", RECORDS, KHO_RIGHT_ERASE | KHO_RIGHT_READ);
+    int submitted = submit_receipt_advance(&result, officer, receipt, 0, 30000);
+    for (int i = 0; i < KEYS; i++)
+        written[i] = !result.done &&
+                     story_write(s, s->client, CLIENT_PUT, keys[i], "new", NULL, 0).status == 0;
+    assert_int_equal(await(&result, officer, submitted), 0);
+    assert_int_equal(receipt->key_count, 2 + KEYS);
+    assert_int_equal(story_repair(s, NULL), 0);
+    complete();
+    for (int i = 0; i < KEYS; i++)
+        if (written[i])
+            story_expect(s, keys[i], "new");
+    end();
+}
+
 /* Anybody can write a receipt without statements, and put it where an admin checks receipts. */
 /* Erases a group, and returns the decoded receipt, whose claim the caller edits for forge(). */
 static struct receipt *receipt_to_edit(void)
@@ -475,6 +506,7 @@ int main(void)
         cmocka_unit_test(a_service_erases_a_group_with_a_node_away),
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
+        cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
         cmocka_unit_test(a_receipt_that_one_node_has_signed_deletes_nothing),
         cmocka_unit_test(a_forged_time_does_not_reach_later_records),
