@@ -62,6 +62,13 @@ static int certs_load(struct session *session, char ret_error[CREDENTIALS_ERROR_
         credentials_unref(loaded);
         return KHO_EDENIED;
     }
+    if (session->credentials != NULL &&
+        strcmp(self->name, session->writer.crypto->self.name) != 0) {
+        snprintf(ret_error, CREDENTIALS_ERROR_SIZE, "the archive belongs to the auditor %s",
+                 session->writer.crypto->self.name);
+        credentials_unref(loaded);
+        return KHO_ECERTNAME;
+    }
     credentials_unref(session->credentials);
     session->credentials = loaded;
     session->certs_stamp = stamp;

@@ -126,6 +126,8 @@ static int volume_start(struct replay *replay, uint32_t number, struct crypto_by
         return status;
     if (status != 0)
         volume_changed(replay, "no auditor with a trusted certificate has signed its checkpoint");
+    else if (result->signer.name[0] != '\0' && strcmp(signer.name, result->signer.name) != 0)
+        volume_changed(replay, "its checkpoint and the file 'head' are from different auditors");
     else if (!belongs)
         volume_changed(replay, "it is another volume, or that of another cluster");
     return volume_hash_start(result->crypto,

@@ -8,7 +8,8 @@
  * A crash or an error at any point leaves the previous head, and at most some bytes that it does
  * not cover. writer_open() discards those. The hashes always continue from the head and are never
  * recomputed from the files, so the writer never signs a change that somebody else has made to a
- * volume or to the maps. It accepts a head that any auditor of a trusted CA has signed. */
+ * volume or to the maps. For the same reason it accepts only checkpoints with its own auditor's
+ * name. */
 #include "client/cli/audit/archive/writer.h"
 
 #include <errno.h>
@@ -27,6 +28,12 @@ static int failed(struct writer *writer, int status, const char *problem)
     if (status != 0)
         writer->problem = problem;
     return status;
+}
+
+/* The name counts, and not the key, because the certificate may have been renewed. */
+static bool is_own(const struct writer *writer, const struct principal *signer)
+{
+    return strcmp(signer->name, writer->crypto->self.name) == 0;
 }
 
 static int write_at(int fd, const uint8_t *bytes, size_t len, uint64_t offset)
@@ -132,7 +139,7 @@ static bool volume_read_start(const struct writer *writer, uint32_t number, uint
                    checkpoint_decode(volume, &start) == 0;
     /* A false time would make the writer remove a volume too early, and sign that. */
     int status = decoded ? checkpoint_verify(writer->crypto, volume, &signer) : KHO_ECHECKSUM;
-    bool valid = status == 0 && start.volume == number - 1 &&
+    bool valid = status == 0 && is_own(writer, &signer) && start.volume == number - 1 &&
                  kho_id_equal(&start.cluster, &writer->head.cluster);
     if (valid) {
         *ret_length = (uint32_t)checkpoint_size(volume);
@@ -236,6 +243,8 @@ static int head_open(struct writer *writer, const struct kho_id *cluster)
         return failed(writer, status, "cannot use the file 'head'");
     if (!kho_id_equal(&writer->head.cluster, cluster))
         return failed(writer, KHO_ECLUSTER, "it is the archive of another cluster");
+    if (!is_own(writer, &signer))
+        return failed(writer, KHO_ESIGNATURE, "another auditor has signed the file 'head'");
     if (archive_head_is_outdated(writer->dir, &writer->head))
         return failed(writer, KHO_ECHECKSUM, "the file 'head' is older than the volumes");
     /* The process that wrote this head may have died before its directory entry was durable. */

@@ -291,6 +291,38 @@ static void the_head_and_the_maps_cannot_be_replaced(void **state)
     assert_int_equal(site_reopen(&site), KHO_ESIGNATURE);
 }
 
+/* The other auditor could have cut the archive, and the next commit would vouch for that. */
+static void another_auditors_head_is_not_continued(void **state)
+{
+    struct fake_crypto other, renewed;
+    (void)state;
+    fill();
+    fake_crypto_init(&renewed, KHO_ROLE_AUDITOR, "main", 2);
+    site.writer.crypto = &renewed.crypto;
+    assert_int_equal(site_reopen(&site), 0);
+    fake_crypto_init(&other, KHO_ROLE_AUDITOR, "other", 1);
+    site.writer.crypto = &other.crypto;
+    site_commit(&site);
+    assert_int_equal(verify(), 3);
+    site.writer.crypto = site.parties.auditor;
+    assert_int_equal(site_reopen(&site), KHO_ESIGNATURE);
+}
+
+static void another_auditors_checkpoint_expires_nothing(void **state)
+{
+    struct fake_crypto other;
+    (void)state;
+    fake_crypto_init(&other, KHO_ROLE_AUDITOR, "other", 1);
+    assert_int_equal(block_add(1), 0);
+    site.writer.crypto = &other.crypto;
+    next_day(0);
+    site.writer.crypto = site.parties.auditor;
+    next_day(86400);
+    site_commit(&site);
+    assert_int_equal(site.writer.head.first_volume, 1);
+    assert_only_change("0000000002.log");
+}
+
 /* --- Flaws and retention ---------------------------------------------------------------------- */
 
 static void a_nodes_flaws_are_recorded_and_collection_goes_on(void **state)
@@ -419,6 +451,8 @@ int main(void)
         TEST(an_index_that_hides_an_entry_is_found_and_rebuilt),
         TEST(a_block_with_another_key_needs_an_admins_map),
         TEST(the_head_and_the_maps_cannot_be_replaced),
+        TEST(another_auditors_head_is_not_continued),
+        TEST(another_auditors_checkpoint_expires_nothing),
         TEST(a_nodes_flaws_are_recorded_and_collection_goes_on),
         TEST(retention_removes_only_old_volumes_and_is_no_change),
         TEST(only_committed_blocks_are_acknowledged_and_kept),
