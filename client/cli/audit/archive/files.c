@@ -94,28 +94,37 @@ int archive_read_maps(const char *dir, const struct checkpoint *head, const stru
     return status;
 }
 
-/* Reads the head again, without checking its signature. Returns a checkpoint with only its
- * `first_volume` and `volume`, or with those of `head` if the file is unreadable. */
-static struct checkpoint current_volumes(const char *dir, const struct checkpoint *head)
+/* Reads the head again. Returns a checkpoint with only its `first_volume` and `volume`, or with
+ * those of `head` if the file is unreadable or is not this archive's. */
+static struct checkpoint current_volumes(const char *dir, const struct checkpoint *head,
+                                         const struct archive_owner *owner)
 {
-    struct checkpoint current = {.first_volume = head->first_volume, .volume = head->volume};
-    if (archive_read_head(dir, NULL, &current, NULL) == 0)
-        free(current.chains);
-    return (struct checkpoint){.first_volume = current.first_volume, .volume = current.volume};
+    struct checkpoint current = {0};
+    struct principal signer;
+    bool valid =
+        archive_read_head(dir, owner != NULL ? owner->crypto : NULL, &current, &signer) == 0 &&
+        kho_id_equal(&current.cluster, &head->cluster) &&
+        (owner == NULL || strcmp(signer.name, owner->name) == 0);
+    const struct checkpoint *used = valid ? &current : head;
+    struct checkpoint volumes = {.first_volume = used->first_volume, .volume = used->volume};
+    checkpoint_fini(&current);
+    return volumes;
 }
 
-int archive_map_volume(const char *dir, const struct checkpoint *head, uint32_t number,
+int archive_map_volume(const char *dir, const struct checkpoint *head,
+                       const struct archive_owner *owner, uint32_t number,
                        struct crypto_bytes *ret_volume)
 {
     struct path path;
     uint64_t limit = number == head->volume ? head->length : VOLUME_MAX;
     int status = file_map(volume_path(dir, number, &path), limit, ret_volume);
-    if (status == -ENOENT && number < current_volumes(dir, head).first_volume)
+    if (status == -ENOENT && number < current_volumes(dir, head, owner).first_volume)
         return KHO_ENOTFOUND;
     return status;
 }
 
-bool archive_head_is_outdated(const char *dir, const struct checkpoint *head)
+bool archive_head_is_outdated(const char *dir, const struct checkpoint *head,
+                              const struct archive_owner *owner)
 {
     struct path path;
     struct crypto_bytes next;
@@ -123,5 +132,5 @@ bool archive_head_is_outdated(const char *dir, const struct checkpoint *head)
     (void)file_map(volume_path(dir, head->volume + 1, &path), VOLUME_MAX, &next);
     bool has_block = item_decode(next, checkpoint_size(next), &item);
     file_unmap(&next);
-    return has_block && current_volumes(dir, head).volume == head->volume;
+    return has_block && current_volumes(dir, head, owner).volume <= head->volume;
 }

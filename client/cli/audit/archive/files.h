@@ -30,12 +30,22 @@ int archive_read_head(const char *dir, const struct crypto *crypto, struct check
 /* Reads the file `maps`. Returns -errno or the result of maps_load(). */
 int archive_read_maps(const char *dir, const struct checkpoint *head, const struct crypto *crypto,
                       struct maps *maps);
+
+/* Who has signed the head that a reader uses. The next two functions may read the head again. They
+ * believe it only if the same auditor has signed it, unless `owner` is NULL. */
+struct archive_owner {
+    const struct crypto *crypto;
+    const char *name;
+};
+
 /* Maps the committed part of a volume. Returns 0, -errno, or KHO_ENOTFOUND if the retention period
  * has removed the volume since `head` was read. */
-int archive_map_volume(const char *dir, const struct checkpoint *head, uint32_t number,
+int archive_map_volume(const char *dir, const struct checkpoint *head,
+                       const struct archive_owner *owner, uint32_t number,
                        struct crypto_bytes *ret_volume);
 /* Returns true if blocks follow the volume that the head names as the last one. No crash leaves
  * that state, so the head has been replaced with an older one. */
-bool archive_head_is_outdated(const char *dir, const struct checkpoint *head);
+bool archive_head_is_outdated(const char *dir, const struct checkpoint *head,
+                              const struct archive_owner *owner);
 
 #endif

@@ -40,7 +40,7 @@ int search_open(struct search *search, const char *dir)
 {
     *search = (struct search){.dir = dir, .period = {0, UINT64_MAX}};
     int status = archive_read_head(dir, NULL, &search->head, NULL);
-    if (status == 0 && archive_head_is_outdated(dir, &search->head))
+    if (status == 0 && archive_head_is_outdated(dir, &search->head, NULL))
         search->damaged_volumes++;
     return status == 0 ? archive_read_maps(dir, &search->head, NULL, &search->maps) : status;
 }
@@ -165,7 +165,7 @@ static void volume_select(struct search *search)
 {
     struct crypto_bytes volume;
     bool last = search->volume == search->head.volume;
-    int status = archive_map_volume(search->dir, &search->head, search->volume, &volume);
+    int status = archive_map_volume(search->dir, &search->head, NULL, search->volume, &volume);
     if (status != 0)
         search->damaged_volumes += status != KHO_ENOTFOUND;
     else if (last || !index_select(search, volume.len))
@@ -364,7 +364,7 @@ static void candidates_read(struct search *search)
         struct crypto_bytes volume;
         uint32_t number = all[i].volume;
         bool intact = true;
-        int status = archive_map_volume(search->dir, &search->head, number, &volume);
+        int status = archive_map_volume(search->dir, &search->head, NULL, number, &volume);
         file_expect_random_reads(volume);
         for (; i < search->candidate_count && all[i].volume == number; i++)
             if (i == 0 || by_position(&all[i - 1], &all[i]) != 0)

@@ -13,7 +13,6 @@
 #include <stdarg.h>
 
 #include "client/cli/audit/archive/array.h"
-#include "client/cli/audit/archive/files.h"
 #include "client/cli/audit/archive/index.h"
 
 struct replay {
@@ -188,7 +187,8 @@ static void index_compare(struct replay *replay, uint32_t number, struct crypto_
     size_t len;
     int status = file_map(index_path(result->dir, number, &path), UINT64_MAX, &stored);
     if (status != 0) {
-        if (archive_map_volume(result->dir, &result->head, number, &again) != KHO_ENOTFOUND)
+        if (archive_map_volume(result->dir, &result->head, &result->owner, number, &again) !=
+            KHO_ENOTFOUND)
             change_add(result, path.text,
                        "it cannot be read (%s); the collector rebuilds a missing "
                        "index when it starts",
@@ -209,7 +209,7 @@ static int volume_verify(struct replay *replay, uint32_t number)
 {
     struct verification *result = replay->result;
     struct crypto_bytes volume;
-    int status = archive_map_volume(result->dir, &result->head, number, &volume);
+    int status = archive_map_volume(result->dir, &result->head, &result->owner, number, &volume);
     if (status == KHO_ENOTFOUND) {
         replay->comparable = false;
         return 0;
@@ -239,13 +239,14 @@ static int volume_verify(struct replay *replay, uint32_t number)
 
 static int head_verify(struct verification *result)
 {
+    result->owner = (struct archive_owner){result->crypto, result->signer.name};
     int status = archive_read_head(result->dir, result->crypto, &result->head, &result->signer);
     if (status != 0 && status != -ENOMEM) {
         status = archive_read_head(result->dir, NULL, &result->head, NULL);
         if (status == 0)
             change_add(result, "head", "no auditor with a trusted certificate has signed it");
     }
-    if (status == 0 && archive_head_is_outdated(result->dir, &result->head))
+    if (status == 0 && archive_head_is_outdated(result->dir, &result->head, &result->owner))
         change_add(result, "head", "it is older than the volumes, and hides the later ones");
     return status;
 }

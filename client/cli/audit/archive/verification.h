@@ -3,6 +3,7 @@
 #define KHO_CLIENT_CLI_AUDIT_ARCHIVE_VERIFICATION_H
 
 #include "client/cli/audit/archive/chain.h"
+#include "client/cli/audit/archive/files.h"
 
 /* The verification ends early after this many changes. It also lists only this many gaps. */
 enum { FINDINGS_MAX = 1000 };
@@ -24,7 +25,8 @@ struct verification {
     void *progress_arg;
 
     struct checkpoint head;
-    struct principal signer; /* of the head; zero if its signature is invalid */
+    struct principal signer;    /* of the head; zero if its signature is invalid */
+    struct archive_owner owner; /* refers to `signer` */
     uint64_t volumes, blocks, bytes;
     struct change *changes;
     size_t change_count;

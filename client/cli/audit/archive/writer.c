@@ -118,7 +118,7 @@ static int index_write(const struct writer *writer, uint32_t number)
     struct path path;
     struct crypto_bytes volume;
     size_t len;
-    int status = archive_map_volume(writer->dir, &writer->head, number, &volume);
+    int status = archive_map_volume(writer->dir, &writer->head, NULL, number, &volume);
     if (status != 0)
         return status;
     uint8_t *index = index_build(volume, number, &len);
@@ -135,7 +135,7 @@ static bool volume_read_start(const struct writer *writer, uint32_t number, uint
     struct crypto_bytes volume;
     struct checkpoint start;
     struct principal signer;
-    bool decoded = archive_map_volume(writer->dir, &writer->head, number, &volume) == 0 &&
+    bool decoded = archive_map_volume(writer->dir, &writer->head, NULL, number, &volume) == 0 &&
                    checkpoint_decode(volume, &start) == 0;
     /* A false time would make the writer remove a volume too early, and sign that. */
     int status = decoded ? checkpoint_verify(writer->crypto, volume, &signer) : KHO_ECHECKSUM;
@@ -233,10 +233,11 @@ static int head_open(struct writer *writer, const struct kho_id *cluster)
 {
     struct path path;
     struct principal signer;
+    const struct archive_owner owner = {writer->crypto, writer->crypto->self.name};
     int status = archive_read_head(writer->dir, writer->crypto, &writer->head, &signer);
     if (status == -ENOENT && access(archive_path(writer->dir, "maps", &path), F_OK) != 0) {
         writer->head = (struct checkpoint){.cluster = *cluster, .first_volume = 1};
-        if (!archive_head_is_outdated(writer->dir, &writer->head))
+        if (!archive_head_is_outdated(writer->dir, &writer->head, &owner))
             return writer_commit(writer);
     }
     if (status != 0)
@@ -245,7 +246,7 @@ static int head_open(struct writer *writer, const struct kho_id *cluster)
         return failed(writer, KHO_ECLUSTER, "it is the archive of another cluster");
     if (!is_own(writer, &signer))
         return failed(writer, KHO_ESIGNATURE, "another auditor has signed the file 'head'");
-    if (archive_head_is_outdated(writer->dir, &writer->head))
+    if (archive_head_is_outdated(writer->dir, &writer->head, &owner))
         return failed(writer, KHO_ECHECKSUM, "the file 'head' is older than the volumes");
     /* The process that wrote this head may have died before its directory entry was durable. */
     return failed(writer, sync_fd(writer->dir_fd), "cannot sync the directory");

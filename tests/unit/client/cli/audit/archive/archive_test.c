@@ -382,6 +382,41 @@ static void retention_removes_only_old_volumes_and_is_no_change(void **state)
     assert_only_change("0000000002.log");
 }
 
+/* Removes the second volume, and says so in a head that `signer` signs. */
+static void expire_meanwhile(const struct verification *progress, void *signer)
+{
+    struct path path;
+    if (progress->volumes != 1 || unlink(volume_path(dir, 2, &path)) != 0)
+        return;
+    site.writer.crypto = &((struct fake_crypto *)signer)->crypto;
+    site.writer.head.first_volume = 3;
+    site_commit(&site);
+}
+
+static void only_the_same_auditor_expires_a_volume_during_the_verification(void **state)
+{
+    static const struct {
+        enum kho_role role;
+        const char *name;
+        bool believed;
+    } cases[] = {{KHO_ROLE_AUDITOR, "main", true},
+                 {KHO_ROLE_AUDITOR, "other", false},
+                 {KHO_ROLE_SERVICE, "main", false}};
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct fake_crypto signer;
+        fake_crypto_init(&signer, cases[i].role, cases[i].name, 1);
+        fill();
+        found = (struct verification){.dir = dir,
+                                      .crypto = site.parties.admin,
+                                      .progress = expire_meanwhile,
+                                      .progress_arg = &signer};
+        assert_int_equal(verification_run(&found), 0);
+        assert_int_equal(found.change_count == 0, cases[i].believed);
+        teardown(state);
+        setup(state);
+    }
+}
+
 /* --- Failures --------------------------------------------------------------------------------- */
 
 static void only_committed_blocks_are_acknowledged_and_kept(void **state)
@@ -455,6 +490,7 @@ int main(void)
         TEST(another_auditors_checkpoint_expires_nothing),
         TEST(a_nodes_flaws_are_recorded_and_collection_goes_on),
         TEST(retention_removes_only_old_volumes_and_is_no_change),
+        TEST(only_the_same_auditor_expires_a_volume_during_the_verification),
         TEST(only_committed_blocks_are_acknowledged_and_kept),
         TEST(collection_resumes_after_any_write_has_failed),
     };
