@@ -20,13 +20,13 @@
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 
-enum { RETRY_MS = 1000, EXPIRE_S = 60, REMIND_S = 3600 };
+enum { RETRY_MS = 1000, EXPIRE_S = 60, REMIND_S = 3600, SKIP_AFTER_S = 600 };
 
 struct session {
     const struct args *args;
     const char *certs;
     bool once;
-    uint32_t retention_s, deadline_ms;
+    uint32_t retention_s, skip_after_s, deadline_ms;
     struct credentials *credentials;
     uint64_t certs_stamp;
     struct connection *connection;
@@ -168,8 +168,10 @@ static int volumes_expire(struct session *session)
 /* Collects into the open archive until the command must end, or the archive fails. */
 static int archive_fill(struct session *session)
 {
-    struct collector collector = {
-        .connection = session->connection, .writer = &session->writer, .once = session->once};
+    struct collector collector = {.connection = session->connection,
+                                  .writer = &session->writer,
+                                  .once = session->once,
+                                  .skip_after_s = session->skip_after_s};
     struct progress progress;
     double expire_s = 0, reload_s = 0;
     progress_init(&progress, "collect", 0);
@@ -290,11 +292,13 @@ static int run_with(const struct args *args)
     struct session session = {.args = args,
                               .certs = args_text(args, "certs"),
                               .once = args_flag(args, "once"),
+                              .skip_after_s = SKIP_AFTER_S,
                               .deadline_ms = CONNECT_DEADLINE_MS,
                               .writer = {.volume_max = VOLUME_MAX}};
     if (args->word_count == 0)
         return report_error(CLI_EUSAGE, "too few arguments: kho audit collect DIR");
     if (!args_period(args, "retention", DAY_S, &session.retention_s) ||
+        !args_period(args, "skip-after", 0, &session.skip_after_s) ||
         !args_duration(args, "deadline", &session.deadline_ms) || !logger_start(args))
         return EXIT_USAGE;
     if (session.certs == NULL)
@@ -328,6 +332,9 @@ static int collect_run(const struct args *command_line)
 static const struct option_spec collect_options[] = {
     {"once", NULL, "Exit when the archive has everything from before this command."},
     {"retention", "TIME", "Remove what was collected longer ago than this (default: keep all)."},
+    {"skip-after", "TIME",
+     "Skip a block that a node cannot read for this long (default 10m); --once skips only with "
+     "0s."},
     {"config", "FILE",
      "Read KHO_CLUSTER, KHO_CERTS and KHO_AUDIT_COLLECT (DIR and further options) from FILE."},
     LOG_LEVEL_OPTION,

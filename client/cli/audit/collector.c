@@ -5,7 +5,9 @@
  * blocks that a commit has covered.
  *
  * A shard that fails is retried. A flawed block is logged and archived, and collection goes on,
- * because a shard whose log is not collected eventually refuses all audited requests. */
+ * because a shard whose log is not collected eventually refuses all audited requests. For the same
+ * reason, a block that the shard cannot read is skipped, but only after many attempts, because the
+ * shard then frees it. */
 #include "client/cli/audit/collector.h"
 
 #include <inttypes.h>
@@ -19,7 +21,7 @@
 #include "client/cli/util/logger.h"
 #include "client/cli/util/progress.h"
 
-enum { STEP_MS = 25, UNREADABLE_TRIES = 3 };
+enum { STEP_MS = 25 };
 #define POLL_S        0.2
 #define RETRY_S       1.0
 #define COMMIT_S      0.2
@@ -36,7 +38,8 @@ struct source {
     uint64_t asked_ms;
     double due_s;
     int error;           /* of the latest request */
-    uint32_t unreadable; /* how often the shard could not read the block at the cursor */
+    uint32_t unreadable; /* how often the shard has failed to read since its last block arrived */
+    bool skipping;       /* the next response without blocks moves the cursor past one block */
     bool in_flight, done;
     bool rewound; /* source_rewind() has moved the cursor, and no block has arrived since */
 };
@@ -53,7 +56,8 @@ const char *collector_strerror(int status)
     if (status == KHO_EUNAVAILABLE)
         return "the node is unreachable; check 'kho status'";
     if (status == KHO_EDAMAGED)
-        return "the node cannot write or read the end of its audit log; check its disk";
+        return "the node cannot write or read a block of its audit log; check its disk, and see "
+               "--skip-after in 'kho help audit collect'";
     return kho_strerror(status);
 }
 
@@ -161,7 +165,7 @@ static void source_rewind(struct source *source, const struct kho_audit_result *
 static void unreadable_skip(struct source *source, const struct kho_audit_result *result)
 {
     uint64_t block = kho_max(source->cursor, result->oldest);
-    source->unreadable = 0;
+    source->skipping = false;
     if (block >= result->next)
         return;
     source->cursor = block + 1;
@@ -222,9 +226,12 @@ static void response_cb(struct kho *client, int status, const struct kho_audit_r
     map_follow(collector); /* it may have the key of these blocks */
     if (collector->error != 0 || collector->finishing || chain_of(source)->departed)
         return;
-    if (status == KHO_EDAMAGED && source->unreadable < UNREADABLE_TRIES) {
+    /* The attempts are RETRY_S apart, so their number does not grow while the node is away. */
+    if (status == KHO_EDAMAGED && !source->skipping) {
+        source->skipping = source->unreadable >= collector->skip_after_s / RETRY_S;
+        if (source->skipping)
+            return;
         source->unreadable++;
-        return;
     }
     if (status != 0) {
         source_failed(source, status);
@@ -232,7 +239,7 @@ static void response_cb(struct kho *client, int status, const struct kho_audit_r
     }
     if (result->count > 0)
         blocks_add(source, result);
-    else if (source->unreadable >= UNREADABLE_TRIES)
+    else if (source->skipping)
         unreadable_skip(source, result);
     else if (result->next <= chain_of(source)->sequence)
         source_rewind(source, result);
@@ -246,7 +253,7 @@ static void source_ask(struct source *source)
 {
     struct collector *collector = source->collector;
     const struct chain *chain = chain_of(source);
-    bool fetches = !collector->finishing && source->unreadable < UNREADABLE_TRIES;
+    bool fetches = !collector->finishing && !source->skipping;
     struct kho_audit_request request = {.struct_size = sizeof request,
                                         .shard = chain->shard,
                                         .first = fetches ? source->cursor : 0,

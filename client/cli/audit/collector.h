@@ -9,7 +9,8 @@ struct collector {
     /* The caller sets these, and zeroes the rest. */
     struct connection *connection;
     struct writer *writer;
-    bool once; /* collect only what the shards have at first, and retry no failure */
+    bool once;             /* collect only what the shards have at first, and retry no failure */
+    uint32_t skip_after_s; /* how long an unreadable block is retried before it is skipped */
 
     uint64_t blocks, bytes; /* collected so far */
     int error;              /* of the writer. Nothing more is collected after it */

@@ -220,4 +220,19 @@ site.kho("collection", "create", "later")
 collect(expect=8)
 events = run(KHO, "audit", "events", "audit", "--json").json()["events"]
 check(any("later" in event["text"] and "b" in event["nodes"] for event in events), "collection goes on")
+
+say("a block that a node cannot read is skipped only after the given time")
+site.kho("collection", "create", "unreadable")
+site.nodes[2].stop()
+newest = sorted(glob.glob(os.path.join(site.nodes[2].data, "shard-000", "audit-0*")))[-1]
+with open(newest, "r+b") as file:
+    file.seek(file.read().rindex(b"unreadable"))
+    file.write(b"X")
+site.nodes[2].start()
+check("--skip-after" in collect(expect=5).text, "one run does not give the block up")
+check("hole" not in [gap["kind"] for gap in verify(expect=8)["gaps"]], "nothing was skipped")
+running = Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR,
+                  "--skip-after", "1s")
+wait_for("the hole", lambda: ("c", "hole") in [(gap["node"], gap["kind"]) for gap in who()["gaps"]])
+running.stop()
 done()
