@@ -9,7 +9,8 @@
  * fingerprint. The returned cursor is therefore never derived from another group's fingerprint. A
  * page ends after a key of the group, or at a *fixed point*: one of the 256 fingerprints in which
  * only the first byte may be nonzero. A record that cannot be read may belong to any group. It ends
- * the listing with an entry that has neither a fingerprint nor a version. */
+ * the listing with an entry that has neither a fingerprint nor a version. If a read fails only for
+ * lack of memory, the request fails with -ENOMEM instead. */
 #include "node/server/erasure/handle_group.h"
 
 #include "node/rpc/auditing.h"
@@ -152,17 +153,22 @@ static void group_deliver(struct request *request, const struct read_slot *slot)
     }
 }
 
-static void group_deliver_completed(struct request *request)
+/* Returns 0, or -ENOMEM if a record that the page needs was not read. */
+static int group_deliver_completed(struct request *request)
 {
     while (!queue_empty(&request->queued_slots)) {
         struct read_slot *slot =
             KHO_CONTAINER_OF(request->queued_slots.next, struct read_slot, link);
         if (!slot->completed)
-            return;
-        if (request->page_entries < request->query.limit)
+            break;
+        bool needed = request->page_entries < request->query.limit;
+        if (needed && slot->read.status == -ENOMEM)
+            return -ENOMEM;
+        if (needed)
             group_deliver(request, slot);
         slot_end(slot);
     }
+    return 0;
 }
 
 static enum job_result group_finish(struct request *request)
@@ -229,7 +235,8 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
 enum job_result handle_group_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
-    for (group_deliver_completed(request); !request->done; group_deliver_completed(request)) {
+    int status;
+    while ((status = group_deliver_completed(request)) == 0 && !request->done) {
         struct wire_list_entry entry;
         enum job_result why = JOB_BLOCKED;
         if (server->work_units_left == 0)
@@ -242,6 +249,10 @@ enum job_result handle_group_run(struct request *request)
             return why;
         request->page_batches++;
         cursor_after(&request->query, &entry);
+    }
+    if (status != 0) {
+        job_stop(request, status);
+        return JOB_DONE;
     }
     return queue_empty(&request->queued_slots) ? group_finish(request) : JOB_BLOCKED;
 }

@@ -34,6 +34,7 @@ struct store {
     int failed;
     bool suspect;
     int write_status; /* The error that store_write() returns, or 0. */
+    int read_status;  /* The error with which every read ends, or 0. */
     bool refuse_blocks;
     uint32_t blocks;        /* Number of compressed blocks that store_write_block() accepted. */
     uint32_t copied_blocks; /* Number of blocks offered with `copies` set, as a backfill does. */
@@ -93,7 +94,7 @@ static void fake_read_fill(struct store_read *read)
             key_fingerprint_compare(key_fingerprint(r->hash), fingerprint) == 0)
             found = r;
     }
-    read->status = 0;
+    read->status = fake->read_status;
     read->state = WIRE_ABSENT;
     read->pin = fake;
     fake->pinned++;

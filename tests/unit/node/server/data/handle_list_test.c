@@ -270,6 +270,33 @@ static void test_digest(void **state)
     serving_destroy(s);
 }
 
+/* A group listing reports a lack of memory as such, and not as a damaged record. */
+static void test_group_without_memory(void **state)
+{
+    (void)state;
+    struct serving *s = serving_ready();
+    struct wire_list_request query = {
+        .collection = 1, .partition_to = SERVING_PARTITIONS, .mode = KHO_LIST_GROUP};
+    struct wire_header header;
+    char key[32];
+    serving_key(s, 0, true, key, sizeof key);
+    serving_put(s, 0, key, 100, large_value, 100);
+    const int statuses[] = {-ENOMEM, 0};
+    for (size_t i = 0; i < KHO_COUNT_OF(statuses); i++) {
+        fake->read_status = statuses[i];
+        frame_begin(&frame);
+        uint8_t *body = frame_add(&frame, WIRE_LIST_REQUEST + (uint32_t)strlen(key));
+        wire_list_request_encode(&query, body);
+        memcpy(body + WIRE_LIST_REQUEST, key, strlen(key));
+        uint64_t request = serving_send(s, 0, &frame, WIRE_LIST, 0);
+        serving_step(s);
+        serving_expect(s, 0, request, statuses[i], &header);
+        assert_int_equal(fake->pinned, 0);
+    }
+    assert_int_equal(header.count, 1);
+    serving_destroy(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -278,6 +305,7 @@ int main(void)
         cmocka_unit_test(test_list_fills_connection),
         cmocka_unit_test(test_list_advances_with_few_units),
         cmocka_unit_test(test_list_flags),
+        cmocka_unit_test(test_group_without_memory),
         cmocka_unit_test(test_digest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
