@@ -12,10 +12,11 @@ struct process {
     bool is_clone; /* it runs on a copy of a data directory, so no auditor reads its log */
     bool crashed;  /* it has ended, but not by a clean stop with a working disk */
     /* `clock_ns` stands still while the shard cannot write its log: while it is suspended, while an
-     * operation on an audit file is in flight, and from a failed one to the next good write. */
+     * operation on an audit file is in flight, and from a failed one to the next good write of that
+     * kind of file. */
     uint64_t clock_ns, advanced_ns;
     uint32_t ops;
-    bool io_failed;
+    bool log_failed, state_failed;
     /* The earliest response and the latest request that were lost in its crash. */
     uint64_t lost_from_ns, lost_to_ns;
 };
@@ -100,7 +101,7 @@ static struct process *process_of(struct workload *w, const struct node_shard *s
 {
     struct process *p = &w->audit->processes[w->audit->running[s->node->index] + s->number];
     uint64_t from_ns = kho_max(p->advanced_ns, s->node->paused_until);
-    if (p->ops == 0 && !p->io_failed && w->sim->now_ns > from_ns)
+    if (p->ops == 0 && !p->log_failed && !p->state_failed && w->sim->now_ns > from_ns)
         p->clock_ns += w->sim->now_ns - from_ns;
     p->advanced_ns = w->sim->now_ns;
     return p;
@@ -151,7 +152,8 @@ void audit_check_ending(struct workload *w, const struct node *node)
 {
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct process *p = process_of(w, &node->shards[i]);
-        p->crashed = shard_phase(node->shards[i].shard) != SHARD_STOPPED || p->io_failed;
+        p->crashed =
+            shard_phase(node->shards[i].shard) != SHARD_STOPPED || p->log_failed || p->state_failed;
     }
 }
 
@@ -172,7 +174,7 @@ void audit_check_op(struct workload *w, const struct node_shard *s, const struct
         w->audit->chains[p->chain].unlisted_ns = w->sim->now_ns;
     p->ops = completed ? p->ops - 1 : p->ops + 1;
     if (completed && op->kind != OP_READ && (op->result < 0 || op->kind == OP_WRITE))
-        p->io_failed = op->result < 0;
+        *(op->name.kind == FILE_AUDIT ? &p->log_failed : &p->state_failed) = op->result < 0;
 }
 
 void audit_check_expect(struct workload *w, const struct node_shard *s, const struct access *access)
