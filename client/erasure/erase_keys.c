@@ -1,11 +1,11 @@
 /* erase_keys.c: finds the keys of an erasure's groups, deletes keys, and adds them to the receipt.
  *
  * The client asks every replica to list a group, including its tombstones, because any replica may
- * have a key or an older version that the others lack. The first listing takes every key. A later
- * one takes only keys that the receipt lacks and that some replica has in a version from before the
- * erasure. If such a key has been written again since, it is not deleted; the newer version takes
- * the place of a tombstone. In a cas collection the delete is conditional, so that it also keeps a
- * record that is written after the listing.
+ * have a key or an older version that the others lack. Every key that the receipt lacks is added. A
+ * key that has been written since the erasure began is not deleted; its version takes the place of
+ * a tombstone. Such a key is added even if no replica lists an older version, because a repair may
+ * have spread one before the key was written again. In a cas collection the delete is conditional,
+ * so that it also keeps a record that is written after the listing.
  *
  * If a shard cannot list a group completely, this attempt asks it for no boundary. A delete that
  * fails ends the call, and leaves the receipt as it was. */
@@ -100,7 +100,6 @@ static bool list_record(struct client *client, struct erasure_call *call, uint32
     if (call->error != 0)
         return true;
     struct key_notes *notes = key_notes_of(entry);
-    notes->old |= receipt_is_later_than(claim, record_origin(record));
     if (version_compare(record->version, notes->highest) > 0) {
         notes->highest = record->version;
         notes->origin = record_origin(record);
@@ -186,19 +185,22 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
             return KHO_EUNAVAILABLE;
     if (!call->started)
         return claim->group_count > 0 && keys->count > FIRST_KEYS_MAX ? -E2BIG : 0;
+    bool deletes = false;
     for (uint32_t i = keys->count; i-- > 0;) {
         struct kho_receipt_key *entry = &keys->entries[i];
         struct key_notes *notes = key_notes_of(entry);
-        if (KHO_MUTATION(receipt_deletes_newer))
-            continue;
-        if (!notes->old || KHO_MUTATION(receipt_late_keys))
+        if (KHO_MUTATION(receipt_late_keys)) {
             key_list_remove(client, keys, i);
-        else if (!receipt_is_later_than(claim, notes->origin))
+        } else if (!receipt_is_later_than(claim, notes->origin) &&
+                   !KHO_MUTATION(receipt_deletes_newer)) {
             supersede(entry, notes->origin);
-        else if (collection_of(call->receipt).mode == MAP_MODE_CAS)
-            notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
+        } else {
+            deletes = true;
+            if (collection_of(call->receipt).mode == MAP_MODE_CAS)
+                notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
+        }
     }
-    if (keys->count > 0 && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
+    if (deletes && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
         return KHO_ERECEIPT;
     return claim->key_count + keys->count > KHO_RECEIPT_KEYS_MAX ? -E2BIG : 0;
 }

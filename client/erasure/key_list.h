@@ -10,7 +10,6 @@
 struct key_notes {
     struct version condition;       /* if not zero, only a lower version is deleted */
     struct version highest, origin; /* the highest version that a replica has listed; its origin */
-    bool old;                       /* some replica has listed a version from before the erasure */
     uint8_t key[];
 };
 

@@ -181,7 +181,7 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
     (void)state;
     erase_without_the_planted_keys();
     assert_int_equal(advance(officer, 0), 0);
-    assert_int_equal(receipt->key_count, 4);
+    assert_int_equal(receipt->key_count, 5);
     assert_true(!entry("42/late")->superseded && entry("42/rewritten")->superseded);
     assert_int_equal(receipt->nodes[2].wait, KHO_WAIT_DELETION);
     assert_int_equal(story_repair(s, NULL), 0);
@@ -189,6 +189,27 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
     story_expect(s, "42/late", NULL);
     story_expect(s, "42/rewritten", "new");
     story_expect(s, "42/new", "new");
+    end();
+}
+
+/* The other nodes get the old record after they have signed their boundaries, and no listing shows
+ * it any more. They must still rewrite the segments that hold it. */
+static void a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries(void **state)
+{
+    (void)state;
+    erase_without_the_planted_keys();
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_put(s, "42/late", "second");
+    struct kho_version third =
+        story_write(s, s->client, CLIENT_PUT, "42/late", "third", NULL, 0).version;
+    story_put(s, "42/late", "fourth");
+    story_flush(s);
+    assert_int_equal(advance(officer, 0), 0);
+    assert_true(entry("42/late") != NULL && entry("42/late")->superseded);
+    assert_false(receipt_erases(receipt, "42/late", 7, third));
+    assert_true(receipt_erases(receipt, "42/late", 7, (struct kho_version){1, 0}));
+    complete();
+    story_expect(s, "42/late", "fourth");
     end();
 }
 
@@ -506,6 +527,7 @@ int main(void)
         cmocka_unit_test(a_service_erases_a_group_with_a_node_away),
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
+        cmocka_unit_test(a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries),
         cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
         cmocka_unit_test(a_receipt_that_one_node_has_signed_deletes_nothing),
