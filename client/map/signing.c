@@ -24,7 +24,7 @@ int signing_check_node(const struct wire_hello_node *hello)
 /* --- What the nodes report -------------------------------------------------------------------- */
 
 /* A node's clock may have been corrected since an older report. */
-#define SIGNING_REPORT_AGE_MAX_NS (60000 * CLIENT_MS_NS)
+#define SIGNING_REPORT_AGE_MAX_NS (2000 * CLIENT_MS_NS)
 
 /* Inserts the times that the connected nodes have reported within `age_max_ns` among `count` sorted
  * times, and returns the new count. */

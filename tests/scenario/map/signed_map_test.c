@@ -546,7 +546,7 @@ static void test_outdated_clock_report(void **state)
     assert_int_equal(wait_status(admin, &r, submit_verify(&r, admin, CLIENT_VERIFY, NULL, 10000)),
                      0);
     s->nodes[1].skew_ms = s->nodes[2].skew_ms = 0;
-    story_run_ms(s, 600000);
+    story_run_ms(s, 3000);
     assert_int_equal(create(admin, "new"), 0);
     assert_true(node_map(s, 0)->changed_ms / 1000 < now_s(s) + 60);
     story_end(s);
