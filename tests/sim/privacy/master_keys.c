@@ -152,6 +152,7 @@ static void await_encryption(struct workload *w, const struct node *node)
 void master_keys_verdict(struct workload *w)
 {
     uint32_t nodes = w->cluster->options.nodes;
+    watch_from_now(w); /* a data directory may have been swapped out during its change */
     for (uint32_t i = 0; i < nodes && !w->plan.unsurvivable; i++) {
         const struct node *node = &w->cluster->nodes[i];
         for (int s = 0; is_changing(node) && s < WAIT_S_MAX && !w->sim->failed; s++)
