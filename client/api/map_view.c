@@ -94,9 +94,17 @@ void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_se
     *ret_security = (struct kho_map_security){.level = (enum kho_security)s.level,
                                               .grant_count = s.grant_count,
                                               .limit_count = s.limit_count,
-                                              .revocation_count = s.revocation_count,
-                                              .auditor_count = s.auditor_count,
-                                              .lost_count = s.lost_count};
+                                              .revocation_count = s.revocation_count};
+}
+
+uint32_t kho_map_auditor_count(const struct kho_map *map)
+{
+    return unwrap(map).security.auditor_count;
+}
+
+uint32_t kho_map_lost_directory_count(const struct kho_map *map)
+{
+    return unwrap(map).security.lost_count;
 }
 
 void kho_map_grant(const struct kho_map *map, uint32_t index, struct kho_grant *ret_grant)

@@ -657,9 +657,12 @@ KHO_API int kho_node_change(struct kho *client, const struct kho_node_change *ch
 /* What a map says about access. The counts are 0 if the level is KHO_SECURITY_OFF. */
 struct kho_map_security {
     enum kho_security level;
-    uint32_t grant_count, limit_count, revocation_count, auditor_count, lost_count;
+    uint32_t grant_count, limit_count, revocation_count;
 };
 KHO_API void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_security);
+/* These return the numbers of auditors and of lost data directories that the map lists. */
+KHO_API uint32_t kho_map_auditor_count(const struct kho_map *map);
+KHO_API uint32_t kho_map_lost_directory_count(const struct kho_map *map);
 /* Each of these copies one entry. The index must be less than its count, or the process aborts. */
 KHO_API void kho_map_grant(const struct kho_map *map, uint32_t index, struct kho_grant *ret_grant);
 KHO_API void kho_map_limit(const struct kho_map *map, uint32_t index, struct kho_limit *ret_limit);

@@ -101,6 +101,7 @@ static int erase_node(struct connection *connection, struct kho_node_change *cha
     struct receipt_call call = {0};
     if (!current_map(connection->client, &map, &security) || security.level == KHO_SECURITY_OFF)
         return 0;
+    bool has_auditor = kho_map_auditor_count(&map) > 0;
     const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};
     int status = receipt_call_erase(connection, &erasure, &call);
     if (call.receipt == NULL) {
@@ -119,7 +120,7 @@ static int erase_node(struct connection *connection, struct kho_node_change *cha
                        kho_strerror(call.nodes[0].cause));
     }
     if (status == 0)
-        check_audit_log(connection, change->name, security.auditor_count > 0);
+        check_audit_log(connection, change->name, has_auditor);
     receipt_call_fini(&call);
     return status;
 }
@@ -129,7 +130,8 @@ static void report_if_lost(struct kho *client, const uint8_t incarnation[16])
     struct kho_map map;
     struct kho_map_security security = {0};
     current_map(client, &map, &security);
-    for (uint32_t i = 0; i < security.lost_count; i++) {
+    uint32_t count = security.level != KHO_SECURITY_OFF ? kho_map_lost_directory_count(&map) : 0;
+    for (uint32_t i = 0; i < count; i++) {
         struct kho_lost_directory lost;
         kho_map_lost_directory(&map, i, &lost);
         if (memcmp(lost.incarnation, incarnation, sizeof lost.incarnation) == 0)

@@ -170,7 +170,7 @@ static void diff_revocations(FILE *line, const struct kho_map *before, const str
 static void diff_auditors(FILE *line, const struct kho_map *map, const struct kho_map *other,
                           const char *verb)
 {
-    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+    for (uint32_t i = 0; i < kho_map_auditor_count(map); i++) {
         char name[KHO_PRINCIPAL_NAME_MAX + 1];
         kho_map_auditor(map, i, name);
         if (!rules_has_auditor(other, name))
@@ -182,12 +182,12 @@ static void diff_auditors(FILE *line, const struct kho_map *map, const struct kh
 static void diff_lost(FILE *line, const struct kho_map *map, const struct kho_map *other,
                       const char *verb)
 {
-    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+    for (uint32_t i = 0; i < kho_map_lost_directory_count(map); i++) {
         struct kho_lost_directory lost, same;
         char prefix[2 * 4 + 1];
         bool known = false;
         kho_map_lost_directory(map, i, &lost);
-        for (uint32_t k = 0; !known && k < rules_counts(other).lost_count; k++) {
+        for (uint32_t k = 0; !known && k < kho_map_lost_directory_count(other); k++) {
             kho_map_lost_directory(other, k, &same);
             known = memcmp(same.incarnation, lost.incarnation, sizeof lost.incarnation) == 0;
         }

@@ -13,7 +13,7 @@ static void print_changed(const struct connection *connection, const char *name,
                       name);
     else
         printf("auditor %s is no longer listed\n", name);
-    if (rules_counts(&map).auditor_count == 0)
+    if (kho_map_auditor_count(&map) == 0)
         report_message("no auditor is listed now, so nobody is known to keep the audit log");
 }
 
@@ -79,7 +79,7 @@ static int auditor_ls_run(const struct args *args)
     struct kho_map map = policy_map(connection);
     if (rules_counts(&map).level == KHO_SECURITY_OFF)
         report_message("%s", POLICY_NOT_SECURED);
-    else if (rules_counts(&map).auditor_count == 0)
+    else if (kho_map_auditor_count(&map) == 0)
         report_message("no auditor is listed; see 'kho help auditor add'");
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:o}", "auditors", rules_auditors_json(&map)), true);

@@ -14,7 +14,7 @@ static unsigned lost_find(const struct kho_map *map, const char *word,
                           struct kho_lost_directory *ret_lost)
 {
     unsigned count = 0;
-    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+    for (uint32_t i = 0; i < kho_map_lost_directory_count(map); i++) {
         struct kho_lost_directory lost;
         char id[ID_TEXT_SIZE];
         kho_map_lost_directory(map, i, &lost);

@@ -64,7 +64,7 @@ static const char *policy_strerror(const struct connection *connection,
         return "a kho-node is too old for the new map; upgrade all nodes";
     case KHO_ETOOLARGE:
         if (change->action == KHO_SECURITY_ADD_AUDITOR &&
-            rules_counts(&map).auditor_count == KHO_AUDITORS_MAX)
+            kho_map_auditor_count(&map) == KHO_AUDITORS_MAX)
             return "the map already lists 8 auditors; remove one with 'kho auditor rm'";
         return "the cluster map is full, or its grants and limits would exceed 64 KiB; remove "
                "unused grants with 'kho grant rm'";
@@ -258,7 +258,7 @@ void policy_print_auditors(const struct kho_map *map, bool separate)
     static const char *const titles[] = {"AUDITOR"};
     struct table table;
     table_init(&table, titles, KHO_COUNT_OF(titles));
-    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+    for (uint32_t i = 0; i < kho_map_auditor_count(map); i++) {
         char name[KHO_PRINCIPAL_NAME_MAX + 1];
         kho_map_auditor(map, i, name);
         table_add(&table, name);
@@ -271,7 +271,7 @@ static void print_lost_directories(const struct kho_map *map)
     static const char *const titles[] = {"LOST DATA DIRECTORY", "NODE", "SINCE"};
     struct table table;
     table_init(&table, titles, KHO_COUNT_OF(titles));
-    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+    for (uint32_t i = 0; i < kho_map_lost_directory_count(map); i++) {
         struct kho_lost_directory lost;
         struct small_text text;
         kho_map_lost_directory(map, i, &lost);

@@ -67,7 +67,7 @@ static inline struct kho_limit rules_limit_of(const struct kho_map *map, const c
 static inline bool rules_has_auditor(const struct kho_map *map, const char *name)
 {
     char listed[KHO_PRINCIPAL_NAME_MAX + 1];
-    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+    for (uint32_t i = 0; i < kho_map_auditor_count(map); i++) {
         kho_map_auditor(map, i, listed);
         if (strcmp(listed, name) == 0)
             return true;
@@ -79,7 +79,7 @@ static inline json_t *rules_auditors_json(const struct kho_map *map)
 {
     json_t *list = exit_if_null(json_array());
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
-    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+    for (uint32_t i = 0; i < kho_map_auditor_count(map); i++) {
         kho_map_auditor(map, i, name);
         json_array_append_new(list, json_string(name));
     }
@@ -89,7 +89,7 @@ static inline json_t *rules_auditors_json(const struct kho_map *map)
 static inline json_t *rules_lost_json(const struct kho_map *map)
 {
     json_t *list = exit_if_null(json_array());
-    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+    for (uint32_t i = 0; i < kho_map_lost_directory_count(map); i++) {
         struct kho_lost_directory lost;
         char id[2 * sizeof lost.incarnation + 1];
         kho_map_lost_directory(map, i, &lost);
