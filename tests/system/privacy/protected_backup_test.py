@@ -98,7 +98,9 @@ back_up(*KEY)
 result = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "old", "--erased", RECEIPTS, "--json", *KEY)
 left = {key: row for key, row in expected.items() if key not in ("citizen1/a", "citizen2/a", "citizen2/b", "citizen3/a")}
 check_equal(records(cluster, "old"), left, "exactly the collection's erased records are missing")
-check(result.json()["erased"] == 4, "they are counted: %s" % result)
+# An incremental point may repeat records that were written just before the previous one.
+counts, total = result.json(), listed[1]["records"] + listed[2]["records"]
+check(counts["erased"] >= 4 and counts["records"] + counts["erased"] == total, "they are counted: %s" % result)
 cluster.kho("restore", DIR, "people", "--as", "new", "--erased", RECEIPTS, *KEY)
 check_equal(records(cluster, "new"), records(cluster, "people"), "a record from after the erasure is restored")
 result = cluster.kho("import", "imported", EXPORT, "--create", "--erased", RECEIPTS, "--erased-from", "people", "--json", *KEY)
