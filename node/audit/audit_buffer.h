@@ -8,7 +8,8 @@
 #include "node/audit/audit_frame.h"
 
 enum {
-    AUDIT_BUFFER_BYTES = 1 << 20,
+    AUDIT_BUFFER_BYTES = 1280 << 10,
+    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the most that headers and signatures take in one batch */
     /* The most that one key or range can take: a CLIENT entry, and a KEYS or RANGE entry. */
     AUDIT_KEY_BYTES_MAX = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_RANGE_SIZE,
     AUDIT_EVENT_MAX = 2048 /* longer texts are cut */
@@ -35,8 +36,7 @@ struct audit_buffer {
 /* Returns true if entries of `bytes` in total fit, however they are divided into blocks. */
 static inline bool audit_buffer_has_room(const struct audit_buffer *buffer, uint32_t bytes)
 {
-    enum { BLOCK_OVERHEADS = 16 << 10 };
-    return (uint64_t)buffer->batch.len + bytes + BLOCK_OVERHEADS <= AUDIT_BUFFER_BYTES;
+    return (uint64_t)buffer->batch.len + bytes + AUDIT_BLOCK_OVERHEADS <= AUDIT_BUFFER_BYTES;
 }
 
 /* Makes sure that the open block can take a CLIENT entry, and an entry with this body. Call it

@@ -21,7 +21,8 @@
 #include <stdio.h>
 
 enum {
-    FLUSH_BYTES = 128 << 10,
+    /* Each write also commits the file system's journal, so a busy log should write seldom. */
+    FLUSH_BYTES = 448 << 10,
     /* The part of the buffer that requests leave to maps, denials and notes. */
     EVENT_RESERVE_BYTES = 32 << 10,
     EVENT_BYTES_MAX = AUDIT_KEY_BYTES_MAX + AUDIT_EVENT_MAX,
@@ -29,6 +30,10 @@ enum {
     SETTING_BYTES_MAX = AUDIT_KEY_BYTES_MAX + SETTING_TEXT_SIZE,
     BLOCK_BUFFER_BYTES = AUDIT_BLOCK_MAX + CRYPTO_DIGEST_SIZE
 };
+
+_Static_assert(FLUSH_BYTES + KHO_FRAME_ENTRIES_MAX * AUDIT_KEY_BYTES_MAX + EVENT_RESERVE_BYTES <=
+                   AUDIT_BUFFER_BYTES - AUDIT_BLOCK_OVERHEADS,
+               "the largest request must fit into a batch that is too small to be written");
 
 #define WINDOW_NS (AUDIT_WINDOW_MS * UINT64_C(1000000))
 #define FLUSH_NS  (WINDOW_NS / 2) /* the write may take the other half */
