@@ -252,16 +252,12 @@ static int erase_given_keys(struct erase *erase)
 
 /* --- Repeating an erasure --------------------------------------------------------------------- */
 
-/* In a cas collection, a record that was written after the erasure is kept. A register collection
- * has no conditional delete, so it loses such a record too. */
-static void add_receipt_keys(struct erase *erase, const struct kho_receipt *receipt,
-                             enum kho_mode mode)
+/* A record that was written after the erasure is kept. */
+static void add_receipt_keys(struct erase *erase, const struct kho_receipt *receipt)
 {
     for (size_t i = 0; i < receipt->key_count; i++) {
         const struct kho_receipt_key *key = &receipt->keys[i];
         struct kho_item *item = add_item(erase, key->key, key->key_len);
-        if (mode != KHO_MODE_CAS)
-            continue;
         item->condition = KHO_IF_NEWER;
         item->version = key->version;
     }
@@ -292,6 +288,14 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
         args_flag(erase->args, "source") ? args_text(erase->args, "source") : erase->collection;
     uint8_t cluster[16];
     struct kho_collection_info target = find_collection(erase, cluster);
+    /* The nodes sign a receipt for any key that has a newer version. Only the condition keeps such
+     * a receipt from deleting live records here. */
+    if (target.id != 0 && target.mode != KHO_MODE_CAS)
+        return report_error(KHO_EMODE,
+                            "'%s' has the mode register, so --from-receipt cannot keep its newer "
+                            "records; list the keys with 'kho receipt check --show-keys', and "
+                            "erase them with --keys",
+                            erase->collection);
     int code = EXIT_OK;
     size_t used = 0;
     for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
@@ -300,7 +304,7 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
             !is_of_source(erase, &files->files[i], source))
             continue;
         used++;
-        add_receipt_keys(erase, receipt, target.mode);
+        add_receipt_keys(erase, receipt);
         code = erase_items(erase);
         clear_items(erase);
     }

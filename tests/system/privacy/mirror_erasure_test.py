@@ -74,6 +74,13 @@ main.kho("put", "citizens", "2/name", "again")
 mirror()
 check_equal(records(spare, "citizens"), records(main, "citizens"), "the mirror continues")
 
+say("a register collection could not keep its newer records, so receipts erase nothing there")
+spare.kho("collection", "create", "plain", "--mode", "register")
+spare.kho("put", "plain", "2/name", "newer")
+refused(spare.kho("erase", "plain", "--from-receipt", "receipts", "--source", "citizens", "--ca", "pki/ca.pem",
+                  "--receipt", "x", "--json", expect=6), "EMODE", "erase them with --keys")
+check("2/name" in records(spare, "plain"), "nothing was deleted")
+
 say("the unverified name of a dropped collection selects nothing, unless its id is confirmed")
 main.kho("collection", "create", "drafts")
 main.kho("erase", "drafts", "3/name", "--receipt", "drafts")
