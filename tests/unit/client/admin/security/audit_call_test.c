@@ -6,7 +6,7 @@
 
 #include <proto/audit.h>
 
-enum { BLOCK = 1000 };
+enum { BLOCK = 50000 };
 
 /* How the node responds: after `busy` refusals, with `frames` frames of one block each. */
 static struct response {
@@ -92,7 +92,7 @@ static void test_invalid_responses(void **state)
         {.frames = 1, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK - 1},
         {.frames = 1, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK + 1},
         {.frames = 1, .count = 2, .len = WIRE_AUDIT_HEADER + BLOCK},
-        {.frames = 9000, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK}};
+        {.frames = 180, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK}};
     struct fake_cluster *cluster = cluster_open(KHO_FEATURES);
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(invalid); i++) {
