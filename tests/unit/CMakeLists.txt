@@ -69,6 +69,11 @@ target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 target_link_libraries(unit_expiry_test PRIVATE PkgConfig::UV)
 
+# So does the splitting of an erasure into parts.
+target_sources(unit_receipt_call_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/erasure/receipt_call.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
+
 # The retries of an import.
 target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)

@@ -15,8 +15,6 @@
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
 
-enum { PARTS_MAX = 1 << 15 };
-
 struct erase {
     const struct args *args;
     const char *collection, *directory;
@@ -169,34 +167,11 @@ static int store_receipt(struct erase *erase, const struct kho_receipt *receipt)
     return code;
 }
 
-/* Erases one batch. If its groups have too many keys for a receipt, it splits them into two parts
- * (struct kho_erasure), and repeats that for each part, depth first. */
-static int erase_batch(struct erase *erase, struct kho_erasure erasure)
+static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
 {
-    int code = EXIT_OK;
-    erasure.parts = 1;
-    while (code == EXIT_OK) {
-        struct receipt_call call = {0};
-        int status = receipt_call_erase(erase->connection, &erasure, &call);
-        bool split = status == -E2BIG && erasure.parts < PARTS_MAX;
-        if (call.updated)
-            code = store_receipt(erase, call.receipt);
-        if (code == EXIT_OK && status != 0 && !split)
-            code = report_failure(erase, status, call.updated);
-        receipt_call_fini(&call);
-        if (split) {
-            erasure.parts *= 2;
-            continue;
-        }
-        while (erasure.parts > 1 && erasure.part >= erasure.parts / 2) {
-            erasure.parts /= 2;
-            erasure.part -= erasure.parts;
-        }
-        if (erasure.parts == 1)
-            break;
-        erasure.part += erasure.parts / 2;
-    }
-    return code;
+    struct erase *erase = arg;
+    int code = receipt != NULL ? store_receipt(erase, receipt) : EXIT_OK;
+    return code == EXIT_OK && status != 0 ? report_failure(erase, status, receipt != NULL) : code;
 }
 
 static int erase_items(struct erase *erase)
@@ -210,7 +185,7 @@ static int erase_items(struct erase *erase)
     for (size_t at = 0; at < erase->count && code == EXIT_OK; at += limit) {
         erasure.items = erase->items + at;
         erasure.count = erase->count - at < limit ? erase->count - at : limit;
-        code = erase_batch(erase, erasure);
+        code = receipt_call_erase_parts(erase->connection, erasure, part_cb, erase);
     }
     return code;
 }

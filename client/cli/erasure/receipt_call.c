@@ -2,10 +2,14 @@
  * after the callback (receipt_call.h). */
 #include "client/cli/erasure/receipt_call.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+
+enum { PARTS_MAX = 1 << 15 };
 
 /* A call takes up to six steps, one after the other, and --deadline is the limit for one. */
 static uint32_t call_deadline_ms(const struct connection *connection)
@@ -66,4 +70,30 @@ int receipt_call_advance(struct connection *connection, const struct kho_receipt
     return call_wait(connection, call,
                      kho_receipt_advance(connection->client, receipt->bytes, receipt->len, flags,
                                          call_deadline_ms(connection), receipt_cb, call, NULL));
+}
+
+int receipt_call_erase_parts(struct connection *connection, struct kho_erasure erasure,
+                             receipt_part_cb cb, void *arg)
+{
+    int code = EXIT_OK;
+    erasure.parts = 1;
+    while (code == EXIT_OK) {
+        struct receipt_call call = {0};
+        int status = receipt_call_erase(connection, &erasure, &call);
+        bool split = status == -E2BIG && erasure.parts < PARTS_MAX;
+        code = cb(split ? 0 : status, call.receipt, arg);
+        receipt_call_fini(&call);
+        if (split) {
+            erasure.parts *= 2;
+            continue;
+        }
+        while (erasure.parts > 1 && erasure.part >= erasure.parts / 2) {
+            erasure.parts /= 2;
+            erasure.part -= erasure.parts;
+        }
+        if (erasure.parts == 1)
+            break;
+        erasure.part += erasure.parts / 2;
+    }
+    return code;
 }
