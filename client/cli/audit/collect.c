@@ -3,7 +3,8 @@
  *
  * Without --once, it waits for a cluster that is down. After an error of the archive, such as a
  * full disk, it opens the archive again and so resumes from the last commit. It ends only if the
- * options are wrong, or if the archive cannot be continued. */
+ * options are wrong, if the archive cannot be continued, or if the certificate is replaced by that
+ * of another auditor. */
 #include <errno.h>
 #include <inttypes.h>
 #include <unistd.h>
@@ -29,6 +30,7 @@ struct session {
     uint32_t retention_s, skip_after_s, deadline_ms;
     struct credentials *credentials;
     uint64_t certs_stamp;
+    bool other_auditor; /* the files now have another auditor's certificate */
     struct connection *connection;
     struct kho_id cluster;
     struct writer writer;
@@ -67,6 +69,7 @@ static int certs_load(struct session *session, char ret_error[CREDENTIALS_ERROR_
         snprintf(ret_error, CREDENTIALS_ERROR_SIZE, "the archive belongs to the auditor %s",
                  session->writer.crypto->self.name);
         credentials_unref(loaded);
+        session->other_auditor = true;
         return KHO_ECERTNAME;
     }
     credentials_unref(session->credentials);
@@ -76,11 +79,14 @@ static int certs_load(struct session *session, char ret_error[CREDENTIALS_ERROR_
     return 0;
 }
 
-/* It ignores errors, because the client watches the same files and logs why they are invalid. */
-static void certs_reload(struct session *session)
+/* Returns false if the command must end, because the files have another auditor's certificate. The
+ * client watches the same files, and would acknowledge blocks in that auditor's name. It also logs
+ * why files are invalid, so other errors are ignored here. */
+static bool certs_reload(struct session *session)
 {
     char error[CREDENTIALS_ERROR_SIZE];
     (void)certs_load(session, error);
+    return !session->other_auditor;
 }
 
 /* Logs a failure unless it repeats the last one, and waits before the next attempt. */
@@ -178,7 +184,8 @@ static int archive_fill(struct session *session)
     do {
         if (seconds_now() >= reload_s) {
             reload_s = seconds_now() + 1;
-            certs_reload(session);
+            if (!certs_reload(session))
+                break;
             breaks_remind(session);
         }
         if (seconds_now() >= expire_s) {
@@ -215,6 +222,11 @@ static bool archive_is_unusable(int status)
 static int result_report(const struct session *session)
 {
     struct small_text blocks, bytes;
+    if (session->other_auditor)
+        return report_error(KHO_ECERTNAME,
+                            "%s now has another auditor's certificate, but the archive %s belongs "
+                            "to the auditor %s; install that auditor's certificate again",
+                            session->certs, session->writer.dir, session->writer.crypto->self.name);
     if (!session->once) {
         logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");
         return EXIT_OK;
@@ -242,7 +254,8 @@ static int collect(struct session *session)
 {
     struct writer *writer = &session->writer;
     for (;;) {
-        certs_reload(session);
+        if (!certs_reload(session))
+            return result_report(session);
         writer->now_ms = collector_now_ms();
         int status = writer_open(writer, &session->cluster);
         bool unusable = archive_is_unusable(status);

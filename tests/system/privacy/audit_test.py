@@ -88,8 +88,8 @@ def summary(answer):
     return [(row["service"], row["purpose"], row["action"], row["outcome"]) for row in answer["accesses"]]
 
 
-def collector():
-    return Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR)
+def collector(certs=AUDITOR):
+    return Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", certs)
 
 
 site = Site()
@@ -169,7 +169,8 @@ refused = site.kho("get", "people", KEY, "--json", "--deadline", "300ms", certs=
 check(refused.json()["code"] == "EAUDIT", "the client names the cause: %s" % refused)
 
 say("the collector outlasts a full disk, and then frees the logs")
-running = collector()
+shutil.copytree(path(AUDITOR), path("installed"))
+running = collector("installed")
 resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (200000, resource.RLIM_INFINITY))
 while b"retrying" not in running.process.stderr.readline():
     check(running.running(), "the collector keeps running")
@@ -189,7 +190,11 @@ added = Member("d", "127.0.0.1:%d" % free_ports(1)[0], options=("--certs", path(
 site.kho("node", "add", "d", added.start().address)
 wait_for("a block of d", lambda: any(shard["node"] == "d" and shard["last_block"] > 0
                                      for shard in who()["shards"]))
-running.stop()
+
+say("it exits if another auditor's certificate is installed, and has signed nothing with that")
+run(KHO, "cert", "issue", "auditor", "other", "--ca", "pki")
+shutil.copytree(path("pki", "auditor", "other"), path("installed"), dirs_exist_ok=True)
+check("belongs to the auditor main" in running.wait(expect=10).text, "the error names the archive's auditor")
 collect()
 check(summary(who(collection="citizens")) == summary(who()) != [], "both names find the accesses")
 site.follow(*blocks("audit.md", "Is the archive genuine?"))
