@@ -4,9 +4,11 @@ A restore or an import leaves out the records that a receipt has erased."""
 import json
 import os
 import shutil
+import signal
+import socket
 
 from copies import check_equal, collections, records, refused
-from harness import KHO, Cluster, check, done, path, run, say
+from harness import KHO, Cluster, Program, check, done, path, run, say
 
 HEADER, CHUNK = 104, 65536 + 16
 DIR, KEYS, OTHER_KEYS, RECEIPTS = path("backup"), path("keys"), path("other-keys"), path("receipts")
@@ -79,6 +81,25 @@ for change in (lambda data: data[:HEADER + 2 * CHUNK],
     write(path("bad.kho"), change(read(EXPORT)))
     refused(cluster.kho("restore", path("bad"), "people", "--as", "x", "--json", *KEY, expect=5), "ECHECKSUM", "truncated")
     check("truncated" in cluster.kho("import", "x", path("bad.kho"), "--create", *KEY, expect=6).text, "so is the export")
+
+say("a restore makes no core dump, and refuses a plain point that appears after its first check")
+cluster.kho("backup", path("swapped"), "people", *KEY)
+nodes = cluster.local_status().values()
+for node in nodes:
+    os.kill(node["pid"], signal.SIGSTOP)
+with socket.create_server(("127.0.0.1", 0)) as seed:
+    seeds = ",".join("127.0.0.1:%d" % port for port in (seed.getsockname()[1], *(node["port"] for node in nodes)))
+    other_group = ("setpriv", "--regid=1", "--clear-groups") if os.getegid() == 0 else ()
+    restore = Program(*other_group, KHO, "--cluster", seeds, "--certs", cluster.admin, "restore", path("swapped"),
+                      "people", "--as", "x", "--json", *KEY)
+    seed.settimeout(60)
+    seed.accept()[0].close()  # It connects after it has checked the chain, and now waits for the nodes.
+check(os.stat("/proc/%d/status" % restore.process.pid).st_gid == 0,
+      "the kernel gives the process's files to root, as it does if core dumps are off")
+shutil.copy(path("backup", "people.000001.full"), path("swapped"))
+for node in nodes:
+    os.kill(node["pid"], signal.SIGCONT)
+refused(restore.wait(expect=5), "ECHECKSUM", "not encrypted")
 check(collections(cluster).keys() == before, "no collection was created")
 
 say("after a rotation, the next backup starts a new chain, and the old one stays readable")
