@@ -15,20 +15,31 @@ struct check {
     const struct args *args;
     bool online;                   /* false again if the cluster cannot be opened */
     struct connection *connection; /* opened for the first open receipt */
+    bool denied_by_drop;           /* the latest denial was for a dropped collection */
     struct receipt_report report;
 };
 
-static int report_advance_error(const char *path, int status, bool now)
+static bool collection_is_dropped(const struct kho_receipt *receipt)
+{
+    return receipt != NULL && receipt->collection[0] != '\0' && receipt->current_name[0] == '\0';
+}
+
+static int report_advance_error(struct check *check, const char *path, int status,
+                                const struct kho_receipt *receipt)
 {
     const char *cause = kho_strerror(status);
+    if (status == KHO_EDENIED)
+        check->denied_by_drop = collection_is_dropped(receipt);
     if (status == KHO_ECLUSTER)
         cause = "it is from another cluster; give that cluster's address with --cluster";
-    else if (status == KHO_EDENIED && now)
+    else if (status == KHO_EDENIED && check->denied_by_drop)
+        cause = "its collection has been dropped, so no grant applies any more; ask an admin to "
+                "run this command";
+    else if (status == KHO_EDENIED && args_flag(check->args, "now"))
         cause = "--now needs an admin's certificate; with the right 'erase', use --online";
     else if (status == KHO_ERECEIPT)
         cause = "too few nodes have signed it, and the cluster has other keys in its groups, or "
-                "lacks its "
-                "collection; run 'kho erase' again";
+                "lacks its collection; run 'kho erase' again";
     else if (status == -E2BIG)
         cause = "its groups have more keys than fit into it; run 'kho erase' again";
     return report_error(status, "cannot advance %s: %s", path, cause);
@@ -40,7 +51,8 @@ static int advance(struct check *check, const struct receipt_file *file)
     struct receipt_call call = {0};
     unsigned flags = args_flag(check->args, "now") ? KHO_ERASE_NOW : 0;
     int status = receipt_call_advance(check->connection, file->receipt, flags, &call);
-    int code = status != 0 ? report_advance_error(file->path, status, flags != 0) : EXIT_OK;
+    int code =
+        status != 0 ? report_advance_error(check, file->path, status, call.receipt) : EXIT_OK;
     status = call.updated ? receipt_file_write(file->path, call.receipt) : 0;
     if (status != 0)
         code = more_serious_exit_code(
@@ -76,6 +88,8 @@ static int check_files(const struct args *args, const struct receipt_files *file
     for (size_t i = 0; i < files->count; i++)
         code = more_serious_exit_code(code, check_file(&check, &files->files[i]));
     connection_close(check.connection);
+    if (check.denied_by_drop)
+        print_set_denial(""); /* the library's text suggests a grant, which nobody can add */
     receipt_report_fini(&check.report);
     if (code != EXIT_OK || check.report.open == 0)
         return code;

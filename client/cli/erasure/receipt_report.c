@@ -73,7 +73,11 @@ static void print_wait(const struct kho_receipt_node *node)
             printf("  waiting for node %s: its rewrite is due at %s\n", node->name,
                    receipt_time(node->due_ms, &time));
         else
-            printf("  waiting for node %s: it is rewriting its files\n", node->name);
+            print_wrapped(
+                stdout, 0, 4,
+                "  waiting for node %s: its rewrite has not finished; if that lasts, look "
+                "for the cause in 'kho status' and in the node's log",
+                node->name);
         break;
     case KHO_WAIT_STATEMENT:
         print_wrapped(stdout, 0, 4, "  waiting for node %s: a statement is missing; %s", node->name,

@@ -78,13 +78,15 @@ say("a register collection could not keep its newer records, so receipts erase n
 spare.kho("collection", "create", "plain", "--mode", "register")
 spare.kho("put", "plain", "2/name", "newer")
 refused(spare.kho("erase", "plain", "--from-receipt", "receipts", "--source", "citizens", "--ca", "pki/ca.pem",
-                  "--receipt", "x", "--json", expect=6), "EMODE", "erase them with --keys")
+                  "--receipt", "x", "--json", expect=2), "EMODE", "erase them with --keys")
 check("2/name" in records(spare, "plain"), "nothing was deleted")
 
 say("the unverified name of a dropped collection selects nothing, unless its id is confirmed")
 main.kho("collection", "create", "drafts")
 main.kho("erase", "drafts", "3/name", "--receipt", "drafts")
 main.kho("collection", "drop", "drafts", "--yes")
+text = main.kho("receipt", "check", "drafts", "--online", "--certs", "pki/service/dpo", expect=10).text
+check("ask an admin" in text and "grant add" not in text, "the officer gets a remedy that works: " + text)
 receipt, = main.kho("receipt", "check", "drafts", "--online", "--json", expect=None).json()["receipts"]
 check((receipt["collection"], receipt["claimed_name"]) == (None, "drafts"), "no name: %s" % receipt)
 text = main.kho("receipt", "check", "drafts", expect=None).text
