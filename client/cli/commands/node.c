@@ -14,6 +14,7 @@
 #include <base/units.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/cluster/mixed_encryption.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/rebalance.h"
@@ -282,12 +283,16 @@ static void report_zones(struct kho *client, const struct kho_node_change *wante
             zones, zones == 1 ? "" : "s", info.replicas);
 }
 
-/* Warns if the change overloads a node, or would do so. The JSON result must have been set. */
-static void report_unequal_zones(struct kho *client, const struct kho_node_change *wanted)
+/* Warns if the change overloads a node, or would do so, and if it has added an unencrypted node to
+ * encrypted ones. The JSON result must have been set. */
+static void report_warnings(struct connection *connection, const struct kho_node_change *wanted)
 {
     if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY)
         return;
-    json_t *warnings = topology_warnings(client, wanted->plan ? wanted : NULL);
+    json_t *warnings = topology_warnings(connection->client, wanted->plan ? wanted : NULL);
+    if (!wanted->plan && (wanted->verb == KHO_NODE_ADD || wanted->verb == KHO_NODE_REPLACE))
+        mixed_encryption_warn(
+            connection, wanted->replacement != NULL ? wanted->replacement : wanted->name, warnings);
     print_flush();
     topology_report_warnings(warnings);
     print_json_member("warnings", warnings);
@@ -601,7 +606,7 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
     else if (rc == 0)
         report_done(args, &rebalance, wanted, outcome, before);
     if (rc == 0)
-        report_unequal_zones(rebalance.connection->client, wanted);
+        report_warnings(rebalance.connection, wanted);
     if (rc == 0 && wanted->address != NULL)
         warn_loopback_name(rebalance.connection->client, wanted->address);
     if (rc == 0 && wanted->plan && wanted->verb == KHO_NODE_REMOVE &&

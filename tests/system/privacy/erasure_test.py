@@ -25,13 +25,13 @@ run(KHO, "cert", "issue", "service", "dpo", "--ca", "pki")
 officer, decoders = ("--certs", "pki/service/dpo"), {}
 
 
-def new_node(name):
+def new_node(name, encrypted=True):
     key_file = path(name + ".key")
     run(KHO, "key", "add", key_file)
     decoders[name] = Decoder(path(name), key_file)
     return Member(name, "127.0.0.1:%d" % free_ports(1)[0],
-                  options=("--certs", path("pki", "node", name), "--key-file", key_file,
-                           "--compact-rate", "1G"))
+                  options=("--certs", path("pki", "node", name), "--compact-rate", "1G",
+                           *(("--key-file", key_file) if encrypted else ())))
 
 
 def marker(person, field, generation):
@@ -54,9 +54,11 @@ def on_disk(*names):
     return set().union(*(decoders[name].search(MARKER) for name in names))
 
 
-def add_node(name):
-    node = new_node(name).start()
-    cluster.kho("node", "add", name, node.address, "--max-rate", "1G")
+def add_node(name, encrypted=True):
+    node = new_node(name, encrypted).start()
+    result = cluster.kho("node", "add", name, node.address, "--max-rate", "1G", "--json")
+    warned = [warning["node"] for warning in result.json()["warnings"] if warning["code"] == "encryption_mixed"]
+    check(warned == ([] if encrypted else [name]), "only an unencrypted node gets a warning: %s" % result)
     return node
 
 
@@ -146,7 +148,7 @@ check(not on_disk("d"), "the removed node has no record")
 check("audit log" in removal and "destroyed" not in removal, "only its log is missed: " + removal)
 
 say("an unreachable node becomes a lost data directory, which keeps a receipt open")
-e = add_node("e")
+e = add_node("e", encrypted=False)
 cluster.kho("node", "drain", "e", "--max-rate", "1G")
 e.kill()
 check("kho node destroyed e" in cluster.kho("node", "remove", "e").text, "the removal warns")
