@@ -58,7 +58,7 @@ endforeach()
 # tests/run runs these only with the release build. They take longest, and the other tests and the
 # simulator cover the same code under sanitizers. memory_test checks a limit that sanitizers exceed.
 foreach(name network_partition engine large membership pause replace repair_daemon page states
-    zones bench_safety contention rollout recovery erasure mirror_erasure)
+    zones bench_safety contention rollout recovery erasure mirror_erasure frozen_audit)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")

@@ -2,18 +2,21 @@
  *
  * 1. kho_health() queries every node (health_report.c).
  * 2. If a node did not respond, a search finds out whether it has moved.
- * 3. The reserved records are read, and the nodes that are down are recorded (downtime.c).
- * 4. The probe writes and reads its keys (probe.c).
- * 5. The digests and the progress of a rebalance are fetched concurrently.
- * 6. In a secured cluster, the principals are listed (security_report.c).
+ * 3. The digests and the progress of a rebalance are fetched concurrently.
+ * 4. In a secured cluster, the principals are listed (security_report.c).
+ * 5. The reserved records are read, and the nodes that are down are recorded (downtime.c).
+ * 6. The probe writes and reads its keys (probe.c).
  * 7. findings.c draws the conclusions.
  *
  * Only a failure of step 1 leaves no snapshot. After any other, the affected figures are null.
  *
- * The calls of steps 2, 5 and 6 query every node, so they would wait again for one that step 1 has
- * given up on. In that case they get a short deadline, and the digests are requested early. A
- * timeout of these calls does not change the verdict. A timeout of the probe does, so the probe
- * keeps the full deadline. It needs only quorums, so it does not wait for the silent node. */
+ * The calls of steps 2, 3 and 4 query every node, so they would wait again for one that step 1 has
+ * given up on. In that case they get a short deadline. A timeout of these calls does not change
+ * the verdict. A timeout of the probe does, so the probe keeps the full deadline. It needs only
+ * quorums, so it does not wait for the silent node.
+ *
+ * All writes come after those calls. A node whose disk hangs responds to queries, but a write that
+ * waits for its audit log also delays every later request on the same connection. */
 #include "client/cli/health/snapshot.h"
 
 #include <errno.h>
@@ -384,22 +387,18 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
     }
     if (options->args != NULL)
         find_moved_nodes(&collector);
-    rc = options->probe ? ensure_collection(&collector) : 0;
-    if (collector.node_silent)
-        start_digests(&collector);
-    exchange_records(&collector);
-    json_t *live = options->probe && rc == 0 ? measure_live(&collector) : probe_not_run(rc);
-    /* The digests would add to the probe's latency, so they normally come after it. */
-    if (!collector.node_silent)
-        start_digests(&collector);
+    start_digests(&collector);
     rebalance_progress_add(connection, collector.snapshot, deadline_of_query(&collector),
                            collector.node_silent ? 0 : options->sample_ms, &state->rebalance);
     connection_wait(connection, &collector.digests_done);
     json_object_set(collector.snapshot, "collection_stats",
                     state->collections != NULL ? state->collections : json_null());
+    security_report_add(connection, collector.snapshot, deadline_of_query(&collector));
+    rc = options->probe ? ensure_collection(&collector) : 0;
+    exchange_records(&collector);
+    json_t *live = options->probe && rc == 0 ? measure_live(&collector) : probe_not_run(rc);
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
     json_object_set_new(collector.snapshot, "local_dir", json_pack("s?", connection->local_dir));
-    security_report_add(connection, collector.snapshot, deadline_of_query(&collector));
     findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
     connection->node_silent = collector.node_silent;
     return collector.snapshot;

@@ -1,11 +1,12 @@
 """Small file systems that a test can fill or freeze. Without root or a loop device, the test is
 skipped."""
 
+import atexit
 import ctypes
 import os
 import subprocess
 
-from harness import cleanups, path, run, skip
+from harness import check, cleanups, path, run, skip
 
 
 def enter_mount_namespace():
@@ -42,3 +43,18 @@ def fill_disk(directory):
                 except OSError:
                     break
                 size += unit
+
+
+def freeze(directory):
+    """Blocks all writes to a file system, and returns a function that thaws it. A separate process
+    holds it frozen, so that it thaws even if the test is killed."""
+    guard = subprocess.Popen(
+        ["sh", "-c", 'fsfreeze --freeze "$0" && echo frozen; read line; fsfreeze --unfreeze "$0"',
+         directory], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+
+    def thaw():
+        guard.stdin.close()
+        guard.wait()
+    atexit.register(thaw)  # before the harness ends the nodes
+    check(guard.stdout.readline() == b"frozen\n", "the file system is frozen")
+    return thaw

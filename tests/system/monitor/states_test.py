@@ -11,18 +11,16 @@ ok-to-stop` match the outcome of reading every partition.
 One node has a file system of its own, so the test is skipped without root or a loop device.
 """
 
-import atexit
 import http.client
 import json
 import os
 import random
 import re
 import struct
-import subprocess
 import time
 
 from browser import DESKTOP, Browser
-from disks import disk, enter_mount_namespace, fill_disk
+from disks import disk, enter_mount_namespace, fill_disk, freeze
 from harness import BIN, KHO, Program, check, done, flip_bit, options, path, say, wait_for
 from members import Member, Members, free_ports
 
@@ -170,21 +168,6 @@ def stop_at_random(cluster, first):
     for node in stopped:
         node.start()
     return answers
-
-
-def freeze(directory):
-    """Blocks all writes to a file system, and returns a function that thaws it. A separate process
-    holds it frozen, so that it thaws even if the test is killed."""
-    guard = subprocess.Popen(
-        ["sh", "-c", 'fsfreeze --freeze "$0" && echo frozen; read line; fsfreeze --unfreeze "$0"',
-         directory], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
-
-    def thaw():
-        guard.stdin.close()
-        guard.wait()
-    atexit.register(thaw)  # before the harness ends the nodes
-    check(guard.stdout.readline() == b"frozen\n", "the file system is frozen")
-    return thaw
 
 
 def shift_clock(seconds):
