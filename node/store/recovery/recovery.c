@@ -344,8 +344,8 @@ static int unlisted_segment_step(struct recovery *recovery, const struct file_fo
         return 0;
     }
     env_log(shared->env, EVENT_WARNING,
-            "segment-%016llx is not empty but is not in the manifest, so it is left untouched; "
-            "check whether an old manifest was restored",
+            "segment-%016llx is not in the manifest, but holds data or is unreadable, so it is "
+            "left untouched; check the disk, and whether an old manifest was restored",
             (unsigned long long)found->name.id);
     if (found->size <= start)
         return 0; /* the file is too short to hold a record */

@@ -80,6 +80,8 @@ static void drain_log_events(struct node_shard *s)
         if (node->cluster->on_event != NULL)
             node->cluster->on_event(node, &event);
         s->damage_logged |= strstr(event.text, " is damaged;") != NULL;
+        if (strstr(event.text, " is not in the manifest") != NULL)
+            s->stray_segment = strtoull(event.text + strlen("segment-"), NULL, 16);
         if (event.level != EVENT_ERROR)
             continue;
         snprintf(node->failure, sizeof node->failure, "%s", event.text);
@@ -465,6 +467,7 @@ static bool create_and_start_shard(struct node_shard *s, const struct shard_opti
     struct medium_owner owner = {.incarnation = s->node->incarnation, .shard = s->number};
     s->corrupt_file = medium_startup_blocking_file(s->disk, &owner);
     s->damage_logged = false;
+    s->stray_segment = 0;
     s->failure[0] = '\0';
     shard_cipher_init(s);
     options.cipher = options.keyring.count > 0 ? &s->cipher.cipher : NULL;

@@ -109,8 +109,9 @@ struct node_shard {
     /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
      * Otherwise 0. */
     uint8_t corrupt_file;
-    char failure[320];  /* the last error that the shard logged */
-    bool damage_logged; /* the shard has logged new damage since it started */
+    char failure[320];      /* the last error that the shard logged */
+    bool damage_logged;     /* the shard has logged new damage since it started */
+    uint64_t stray_segment; /* the last one that the shard has named since it started, or 0 */
 };
 
 /* What an admin configures for the encryption of a data directory. */

@@ -441,10 +441,11 @@ static int pass_of(const struct access *a)
 
 /* --- Excuses ---------------------------------------------------------------------------------- */
 
+/* An equal request in the hole's last millisecond may have taken the entry of a later one. */
 static bool was_in_hole(const struct chain *chain, const struct access *a)
 {
     for (size_t i = 0; i < chain->count; i++)
-        if (a->request_ns <= chain->blocks[i].hole_until_ns &&
+        if (a->request_ns < chain->blocks[i].hole_until_ns + SIM_MS &&
             (i == 0 || a->response_ns >= chain->blocks[i - 1].reached_ns))
             return true;
     return false;
