@@ -381,15 +381,25 @@ static void map_entry_add(void *arg, const char *changes)
     audit_log_event(entries->log, AUDIT_ACTION_MAP, entries->signer, 0, text, entries->now);
 }
 
-/* Returns true if a collection's auditing differs from that in the last map that was logged. A
- * collection that this map lacks counts as audited. */
-static bool setting_changed(const struct audit_log *log, const struct map_collection *collection)
+/* Returns a collection's setting in the last map that was logged. A collection that this map lacks
+ * counts as audited. */
+static bool was_unaudited(const struct audit_log *log, uint32_t id)
 {
     struct map_collection before = {0};
-    int index = map_collection_by_id(&log->map, collection->id);
+    int index = map_collection_by_id(&log->map, id);
     if (index >= 0)
         map_collection(&log->map, (uint32_t)index, &before);
-    return before.unaudited != collection->unaudited;
+    return before.unaudited;
+}
+
+static bool setting_changed(const struct audit_log *log, const struct map_collection *collection)
+{
+    return was_unaudited(log, collection->id) != collection->unaudited;
+}
+
+bool audit_log_noted_off(const struct audit_log *log, const struct map *map, uint32_t collection)
+{
+    return log->map.epoch == map->epoch || was_unaudited(log, collection);
 }
 
 /* Returns the most that logging a map can add to the buffer. */

@@ -114,6 +114,9 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats);
  * first one starts the log. If the buffer is full, nothing happens, and the caller must repeat the
  * call. */
 void audit_log_apply_map(struct audit_log *log, const struct map *map, struct kho_now now);
+/* Returns true if the log has noted that a collection's auditing is off. The collection must be
+ * unaudited in `map`, which is the current one. Until then, its accesses must be logged. */
+bool audit_log_noted_off(const struct audit_log *log, const struct map *map, uint32_t collection);
 /* Logs an event; see audit_buffer_add_event(). Returns false if the buffer is full, or if the log
  * does not run. */
 bool audit_log_event(struct audit_log *log, enum audit_action action,

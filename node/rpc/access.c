@@ -358,12 +358,15 @@ int access_policy_load(const struct server *server, struct access_policy *policy
     if (index < 0)
         return KHO_ENOCOLLECTION;
     const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
+    const struct audit_log *log = server->auditing.log;
+    bool audited = map->security.level != KHO_SECURITY_OFF &&
+                   (at[93] == 0 || (log != NULL && !audit_log_noted_off(log, map, collection)));
     *policy =
         (struct access_policy){.collection = collection,
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
                                .replicas = at[68] != 0 ? at[68] : map->replicas,
                                .cas = at[69] == MAP_MODE_CAS,
-                               .audited = at[93] == 0 && map->security.level != KHO_SECURITY_OFF,
+                               .audited = audited,
                                .held = at[94] != 0,
                                .quota_bytes = kho_load64(at + 96),
                                .keys = map_key_scheme(map, collection)};

@@ -88,7 +88,7 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
         return true;
     if (KHO_MUTATION(audit_fails_open))
         return false;
-    /* An auditor uses space only for keys that it was denied, and then loses the reserve. */
+    /* An auditor uses space only for what it was denied, and then loses the reserve. */
     if (role == KHO_ROLE_ADMIN || (role == KHO_ROLE_AUDITOR && account->audit_bytes == 0) ||
         KHO_MUTATION(audit_no_reserve))
         return space == 0;
@@ -160,7 +160,7 @@ void auditing_frame_end(struct conn *conn, const struct wire_header *header)
         return;
     snprintf(text, sizeof text, "sent the request %s (type %u) with %u entries",
              type->name != NULL ? type->name : "without a name", header->type, header->count);
-    auditing_event(server_of(conn), &conn->peer, AUDIT_ACTION_ADMIN, 0, text);
+    auditing_event(conn, AUDIT_ACTION_ADMIN, 0, text);
 }
 
 void auditing_stats(const struct server *server, uint64_t *stats)
@@ -279,21 +279,31 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
         write_add(conn, policy, kind, &entries[i], statuses[i]);
 }
 
-void auditing_event(struct server *server, const struct principal *peer, enum audit_action action,
-                    uint32_t collection, const char *text)
+/* Logs an event, and charges it to the account. Returns false if the log has not taken it. */
+static bool event_add(struct server *server, struct account *account, const struct principal *peer,
+                      enum audit_action action, uint32_t collection, const char *text)
 {
+    struct audit_log *log = server->auditing.log;
     struct audit_client client = client_of(peer);
-    audit_log_event(server->auditing.log, action, &client, collection, text, server->shared.now);
+    uint32_t before = log->buffer.batch.len;
+    bool added = audit_log_event(log, action, &client, collection, text, server->shared.now);
+    account->audit_bytes += log->buffer.batch.len - before;
+    return added;
+}
+
+void auditing_event(struct conn *conn, enum audit_action action, uint32_t collection,
+                    const char *text)
+{
+    event_add(server_of(conn), conn->account, &conn->peer, action, collection, text);
 }
 
 void auditing_denial(struct server *server, struct account *account, const struct principal *peer,
                      uint32_t collection, const char *text)
 {
     struct audit_log *log = server->auditing.log;
-    struct audit_client client = client_of(peer);
     /* Denials are not admitted like requests, so they must not use the admins' reserve. */
     if (log != NULL && !is_refused(log, &(struct account){0}) &&
-        audit_log_event(log, AUDIT_ACTION_DENIED, &client, collection, text, server->shared.now))
+        event_add(server, account, peer, AUDIT_ACTION_DENIED, collection, text))
         account->denials_audited++;
 }
 

@@ -112,8 +112,9 @@ void auditing_group(const struct request *request, const struct access_policy *p
 /* Logs one of an account's denials, if the shard audits and the log has space. */
 void auditing_denial(struct server *server, struct account *account, const struct principal *peer,
                      uint32_t collection, const char *text);
-/* Logs a sentence about a frame that auditing_frame_begin() has admitted. */
-void auditing_event(struct server *server, const struct principal *peer, enum audit_action action,
-                    uint32_t collection, const char *text);
+/* Logs a sentence about a frame that auditing_frame_begin() has admitted. Like every entry, it
+ * counts towards the space that the connection's principal has used. */
+void auditing_event(struct conn *conn, enum audit_action action, uint32_t collection,
+                    const char *text);
 
 #endif

@@ -115,7 +115,7 @@ static int log_request(const struct request *request, const struct erasure_reque
     snprintf(text, sizeof text, "asked for %s with %u keys%s",
              asked->kind == ERASURE_BOUNDARY ? "an erasure boundary" : "an erasure's progress",
              request->count, asked->now ? ", and for the rewrite to start at once" : "");
-    auditing_event(server, &request->conn->peer, AUDIT_ACTION_ADMIN,
+    auditing_event(request->conn, AUDIT_ACTION_ADMIN,
                    asked->collection != KHO_ALL ? asked->collection : 0, text);
     return 0;
 }

@@ -1,8 +1,10 @@
 /* audited_requests_test.c: a node logs every access, and serves none that it cannot log (R13). */
+#include "node/audit/audit_log.h"
 #include "tests/scenario/security/access_rig.h"
 #include "tests/sim/disk/damage.h"
 
 #include <proto/audit.h>
+#include <proto/erasure.h>
 
 enum { LIMIT = 1 << 20, FLOOD_KEYS = 250 };
 
@@ -416,6 +418,46 @@ static void turning_auditing_off_is_noted(void **state)
     scene_end(t);
 }
 
+static void log_find(void *ret_log, const struct node_shard *shard, const struct op *op)
+{
+    if (shard->node->index == 0 && op->kind == OP_WRITE && op->name.kind == FILE_AUDIT)
+        *(struct audit_log **)ret_log =
+            KHO_CONTAINER_OF((struct op *)op, struct audit_log, write_op);
+}
+
+/* If the buffer has no room for the note, the collection stays audited. Otherwise an admin could
+ * turn auditing off, read, and turn it on again without a trace. */
+static void auditing_stays_on_until_the_note_is_logged(void **state)
+{
+    static const struct cluster_observer observer = {.submitted = log_find};
+    struct scene *t = scene_begin();
+    struct audit_log *log = NULL;
+    (void)state;
+    t->s->cluster->options.observer = &observer;
+    t->s->cluster->options.observer_arg = &log;
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    story_run_ms(t->s, AUDIT_WINDOW_MS);
+    t->s->cluster->options.observer = NULL;
+    assert_non_null(log);
+    /* Only the audit log's writes fail, so that the node still accepts maps. */
+    const struct kho_now now = {.mono_ns = log->expiry_check_ns - SIM_S,
+                                .wall_ms = log->map.changed_ms};
+    log->write_retry = (struct audit_retry){.failures = 2, .at_ns = UINT64_MAX};
+    while (audit_log_event(log, AUDIT_ACTION_NOTE, NULL, 0, "filler", now))
+        continue;
+    unaudit_other(t);
+    struct message list = list_of(t->s, OTHER, KHO_LIST_RECORDS);
+    assert_int_equal(read_key(t, &t->admin, OTHER, "k", KHO_READ_RECORD), KHO_EAUDIT);
+    assert_int_equal(status_of(ask(&t->admin, &list), 0), KHO_EAUDIT);
+
+    log->write_retry.at_ns = 0;
+    story_run_ms(t->s, 1100);
+    assert_int_equal(read_key(t, &t->admin, OTHER, "k", KHO_READ_RECORD), 0);
+    assert_int_equal(LOGGED(t, NOTE, .collection = OTHER, .text = "turned off"), 1);
+    assert_int_equal(LOGGED(t, READ, .collection = OTHER), 0);
+    scene_end(t);
+}
+
 static void expect_only_unaudited(struct scene *t)
 {
     struct message write = {.type = WIRE_WRITE}, list = list_of(t->s, RECORDS, 0);
@@ -479,6 +521,23 @@ static void an_auditor_cannot_fill_the_log(void **state)
     flood(t, &t->auditor);
     assert_int_equal(read_ann(t, &t->tax), 0);
     assert_int_equal(LOGGED(t, READ, .name = "tax"), 1);
+    scene_end(t);
+}
+
+/* A request for an erasure boundary is logged as an event even if it fails. It must count towards
+ * its sender's share, or a service could lock out all others. */
+static void events_cannot_fill_the_log(void **state)
+{
+    struct scene *t = scene_begin();
+    struct message m = {.type = WIRE_ERASE};
+    const struct erasure_request request = {.kind = ERASURE_BOUNDARY, .collection = EVENTS};
+    (void)state;
+    limit_log(t);
+    erasure_request_encode(&request, add_bytes(&m, ERASURE_REQUEST_SIZE));
+    add_entry(&m, ERASURE_KEY_SIZE); /* a key without a tombstone */
+    for (int status; (status = ask(&t->tax, &m).header.status) != KHO_EAUDIT;)
+        assert_int_equal(status, KHO_EMALFORMED);
+    assert_int_equal(read_ann(t, &t->other), 0);
     scene_end(t);
 }
 
@@ -582,8 +641,10 @@ int main(void)
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
         cmocka_unit_test(an_admin_is_audited),
         cmocka_unit_test(turning_auditing_off_is_noted),
+        cmocka_unit_test(auditing_stays_on_until_the_note_is_logged),
         cmocka_unit_test(a_full_log_serves_nothing_audited),
         cmocka_unit_test(an_auditor_cannot_fill_the_log),
+        cmocka_unit_test(events_cannot_fill_the_log),
         cmocka_unit_test(a_full_disk_serves_nothing_audited),
         cmocka_unit_test(a_hung_disk_does_not_widen_the_window),
         cmocka_unit_test(a_crash_leaves_a_declared_gap),

@@ -30,7 +30,7 @@ struct node;
 struct node_shard;
 
 /* Callbacks that see all that passes between the nodes and their surroundings. They change nothing.
- * Each gets cluster_options.observer_arg. */
+ * Each gets cluster_options.observer_arg, and may be NULL. */
 struct cluster_observer {
     void (*starting)(void *arg, const struct node *node);
     void (*ending)(void *arg, const struct node *node);

@@ -8,7 +8,7 @@
 #define CLUSTER_OBSERVE(cluster, callback, ...)                                                    \
     do {                                                                                           \
         const struct cluster_options *options_ = &(cluster)->options;                              \
-        if (options_->observer != NULL)                                                            \
+        if (options_->observer != NULL && options_->observer->callback != NULL)                    \
             options_->observer->callback(options_->observer_arg, __VA_ARGS__);                     \
     } while (0)
 
