@@ -7,6 +7,7 @@
 #include <stdarg.h>
 
 #include <base/address.h>
+#include <proto/audit_directory.h>
 
 /* The room that is kept for "; and N more changes". */
 enum { TAIL_SIZE = 40 };
@@ -328,6 +329,19 @@ static void unaudited_list(struct changes *changes)
     }
 }
 
+/* An auditor who has missed the map learns from these statements which logs it lacks. */
+static void directories_list(struct changes *changes)
+{
+    for (uint32_t i = 0; i < changes->after->node_count; i++) {
+        struct map_node node;
+        struct audit_directory_text text;
+        map_node(changes->after, i, &node);
+        if (changes->before == NULL ||
+            map_node_by_incarnation(changes->before, &node.incarnation) < 0)
+            add(changes, "%s", audit_directory_format(node.name, &node.incarnation, &text));
+    }
+}
+
 void map_changes_describe_all(const struct map *before, const struct map *after,
                               map_changes_part_cb cb, void *arg)
 {
@@ -337,5 +351,6 @@ void map_changes_describe_all(const struct map *before, const struct map *after,
         maps_compare(&changes);
     else
         unaudited_list(&changes);
+    directories_list(&changes);
     cb(arg, text);
 }

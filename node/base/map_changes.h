@@ -14,7 +14,8 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
 /* Receives a text of less than MAP_CHANGES_TEXT_SIZE bytes, which is borrowed for the call. */
 typedef void (*map_changes_part_cb)(void *arg, const char *text);
 /* Like map_changes_describe(), but it leaves nothing out, and divides the list into one or more
- * parts. If `before` is NULL, it lists the collections that are not audited. */
+ * parts. If `before` is NULL, it lists the collections that are not audited. It also names each
+ * data directory that `before` lacks (proto/audit_directory.h). */
 void map_changes_describe_all(const struct map *before, const struct map *after,
                               map_changes_part_cb cb, void *arg);
 

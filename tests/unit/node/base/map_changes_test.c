@@ -224,6 +224,23 @@ static void nothing_is_left_out(void **state)
     assert_int_equal(off.count, 1);
 }
 
+/* An auditor who has missed a map learns of its new data directories from the audit log. */
+static void new_data_directories_are_named(void **state)
+{
+    struct occurrences any = {.wanted = " uses data directory "}, first = any;
+    struct occurrences added = {
+        .wanted = "; node n3 uses data directory 04000000000000000000000000000000"};
+    (void)state;
+    after.parts.node_count = 4;
+    after.nodes[1].incarnation.bytes[15] = 1;
+    map_changes_describe_all(encoded(&before), encoded(&after), count_occurrences, &added);
+    assert_int_equal(added.count, 1);
+    map_changes_describe_all(encoded(&before), encoded(&after), count_occurrences, &any);
+    assert_int_equal(any.count, 2);
+    map_changes_describe_all(NULL, encoded(&after), count_occurrences, &first);
+    assert_int_equal(first.count, 4);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -233,6 +250,7 @@ int main(void)
         cmocka_unit_test_setup(security, reset),
         cmocka_unit_test_setup(privacy, reset),
         cmocka_unit_test_setup(too_many, reset),
+        cmocka_unit_test_setup(new_data_directories_are_named, reset),
         cmocka_unit_test_setup(nothing_is_left_out, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
