@@ -7,7 +7,7 @@ target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 
 # A model must hold with all its clauses, and must be violated if any one of them is disabled.
 foreach(model register limits damage watermarks mapchange authority ballots ballots-large copies
-    rewrites erasure)
+    rewrites erasure erasure-groups)
   add_test(NAME model.${model} COMMAND kho-models --model ${model})
   set_tests_properties(model.${model} PROPERTIES LABELS model TIMEOUT 600)
 endforeach()
