@@ -4,15 +4,15 @@
  * It ends after ERASE_SURVEY if no shard that responds needs a boundary. The client asks a shard
  * for its boundary only after that shard has listed the receipt's groups. If a shard has a
  * boundary, its keys have therefore been considered. A new key changes the claim, and every shard
- * then needs a new boundary.
+ * then needs a new boundary. A node that was away may also have spread a key that no listing shows
+ * any more, so the boundaries of a group must all follow one listing by all shards (R14.8).
  *
  * A shard that fails is left out of the rest of the attempt, and the receipt records why. A new map
- * starts a new attempt, with the boundaries collected so far. Once the keys are deleted, the result
- * has the receipt, whatever the status is.
+ * starts a new attempt, with the boundaries collected so far.
  *
  * Anybody can write a receipt without boundaries, and a compromised node can add its own. A call
- * trusts a claim only if a majority of the nodes has signed a boundary for it. Otherwise it gets
- * such a claim signed only as far as the cluster confirms it. */
+ * therefore accepts a receipt for records only if a majority of the nodes has signed a boundary for
+ * it. It returns every such receipt, whatever the status is, and no other. */
 #include "client/erasure/erase.h"
 
 #include <proto/map_signature.h>
@@ -75,6 +75,23 @@ static int statements_keep(const struct client *client, const struct receipt *ol
     return status == -ENOMEM ? status : 0;
 }
 
+static uint32_t boundaries_missing(const struct receipt *receipt)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < receipt->slot_count; i++)
+        count += !receipt_is_present(receipt->slots[i].boundary);
+    return count;
+}
+
+/* Returns true if the receipt's boundaries may be older than a listing of its groups by all
+ * shards. */
+static bool boundaries_are_provisional(const struct erasure_call *call)
+{
+    const struct receipt *receipt = call->receipt;
+    return receipt != NULL && receipt->claim.group_count > 0 && !call->all_listed &&
+           boundaries_missing(receipt) > 0;
+}
+
 int erasure_rebuild(struct client *client, struct erasure_call *call,
                     const struct receipt_claim *claim)
 {
@@ -82,6 +99,9 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     int status = receipt_create(&client->heap, claim, &client->map, &receipt);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
+    /* The nodes without a boundary have left. One gap makes the call renew all boundaries. */
+    if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
+        memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_PROGRESS);
     receipt_destroy(&client->heap, status == 0 ? call->receipt : receipt);
@@ -109,6 +129,8 @@ static int claim_resolve(const struct client *client, struct erasure_call *call)
     claim->cluster = map->cluster;
     claim->node = node.incarnation;
     claim->scheme = map_key_scheme(map, collection.id);
+    if (call->dated && collection.mode != MAP_MODE_CAS)
+        return KHO_EMODE;
     for (uint32_t i = 0; i < call->keys.count && collection.mode != MAP_MODE_CAS; i++)
         if (!version_is_zero(key_notes_of(&call->keys.entries[i])->condition))
             return KHO_EMODE;
@@ -126,7 +148,8 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
 {
     struct receipt_claim *claim = &call->request;
     int status = claim_resolve(client, call);
-    claim->time_ms = cluster_time_ms(client, now);
+    if (!call->dated)
+        claim->time_ms = cluster_time_ms(client, now);
     struct key_list groups = {0};
     for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
         struct kho_receipt_key given = call->groups.entries[i], *entry;
@@ -162,18 +185,11 @@ static bool majority_has_signed(const struct receipt *receipt, const struct map 
     return signers > map->node_count / 2u;
 }
 
-/* Limits a claim that is not authentic. A time in the future would make a later call delete new
- * records, and the nodes sign for any keys of a collection that they do not know. Returns 0 or
- * KHO_ERECEIPT. */
-static int claim_restrict(const struct client *client, struct receipt_claim *claim,
-                          struct kho_now now)
+/* The receipt for a drained node deletes nothing, and only that node signs it. */
+static bool is_authentic(const struct receipt *receipt, const struct map *map)
 {
-    struct map_collection collection = {.id = KHO_ALL};
-    int index = map_collection_by_name(&client->map, claim->name);
-    if (index >= 0)
-        map_collection(&client->map, (uint32_t)index, &collection);
-    claim->time_ms = kho_min(claim->time_ms, cluster_time_ms(client, now));
-    return collection.id == claim->scheme.collection ? 0 : KHO_ERECEIPT;
+    return !kho_id_is_zero(&receipt->claim.node) || majority_has_signed(receipt, map) ||
+           KHO_MUTATION(receipt_unsigned_deletes);
 }
 
 /* Creates the receipt, or updates it to the map of this attempt. */
@@ -186,13 +202,13 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
         return status;
     struct receipt_claim claim = call->receipt->claim;
     call->base.call.done.collection = claim.scheme.collection;
-    call->authentic |= majority_has_signed(call->receipt, &client->map);
+    call->authentic |= is_authentic(call->receipt, &client->map);
+    if (!call->authentic)
+        return KHO_ERECEIPT;
     if (claim.group_count > 0)
         key_list_clear(client, &call->keys); /* of an earlier attempt's listing */
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);
-    else if (!call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
-        status = claim_restrict(client, &claim, now);
     return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
 }
 
@@ -215,6 +231,23 @@ static bool shard_is_asked(const struct client *client, const struct erasure_cal
            (call->step == ERASE_CONNECT || receipt_concerns(&call->receipt->claim, &node));
 }
 
+/* Stores a shard's statement. The last missing boundary voids the provisional ones. */
+static int shard_signed(const struct client *client, struct erasure_call *call,
+                        struct erasure_shard *shard, enum erasure_kind kind, const uint8_t *bytes)
+{
+    bool provisional = kind == ERASURE_BOUNDARY && boundaries_are_provisional(call);
+    int status = statement_store(client, call->receipt, shard->node, shard->shard, kind, bytes);
+    if (status != 0)
+        return status == KHO_ERECEIPT ? KHO_ESIGNATURE : status;
+    shard->has_new_boundary |= kind == ERASURE_BOUNDARY;
+    if (!provisional || boundaries_missing(call->receipt) > 0)
+        return 0;
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        if (!call->shards[i].has_new_boundary)
+            memset(call->receipt->slots[i].boundary, 0, ERASURE_STATEMENT_SIZE);
+    return 0;
+}
+
 static void shard_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
@@ -227,9 +260,7 @@ static void shard_frame(struct client *client, struct request *request,
     if (request->type == WIRE_LIST) {
         erasure_list_frame(client, call, shard, header, body, len);
     } else if (request->type == WIRE_ERASE && len == ERASURE_STATEMENT_SIZE) {
-        int status = statement_store(client, call->receipt, shard->node, shard->shard,
-                                     request->body[0], body);
-        shard->status = status == KHO_ERECEIPT ? KHO_ESIGNATURE : status;
+        shard->status = shard_signed(client, call, shard, request->body[0], body);
         shard->answered = true;
     }
 }
@@ -339,6 +370,10 @@ static int deletion_ended(struct client *client, struct erasure_call *call)
         return status;
     if (call->outdated)
         return ERASE_DONE;
+    bool all_listed = boundaries_missing(call->receipt) == call->shard_count;
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        all_listed &= call->shards[i].status == 0;
+    call->all_listed |= all_listed;
     boundaries_plan(client, call);
     return ERASE_BOUNDARIES;
 }
@@ -371,6 +406,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     case ERASE_DELETE:
         return deletion_ended(client, call);
     case ERASE_BOUNDARIES:
+        if (boundaries_plan(client, call))
+            return ERASE_BOUNDARIES;
         status = receipt_bind(client->crypto, call->receipt);
         return status != 0 ? status : ERASE_PROGRESS;
     default:
@@ -390,8 +427,6 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
         if (record)
             kho_store32(shard_slot(call, shard)->cause, (uint32_t)cause);
     }
-    if (call->step != ERASE_CONNECT && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
-        erasure_discard_unconfirmed(call->receipt);
     erasure_delete_stop(client, call);
     client_release(client, call->shards);
     call->shards = NULL;
@@ -409,6 +444,8 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
         retry = true;
         call->retries++;
     }
+    if (status == 0 && !retry && !is_authentic(call->receipt, &call->receipt->map))
+        status = some_shard_has(call, KHO_EHELD) ? KHO_EHELD : KHO_EUNAVAILABLE;
     attempt_stop(client, call);
     if (retry)
         admin_call_retry(client, &call->base, retry_ns);
@@ -519,7 +556,8 @@ static void erasure_finish(struct client *client, struct admin_call *base, int s
     const char *reason;
     (void)status, (void)now;
     attempt_stop(client, call);
-    if (call->started && receipt_judge(client->crypto, call->receipt, &reason) != KHO_ERECEIPT)
+    if (call->started && is_authentic(call->receipt, &call->receipt->map) &&
+        receipt_judge(client->crypto, call->receipt, &reason) != KHO_ERECEIPT)
         base->call.done.receipt = &call->receipt->view;
 }
 
@@ -569,16 +607,19 @@ static int erasure_check(const struct kho_erasure *erasure)
         erasure->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
         return -EINVAL;
     if (erasure->node != NULL)
-        return erasure->collection == NULL && erasure->count == 0 && erasure->node[0] != '\0' &&
-                       strlen(erasure->node) <= KHO_PRINCIPAL_NAME_MAX
+        return !groups && erasure->collection == NULL && erasure->count == 0 &&
+                       erasure->node[0] != '\0' && strlen(erasure->node) <= KHO_PRINCIPAL_NAME_MAX
                    ? 0
                    : -EINVAL;
     int status = client_records_check(CLIENT_DEL, erasure->collection, erasure->items,
                                       erasure->count, &bytes);
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];
-        bool if_newer = item->condition == KHO_IF_NEWER && item->version.counter != 0 && !groups;
-        if (item->token != NULL || (item->condition != KHO_ALWAYS && !if_newer))
+        bool if_newer = item->condition == KHO_IF_NEWER && item->version.counter != 0;
+        bool like_first = item->condition == erasure->items[0].condition &&
+                          (!if_newer || item->version.counter == erasure->items[0].version.counter);
+        if (item->token != NULL || (item->condition != KHO_ALWAYS && !if_newer) ||
+            (groups && !like_first))
             status = -EINVAL;
     }
     return status;
@@ -603,6 +644,9 @@ int client_erase(struct client *client, const struct kho_erasure *erasure, uint3
     else
         memcpy(call->request.name, erasure->collection, strlen(erasure->collection));
     struct key_list *list = (erasure->flags & KHO_ERASE_GROUPS) != 0 ? &call->groups : &call->keys;
+    call->dated = list == &call->groups && erasure->items[0].condition == KHO_IF_NEWER;
+    if (call->dated)
+        call->request.time_ms = erasure->items[0].version.counter >> KHO_COUNTER_TIME_BITS;
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];
         struct kho_receipt_key *entry;

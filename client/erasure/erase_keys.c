@@ -183,9 +183,10 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
     for (uint32_t group = 0; group < claim->group_count; group++)
         if (!group_has_quorum(client, call, group))
             return KHO_EUNAVAILABLE;
-    if (!call->started)
-        return claim->group_count > 0 && keys->count > FIRST_KEYS_MAX ? -E2BIG : 0;
-    bool deletes = false;
+    if (!call->started && claim->group_count > 0 && keys->count > FIRST_KEYS_MAX)
+        return -E2BIG;
+    if (!call->started && !call->dated)
+        return 0;
     for (uint32_t i = keys->count; i-- > 0;) {
         struct kho_receipt_key *entry = &keys->entries[i];
         struct key_notes *notes = key_notes_of(entry);
@@ -193,44 +194,12 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
             key_list_remove(client, keys, i);
         } else if (!receipt_is_later_than(claim, notes->origin) &&
                    !KHO_MUTATION(receipt_deletes_newer)) {
-            supersede(entry, notes->origin);
-        } else {
-            deletes = true;
-            if (collection_of(call->receipt).mode == MAP_MODE_CAS)
-                notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
+            supersede(entry, notes->highest); /* the nodes compare ballots, not origins */
+        } else if (collection_of(call->receipt).mode == MAP_MODE_CAS) {
+            notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
         }
     }
-    if (deletes && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
-        return KHO_ERECEIPT;
     return claim->key_count + keys->count > KHO_RECEIPT_KEYS_MAX ? -E2BIG : 0;
-}
-
-/* --- Confirming ------------------------------------------------------------------------------- */
-
-static bool replicas_have_signed(const struct receipt *receipt, const struct kho_receipt_key *entry)
-{
-    struct key_hash hash;
-    uint32_t partition = key_locate(&receipt->claim.scheme, entry->key, entry->key_len, &hash);
-    uint32_t replicas = collection_of(receipt).replicas, signers = 0;
-    for (uint32_t i = 0; i < receipt->map.node_count; i++) {
-        struct map_node node;
-        if (!map_is_replica_in_any_placement(&receipt->map, partition, replicas, i))
-            continue;
-        map_node(&receipt->map, i, &node);
-        signers += receipt_is_present(receipt_slots(receipt, i)[partition % node.shards].boundary);
-    }
-    return signers > replicas / 2;
-}
-
-void erasure_discard_unconfirmed(struct receipt *receipt)
-{
-    bool confirmed = true;
-    for (uint32_t i = 0; i < receipt->claim.key_count && confirmed; i++)
-        confirmed = replicas_have_signed(receipt, &receipt->claim.keys[i]);
-    for (uint32_t i = 0; i < receipt->slot_count && !confirmed; i++) {
-        memset(receipt->slots[i].boundary, 0, ERASURE_STATEMENT_SIZE);
-        memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
-    }
 }
 
 /* --- Deleting --------------------------------------------------------------------------------- */

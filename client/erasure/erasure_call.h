@@ -23,7 +23,8 @@ struct erasure_shard {
     uint32_t node, shard;
     int status; /* after an error, the shard is left out of the remaining steps */
     bool needs_boundary;
-    bool answered; /* the request has had the response that it needs */
+    bool has_new_boundary; /* it has signed one in this attempt */
+    bool answered;         /* the request has had the response that it needs */
 
     /* The listing. */
     uint32_t group;              /* the index in the claim's groups */
@@ -40,12 +41,14 @@ struct erasure_call {
     struct receipt_claim request;
     struct key_list groups;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
+    bool dated; /* the groups are erased only up to request.time_ms, which the caller has chosen */
     bool started;
     struct receipt *given; /* the receipt to advance, until it has been verified */
     struct receipt *receipt;
-    /* The receipt's groups come from this call, or a majority of the nodes has signed them for a
-     * holder of the right to erase. Only then may they make this client delete records. */
+    /* The claim comes from this call, or a majority of the current nodes had signed it. */
     bool authentic;
+    /* During this call, all shards have listed the groups while the receipt had no boundary. */
+    bool all_listed;
 
     struct key_list keys;  /* to be deleted, and then added to the receipt */
     struct call *deleting; /* the delete in flight, or NULL */
@@ -81,13 +84,8 @@ void erasure_list_frame(struct client *client, struct erasure_call *call,
 /* Moves the shard to its next page, after a complete response. */
 void erasure_list_continue(struct erasure_shard *shard);
 /* Keeps in call->keys only the listed keys that must be added to the receipt. Returns 0, -E2BIG,
- * KHO_ERECEIPT if there are such keys and the receipt is not `authentic`, or KHO_EUNAVAILABLE if
- * too few replicas of some group have responded. */
+ * or KHO_EUNAVAILABLE if too few replicas of some group have responded. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
-
-/* Removes all statements unless a majority of every key's replicas has signed a boundary. The other
- * shards sign without checking that key. */
-void erasure_discard_unconfirmed(struct receipt *receipt);
 
 /* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be
  * deleted, or an error. */

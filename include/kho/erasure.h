@@ -28,8 +28,9 @@ enum {
 /* What to erase: either records of a collection, or all that is left on a drained node. */
 struct kho_erasure {
     const char *collection;
-    /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. A key may have the
-     * condition KHO_IF_NEWER, to repeat an erasure in a copy of a collection. */
+    /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. To repeat an erasure
+     * in a copy of a cas collection, give them the condition KHO_IF_NEWER. All groups must then
+     * have the same version, and its time becomes the receipt's `time_ms`. */
     const struct kho_item *items;
     size_t count;
     unsigned flags; /* KHO_ERASE_* */
@@ -112,13 +113,14 @@ struct kho_receipt {
 };
 
 /* `receipt` is NULL if there is nothing to store. Otherwise store it, even after an error. An open
- * receipt is not an error: the status is 0 if some nodes are unreachable or refuse a statement. */
+ * receipt is not an error: the status is 0 if a minority of the nodes is unreachable or refuses a
+ * statement. */
 typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_receipt *receipt,
                                void *arg);
 
-/* Deletes the records, and returns their receipt. It needs only the right `erase`, and a quorum of
- * each key's replicas. If it fails without a receipt, some records may have been deleted; repeat
- * the call. `cb` must not be NULL.
+/* Deletes the records, and returns their receipt. It needs only the right `erase`, a quorum of each
+ * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
+ * some records may have been deleted; repeat the call. `cb` must not be NULL.
  *
  * Errors of the call: KHO_EKEYSIZE and KHO_ECOLLECTIONNAME. The status can be that of a failed
  * delete, or one of these, before anything is deleted: KHO_EUNSIGNED (the cluster is not secured),
@@ -130,12 +132,13 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
 /* Asks the nodes for the statements that a receipt lacks, and returns the new receipt. The call may
  * be repeated at any time, and returns a complete receipt unchanged. It never deletes a key of the
  * receipt again. A node that was unreachable may turn out to have more keys of the receipt's
- * groups. The call deletes those that are older than the erasure, provided that a majority of the
- * nodes has signed the receipt. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
+ * groups. The call deletes those that are older than the erasure. `flags` is 0 or KHO_ERASE_NOW,
+ * and the bytes are copied.
  *
  * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
- * call can return KHO_ERECEIPT. The status can be KHO_ERECEIPT, KHO_ECLUSTER (the receipt is from
- * another cluster), KHO_EDENIED or that of a failed delete. */
+ * call can return KHO_ERECEIPT. The status can be KHO_ERECEIPT (also if no majority of the current
+ * nodes has signed the receipt), KHO_ECLUSTER (the receipt is from another cluster), KHO_EDENIED,
+ * KHO_EUNAVAILABLE, KHO_EHELD or that of a failed delete. */
 KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t len, unsigned flags,
                                 uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
                                 kho_call_id *ret_call);

@@ -38,8 +38,9 @@ static int report_advance_error(struct check *check, const char *path, int statu
     else if (status == KHO_EDENIED && args_flag(check->args, "now"))
         cause = "--now needs an admin's certificate; with the right 'erase', use --online";
     else if (status == KHO_ERECEIPT)
-        cause = "too few nodes have signed it, and the cluster has other keys in its groups, or "
-                "lacks its collection; run 'kho erase' again";
+        cause =
+            "too few of the current nodes have signed it, so it may be forged; if it is genuine, "
+            "repeat it with 'kho erase --from-receipt'";
     else if (status == -E2BIG)
         cause = "its groups have more keys than fit into it; run 'kho erase' again";
     return report_error(status, "cannot advance %s: %s", path, cause);

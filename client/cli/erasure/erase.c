@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <proto/version.h>
+
 #include "client/cli/erasure/commands.h"
 #include "client/cli/erasure/receipt_call.h"
 #include "client/cli/erasure/receipt_files.h"
@@ -174,9 +176,8 @@ static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
     return code == EXIT_OK && status != 0 ? report_failure(erase, status, receipt != NULL) : code;
 }
 
-static int erase_items(struct erase *erase)
+static int erase_items(struct erase *erase, bool groups)
 {
-    bool groups = args_flag(erase->args, "group");
     size_t limit = groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX;
     struct kho_erasure erasure = {.collection = erase->collection,
                                   .flags = (groups ? KHO_ERASE_GROUPS : 0u) |
@@ -222,20 +223,45 @@ static int erase_given_keys(struct erase *erase)
         memchr(first->key, collection.separator, first->key_len) == NULL)
         report_message("only the given keys are erased; add --group to erase their groups too");
     add_binary_uuids(erase, groups ? collection.separator : -1);
-    return erase_items(erase);
+    return erase_items(erase, groups);
 }
 
 /* --- Repeating an erasure --------------------------------------------------------------------- */
 
-/* A record that was written after the erasure is kept. */
-static void add_receipt_keys(struct erase *erase, const struct kho_receipt *receipt)
+/* Erases the receipt's deleted keys up to their tombstones, and its groups up to its time, because
+ * the copy may have other keys in them. Newer records are kept. */
+static int repeat_receipt(struct erase *erase, const struct receipt_file *file, int separator)
 {
+    const struct kho_receipt *receipt = file->receipt;
+    if (receipt->group_count > 0 && receipt->separator != separator)
+        return report_error(CLI_EUSAGE,
+                            "%s erases groups, but '%s' has another separator than its collection; "
+                            "erase the keys with --keys",
+                            file->path, erase->collection);
     for (size_t i = 0; i < receipt->key_count; i++) {
         const struct kho_receipt_key *key = &receipt->keys[i];
+        /* The version of a kept key says nothing about the time of the erasure. */
+        if (key->superseded && receipt->group_count == 0)
+            return report_error(CLI_EUSAGE, "%s repeats another erasure; give the original receipt",
+                                file->path);
+        if (key->superseded)
+            continue;
         struct kho_item *item = add_item(erase, key->key, key->key_len);
         item->condition = KHO_IF_NEWER;
         item->version = key->version;
     }
+    int code = erase_items(erase, false);
+    clear_items(erase);
+    /* The receipts for the other parts have the same groups. */
+    for (size_t i = 0; i < receipt->group_count && receipt->part == 0; i++) {
+        struct kho_item *item = add_item(erase, receipt->groups[i].key, receipt->groups[i].key_len);
+        item->condition = KHO_IF_NEWER;
+        item->version.counter = version_counter_at(receipt->time_ms);
+    }
+    if (code == EXIT_OK)
+        code = erase_items(erase, true);
+    clear_items(erase);
+    return code;
 }
 
 /* Only a name in the receipt's map has an admin's signature. The name of a dropped collection is
@@ -263,9 +289,9 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
         args_flag(erase->args, "source") ? args_text(erase->args, "source") : erase->collection;
     uint8_t cluster[16];
     struct kho_collection_info target = find_collection(erase, cluster);
-    /* The nodes sign a receipt for any key that has a newer version. Only the condition keeps such
-     * a receipt from deleting live records here. */
-    if (target.id != 0 && target.mode != KHO_MODE_CAS)
+    if (target.id == 0)
+        return report_no_collection(erase->collection);
+    if (target.mode != KHO_MODE_CAS)
         return report_error(KHO_EMODE,
                             "'%s' has the mode register, so --from-receipt cannot keep its newer "
                             "records; list the keys with 'kho receipt check --show-keys', and "
@@ -275,19 +301,20 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     size_t used = 0;
     for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
         const struct kho_receipt *receipt = files->files[i].receipt;
-        if ((receipt->collection_id == target.id && memcmp(receipt->cluster, cluster, 16) == 0) ||
-            !is_of_source(erase, &files->files[i], source))
+        bool done_here = receipt->collection_id == target.id &&
+                         memcmp(receipt->cluster, cluster, 16) == 0 &&
+                         receipt->state == KHO_RECEIPT_COMPLETE;
+        if (done_here || !is_of_source(erase, &files->files[i], source))
             continue;
         used++;
-        add_receipt_keys(erase, receipt);
-        code = erase_items(erase);
-        clear_items(erase);
+        code = repeat_receipt(erase, &files->files[i], target.separator);
     }
     if (used == 0)
-        return report_error(CLI_EUSAGE,
-                            "%s has no receipt for another collection named '%s'; give the name "
-                            "of the original collection with --source",
-                            args_text(erase->args, "from-receipt"), source);
+        return report_error(
+            CLI_EUSAGE,
+            "%s has no receipt to repeat for a collection named '%s'; give the name "
+            "of the original collection with --source",
+            args_text(erase->args, "from-receipt"), source);
     return code;
 }
 
@@ -315,10 +342,10 @@ static int load_receipts(const struct args *args, struct receipt_files *files)
         if (file->status != 0)
             code = receipt_report_invalid(&(struct receipt_report){0}, file->path, file->status,
                                           file->error);
-        else if (file->receipt->key_count > 0 && !majority_has_signed(file->receipt))
+        else if (file->receipt->collection[0] != '\0' && !majority_has_signed(file->receipt))
             code = report_error(KHO_ERECEIPT,
-                                "too few nodes have signed %s, so it may be forged; "
-                                "first run 'kho receipt check --online' against its cluster",
+                                "too few nodes have signed %s, so it may be forged; if it is "
+                                "genuine, erase its keys with --keys",
                                 file->path);
     }
     return code;

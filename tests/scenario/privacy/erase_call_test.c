@@ -1,5 +1,6 @@
 /* A client erases keys and groups, and advances their receipt until it is complete, although nodes
  * are away and the map changes. It never deletes what was written after the erasure. */
+#include "client/erasure/erase.h"
 #include "client/erasure/receipt.h"
 #include "client/erasure/verify.h"
 #include "tests/scenario/lib/story.h"
@@ -151,15 +152,21 @@ static void a_complete_receipt_needs_no_node(void **state)
     end();
 }
 
-/* Stores a record on the third node alone, as a write in doubt may do. */
-static void plant(const char *key)
+/* Stores a record on one node alone, as a write in doubt may do. Returns false if the node is not
+ * one of its replicas. */
+static bool plant_on(struct node *node, const char *group, const char *key)
 {
     uint8_t body[RAW_WRITE_MAX];
-    uint64_t counter = version_counter_at(node_now(&s->nodes[2]).wall_ms);
+    uint64_t counter = version_counter_at(node_now(node).wall_ms);
     size_t len = raw_write_encode(s->cluster, key, "late", counter, false, body);
-    assert_int_equal(
-        raw_request(&s->nodes[2], raw_partition(s->cluster, "42"), WIRE_WRITE, 0, body, len), 0);
+    int status = raw_request(node, raw_partition(s->cluster, group), WIRE_WRITE, 0, body, len);
     story_run_ms(s, 100);
+    return status == 0;
+}
+
+static void plant(const char *key)
+{
+    assert_true(plant_on(&s->nodes[2], "42", key));
 }
 
 static void erase_without_the_planted_keys(void)
@@ -213,6 +220,24 @@ static void a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries(vo
     end();
 }
 
+/* No listing can show the key, but the other nodes have stored it after their boundaries. */
+static void a_late_key_of_a_dropped_collection_needs_new_boundaries(void **state)
+{
+    struct call_result result = {0};
+    (void)state;
+    erase_without_the_planted_keys();
+    story_run_ms(s, REWRITE_MS);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(
+        await(&result, s->client, submit_collection_drop(&result, s->client, "records", 0)), 0);
+    assert_int_equal(advance(s->client, 0), 0);
+    assert_int_equal(receipt->nodes[0].wait, KHO_WAIT_REWRITE);
+    assert_int_equal(receipt->nodes[1].wait, KHO_WAIT_REWRITE);
+    story_end(s);
+    free(receipt);
+    receipt = NULL;
+}
+
 /* One put follows the other, so some are applied between the listing and the delete. */
 static void a_late_key_that_is_written_during_the_check_is_kept(void **state)
 {
@@ -244,7 +269,6 @@ static void a_late_key_that_is_written_during_the_check_is_kept(void **state)
     end();
 }
 
-/* Anybody can write a receipt without statements, and put it where an admin checks receipts. */
 /* Erases a group, and returns the decoded receipt, whose claim the caller edits for forge(). */
 static struct receipt *receipt_to_edit(void)
 {
@@ -311,60 +335,37 @@ static void a_receipt_that_one_node_has_signed_deletes_nothing(void **state)
     end();
 }
 
-static void a_forged_time_does_not_reach_later_records(void **state)
+/* Anybody can write such a receipt, and put it where an admin checks receipts. The nodes would sign
+ * for a live key with a low version, and a mirror would then trust the receipt. */
+static void a_forged_receipt_is_not_signed(void **state)
 {
     struct receipt *edited = receipt_to_edit();
     (void)state;
-    edited->claim.groups = &(struct kho_receipt_key){.key = "7", .key_len = 1};
-    edited->claim.key_count = 0;
-    edited->claim.time_ms += 3600000;
-    forge(edited);
-    node_kill(&s->nodes[2]);
-    assert_int_equal(advance(s->client, 0), 0);
-    bring_back(2);
-    story_put(s, "7/name", "Chi");
-    complete();
-    story_expect(s, "7/name", "Chi");
-    end();
-}
-
-static void a_forged_collection_is_not_signed(void **state)
-{
-    (void)state;
-    for (int renamed = 0; renamed < 2; renamed++) {
-        struct receipt *edited = receipt_to_edit();
-        if (renamed)
-            edited->claim.name[0] = 'x';
-        else
-            edited->claim.scheme.collection = 9999;
-        forge(edited);
-        assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
-        end();
-    }
-}
-
-/* The shards that do not have the key would sign, and a mirror would then trust the receipt. */
-static void a_forged_key_is_not_signed(void **state)
-{
-    struct receipt *edited = receipt_to_edit();
-    struct kho_receipt_key live = {.key = "421/name", .key_len = 8};
-    (void)state;
-    live.version = edited->claim.keys[0].version;
-    edited->claim.keys = &live;
+    edited->claim.keys = &(struct kho_receipt_key){.key = "421/name", .key_len = 8, .version = {1}};
     edited->claim.key_count = 1;
     forge(edited);
-    sign_with_one_node();
-    assert_int_equal(advance(s->client, 0), 0);
-    for (size_t i = 0; i < receipt->node_count; i++)
-        assert_int_equal(receipt->nodes[i].time_ms, 0);
+    const struct kho_receipt *forged = receipt;
+    assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
+    assert_ptr_equal(receipt, forged);
     end();
 }
 
-static void a_true_receipt_without_statements_completes(void **state)
+/* No later call would accept it. */
+static void a_receipt_without_a_majority_is_not_returned(void **state)
 {
+    unsigned outsider = 0;
     (void)state;
-    forge(receipt_to_edit());
-    complete();
+    begin(false, 4);
+    while (map_is_replica_in_any_placement(client_map(s->client->client),
+                                           raw_partition(s->cluster, "42"), 3, outsider))
+        outsider++;
+    node_kill(&s->nodes[outsider]);
+    node_kill(&s->nodes[(outsider + 1) % 4]);
+    assert_int_equal(erase(officer, "42/name", 0), KHO_EUNAVAILABLE);
+    assert_null(receipt);
+    bring_back(outsider);
+    story_expect(s, "42/name", NULL);
+    assert_int_equal(erase(officer, "42/name", 0), 0);
     end();
 }
 
@@ -380,13 +381,18 @@ static int change_node(enum kho_node_verb verb, const uint8_t *erased)
     return await(&result, s->client, submit_node_change(&result, s->client, &change, 0));
 }
 
-static void drain(void)
+static void rebalance(void)
 {
-    assert_int_equal(change_node(KHO_NODE_DRAIN, NULL), 0);
     while (client_map(s->client->client)->previous_count > 0) {
         assert_int_equal(story_repair(s, NULL), 0);
         assert_int_equal(change_node(KHO_NODE_REBALANCE, NULL), 0);
     }
+}
+
+static void drain(void)
+{
+    assert_int_equal(change_node(KHO_NODE_DRAIN, NULL), 0);
+    rebalance();
 }
 
 static void a_rebalance_and_a_lost_directory_reopen_the_work(void **state)
@@ -405,6 +411,33 @@ static void a_rebalance_and_a_lost_directory_reopen_the_work(void **state)
     memcpy(destroyed.incarnation, receipt->nodes[3].incarnation, 16);
     assert_int_equal(story_security_change(s->client, destroyed), 0);
     complete();
+    end();
+}
+
+static void a_late_key_of_a_node_that_has_left_is_found(void **state)
+{
+    struct kho_security_change destroyed = {.action = KHO_SECURITY_DESTROYED};
+    char group[16], key[32];
+    (void)state;
+    begin(false, 4);
+    struct node *leaving = &s->nodes[3];
+    for (int i = 0; i == 0 || !plant_on(leaving, group, key); i++) {
+        assert_true(i < 100);
+        snprintf(group, sizeof group, "7%d", i);
+        snprintf(key, sizeof key, "%s/late", group);
+    }
+    node_kill(leaving);
+    assert_int_equal(change_node(KHO_NODE_DRAIN, NULL), 0);
+    assert_int_equal(erase(officer, group, KHO_ERASE_GROUPS), 0);
+    assert_int_equal(receipt->key_count, 0);
+    bring_back(3);
+    rebalance();
+    story_expect(s, key, "late");
+    assert_int_equal(change_node(KHO_NODE_REMOVE, NULL), 0);
+    memcpy(destroyed.incarnation, leaving->incarnation.bytes, 16);
+    assert_int_equal(story_security_change(s->client, destroyed), 0);
+    complete();
+    story_expect(s, key, NULL);
     end();
 }
 
@@ -500,6 +533,29 @@ static void a_repeated_erasure_keeps_newer_records(void **state)
     end();
 }
 
+static void a_repeated_erasure_of_a_group_keeps_newer_records(void **state)
+{
+    (void)state;
+    begin(true, 3);
+    story_run_ms(s, 10);
+    uint64_t time_ms = node_now(&s->nodes[0]).wall_ms;
+    story_run_ms(s, 10);
+    story_put(s, "42/address", "Hanoi");
+    struct kho_item groups[] = {
+        {"42", 2, .condition = KHO_IF_NEWER, .version = {version_counter_at(time_ms)}},
+        {.key = "7", .key_len = 1}};
+    struct kho_erasure erasure = {"records", groups, 2, .flags = KHO_ERASE_GROUPS};
+    assert_int_equal(client_erase(officer->client, &erasure, 0, NULL, node_now(&s->nodes[0]), NULL),
+                     -EINVAL);
+    erasure.count = 1;
+    assert_int_equal(erase_with(officer, erasure), 0);
+    assert_int_equal(receipt->time_ms, time_ms);
+    complete();
+    story_expect(s, "42/name", NULL);
+    story_expect(s, "42/address", "Hanoi");
+    end();
+}
+
 /* Whenever the map changes during the call, the receipt gets every key and every boundary. */
 static void the_map_may_change_at_any_step(void **state)
 {
@@ -531,10 +587,11 @@ int main(void)
         cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
         cmocka_unit_test(a_receipt_that_one_node_has_signed_deletes_nothing),
-        cmocka_unit_test(a_forged_time_does_not_reach_later_records),
-        cmocka_unit_test(a_forged_collection_is_not_signed),
-        cmocka_unit_test(a_forged_key_is_not_signed),
-        cmocka_unit_test(a_true_receipt_without_statements_completes),
+        cmocka_unit_test(a_forged_receipt_is_not_signed),
+        cmocka_unit_test(a_receipt_without_a_majority_is_not_returned),
+        cmocka_unit_test(a_late_key_of_a_dropped_collection_needs_new_boundaries),
+        cmocka_unit_test(a_late_key_of_a_node_that_has_left_is_found),
+        cmocka_unit_test(a_repeated_erasure_of_a_group_keeps_newer_records),
         cmocka_unit_test(a_rebalance_and_a_lost_directory_reopen_the_work),
         cmocka_unit_test(a_drained_node_is_erased_alone),
         cmocka_unit_test(a_refused_erasure_deletes_nothing),

@@ -26,6 +26,7 @@ struct person {
 
 struct receipt_state {
     uint32_t person, keys;     /* a bit per key */
+    bool group;                /* the erasure names the group instead of the keys */
     const struct node *node;   /* the drained node that is erased instead, or NULL */
     struct kho_id incarnation; /* of that node */
     struct kho_receipt *receipt;
@@ -240,36 +241,44 @@ static void person_put(struct eraser *e, uint32_t person)
 }
 
 static void erasure_submit(struct eraser *e, struct kho_erasure *erasure,
-                           struct receipt_state state)
+                           struct receipt_state *state)
 {
     bool by_admin = erasure->node != NULL || one_in(e, 3);
     erasure->flags |= by_admin ? KHO_ERASE_NOW : 0;
-    e->receipt = &e->receipts[e->receipt_count];
-    *e->receipt = state;
+    e->receipt = state;
     call_started(e, submit_erase(call_prepare(e, ACTION_RECEIPT), by_admin ? e->admin : e->service,
                                  erasure, deadline_ms(e)));
+}
+
+/* Starts the erasure of a person, or repeats it. */
+static void person_submit(struct eraser *e, struct receipt_state *state)
+{
+    struct tracked_key keys[PERSON_KEYS];
+    struct kho_item items[PERSON_KEYS];
+    struct kho_erasure erasure = {
+        .collection = "persons", .items = items, .flags = state->group ? KHO_ERASE_GROUPS : 0};
+    for (uint32_t key = 0; key < (state->group ? 1 : PERSON_KEYS); key++) {
+        keys[key] = key_of(state->person, key);
+        if ((state->keys >> key & 1) != 0)
+            items[erasure.count++] =
+                (struct kho_item){.key = keys[key].bytes, .key_len = keys[key].len};
+    }
+    sim_trace(e->w->sim, "eraser: erases %s %#x of person %u with receipt %td",
+              state->group ? "the group" : "the keys", state->keys, state->person,
+              state - e->receipts);
+    erasure_submit(e, &erasure, state);
 }
 
 /* Erases a person's group, or its first key and some others. */
 static void person_erase(struct eraser *e, uint32_t person)
 {
-    struct tracked_key keys[PERSON_KEYS];
-    struct kho_item items[PERSON_KEYS];
+    struct receipt_state *state = &e->receipts[e->receipt_count];
     bool group = one_in(e, 2);
     uint32_t mask =
         (group ? (1u << PERSON_KEYS) - 1 : (uint32_t)rng_below(&e->rng, 1u << PERSON_KEYS)) | 1;
-    struct kho_erasure erasure = {
-        .collection = "persons", .items = items, .flags = group ? KHO_ERASE_GROUPS : 0};
-    for (uint32_t key = 0; key < (group ? 1 : PERSON_KEYS); key++) {
-        keys[key] = key_of(person, key);
-        if ((mask >> key & 1) != 0)
-            items[erasure.count++] =
-                (struct kho_item){.key = keys[key].bytes, .key_len = keys[key].len};
-    }
-    sim_trace(e->w->sim, "eraser: erases %s %#x of person %u with receipt %u",
-              group ? "the group" : "the keys", mask, person, e->receipt_count);
+    *state = (struct receipt_state){.person = person, .keys = mask, .group = group};
     e->persons[person].targeted |= mask;
-    erasure_submit(e, &erasure, (struct receipt_state){.person = person, .keys = mask});
+    person_submit(e, state);
 }
 
 /* Erases a node that drains and has no partitions left, if there is one. */
@@ -282,9 +291,10 @@ static void drained_node_erase(struct eraser *e, const struct map *map)
             continue;
         sim_trace(e->w->sim, "eraser: erases the node %s with receipt %u", entry.name,
                   e->receipt_count);
-        erasure_submit(e, &(struct kho_erasure){.node = entry.name},
-                       (struct receipt_state){.node = workload_node_at(e->w, map, i),
-                                              .incarnation = entry.incarnation});
+        struct receipt_state *state = &e->receipts[e->receipt_count];
+        *state = (struct receipt_state){.node = workload_node_at(e->w, map, i),
+                                        .incarnation = entry.incarnation};
+        erasure_submit(e, &(struct kho_erasure){.node = entry.name}, state);
         return;
     }
 }
@@ -423,14 +433,18 @@ static bool must_complete(const struct eraser *e, const struct receipt_state *st
            (state->node == NULL || (index >= 0 && entry.state == MAP_NODE_DRAINING));
 }
 
-static bool majority_has_signed(const struct kho_receipt *receipt)
+/* Returns true if a majority of the nodes in the newest map has signed the receipt. */
+static bool majority_has_signed(const struct eraser *e, const struct kho_receipt *receipt)
 {
-    size_t nodes = 0, signers = 0;
+    const struct map *map = workload_newest_map(e->w);
+    uint32_t signers = 0;
     for (size_t i = 0; i < receipt->node_count; i++) {
-        nodes += receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY;
-        signers += receipt->nodes[i].time_ms != 0;
+        struct kho_id incarnation;
+        memcpy(incarnation.bytes, receipt->nodes[i].incarnation, sizeof incarnation.bytes);
+        signers +=
+            receipt->nodes[i].time_ms != 0 && map_node_by_incarnation(map, &incarnation) >= 0;
     }
-    return signers > nodes / 2;
+    return signers > map->node_count / 2u;
 }
 
 /* Does what the receipt asks for, as its owner would. Nobody asks for an immediate rewrite. */
@@ -452,8 +466,10 @@ static void receipt_finish(struct eraser *e, struct receipt_state *state)
         }
         receipt_advance(e, state, false);
         status = call_wait(e);
-        if (status == KHO_ERECEIPT && !majority_has_signed(state->receipt))
-            return; /* it may not delete the keys that were found late; its owner erases again */
+        if (status == KHO_ERECEIPT && !majority_has_signed(e, state->receipt)) {
+            person_submit(e, state);
+            status = call_wait(e);
+        }
         for (size_t i = 0; i < state->receipt->node_count; i++) {
             if (state->receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY)
                 continue;
