@@ -128,13 +128,30 @@ static json_t *accesses_json(const struct search *search, const struct access *a
     return list;
 }
 
+static json_t *unaudited_json(const struct search *search)
+{
+    json_t *list = exit_if_null(json_array());
+    for (size_t i = 0; i < search->unaudited_count; i++) {
+        const struct unaudited_period *off = &search->unaudited[i];
+        json_t *until =
+            off->until_ms != UINT64_MAX ? json_integer((json_int_t)off->until_ms) : json_null();
+        json_array_append_new(
+            list,
+            exit_if_null(json_pack("{s:I, s:I, s:o}", "collection_id", (json_int_t)off->collection,
+                                   "from_ms", (json_int_t)off->from_ms, "until_ms", until)));
+    }
+    return list;
+}
+
 static void result_print_json(const struct search *search)
 {
     json_t *list = accesses_json(search, search->accesses, search->access_count);
     json_t *json = exit_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
-    if (!search->events)
+    if (!search->events) {
         json_object_set_new(json, "notes",
                             accesses_json(search, search->notes, search->note_count));
+        json_object_set_new(json, "unaudited", unaudited_json(search));
+    }
     coverage_json(json, &search->head, search->gaps, search->gap_count);
     print_json_result(json, true);
 }
@@ -199,6 +216,17 @@ static void event_print(const struct search *search, const struct access *event)
     sender_fini(&sender);
 }
 
+static void unaudited_print(const struct unaudited_period *off)
+{
+    struct utc_text time;
+    char from[48] = "the start", until[48] = "onwards";
+    if (off->from_ms != 0)
+        snprintf(from, sizeof from, "%s UTC", utc_text(off->from_ms, &time));
+    if (off->until_ms != UINT64_MAX)
+        snprintf(until, sizeof until, "to %s UTC", utc_text(off->until_ms, &time));
+    print_wrapped(stdout, 0, 2, "The archived maps have it off from %s %s.", from, until);
+}
+
 static void result_print(const struct search *search, bool group)
 {
     if (search->access_count == 0)
@@ -209,8 +237,10 @@ static void result_print(const struct search *search, bool group)
         event_print(search, &search->accesses[i]);
     putchar('\n');
     coverage_print(&search->head, search->gaps, search->gap_count, GAPS_SHOWN_MAX);
-    if (search->note_count > 0)
+    if (search->note_count > 0 || search->unaudited_count > 0)
         puts("\nAccesses are missing for as long as the collection's auditing was off:");
+    for (size_t i = 0; i < search->unaudited_count; i++)
+        unaudited_print(&search->unaudited[i]);
     for (size_t i = 0; i < search->note_count; i++)
         event_print(search, &search->notes[i]);
 }

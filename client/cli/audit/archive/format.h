@@ -7,7 +7,7 @@
  * The archive is a directory with these files:
  *   head        the latest checkpoint. Replacing it commits everything that was appended before
  *   maps        the signed cluster maps (proto/map.h) that introduced a node key or the name of a
- *               collection, one after the other
+ *               collection, or that turned its auditing off or on, one after the other
  *   NUMBER.log  a volume. Volumes are numbered from 1, and only the last one grows
  *   NUMBER.idx  the index of a volume that is not the last one (index.h)
  *   lock        locked by the collector

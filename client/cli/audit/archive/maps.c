@@ -1,6 +1,6 @@
-/* maps.c: collects the node keys and the collections' names from an archive's maps (maps.h). It
- * does no I/O. An unsigned map adds nothing, and neither does one whose signature is checked and
- * is invalid. */
+/* maps.c: collects the node keys, and the collections' names and audit settings, from an archive's
+ * maps (maps.h). It does no I/O. An unsigned map adds nothing, and neither does one whose signature
+ * is checked and is invalid. */
 #include "client/cli/audit/archive/maps.h"
 
 #include <proto/map_signature.h>
@@ -26,9 +26,40 @@ static bool maps_have_collection(const struct maps *maps, const struct map_colle
     return false;
 }
 
+static bool maps_have_id(const struct maps *maps, uint32_t id)
+{
+    for (size_t i = 0; i < maps->collection_count; i++)
+        if (maps->collections[i].scheme.collection == id)
+            return true;
+    return false;
+}
+
+/* Begins or ends a period without auditing. Returns true if it has done either. */
+static bool setting_add(struct maps *maps, const struct map_collection *collection,
+                        uint64_t time_ms)
+{
+    for (size_t i = 0; i < maps->unaudited_count; i++) {
+        struct unaudited_period *period = &maps->unaudited[i];
+        if (period->collection != collection->id || period->until_ms != UINT64_MAX)
+            continue;
+        if (!collection->unaudited)
+            period->until_ms = time_ms;
+        return !collection->unaudited;
+    }
+    if (!collection->unaudited)
+        return false;
+    maps->unaudited = array_extend(maps->unaudited, maps->unaudited_count, sizeof *maps->unaudited);
+    maps->unaudited[maps->unaudited_count++] =
+        (struct unaudited_period){.collection = collection->id,
+                                  .from_ms = maps_have_id(maps, collection->id) ? time_ms : 0,
+                                  .until_ms = UINT64_MAX};
+    return true;
+}
+
 bool maps_add(struct maps *maps, const struct map *map)
 {
     size_t before = maps->key_count + maps->collection_count;
+    bool changed = false;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);
@@ -40,6 +71,7 @@ bool maps_add(struct maps *maps, const struct map *map)
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
         map_collection(map, i, &collection);
+        changed |= setting_add(maps, &collection, kho_min(map->changed_ms, ARCHIVE_TIME_MAX_MS));
         if (maps_have_collection(maps, &collection))
             continue;
         maps->collections =
@@ -48,7 +80,7 @@ bool maps_add(struct maps *maps, const struct map *map)
         memcpy(known->name, collection.name, sizeof known->name);
         known->scheme = map_key_scheme(map, collection.id);
     }
-    return maps->key_count + maps->collection_count > before;
+    return changed || maps->key_count + maps->collection_count > before;
 }
 
 int maps_hash_add(const struct crypto *crypto, const struct map *map,
@@ -94,5 +126,6 @@ void maps_fini(struct maps *maps)
 {
     free(maps->keys);
     free(maps->collections);
+    free(maps->unaudited);
     *maps = (struct maps){0};
 }

@@ -1,11 +1,20 @@
-/* maps.h: what an archive knows from its signed maps: the nodes' keys, and the names that the
- * collections have had. The archive keeps both after a node or a collection has left the map. */
+/* maps.h: what an archive knows from its signed maps: the nodes' keys, the names that the
+ * collections have had, and when their auditing was off. The archive keeps all of that after a node
+ * or a collection has left the map, and beyond the retention period. */
 #ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
 #define KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
 
 #include <proto/map.h>
 
 #include "client/cli/audit/archive/format.h"
+
+/* A period in which the archived maps have a collection's auditing off. Its ends are the times of
+ * those maps, which are later than the changes if the collector has missed a map. */
+struct unaudited_period {
+    uint32_t collection;
+    uint64_t from_ms;  /* 0 if it was off in the first archived map that has the collection */
+    uint64_t until_ms; /* UINT64_MAX if no later map has it on */
+};
 
 /* A zeroed struct is empty. */
 struct maps {
@@ -18,9 +27,11 @@ struct maps {
         struct key_scheme scheme;
     } * collections;
     size_t collection_count;
+    struct unaudited_period *unaudited;
+    size_t unaudited_count;
 };
 
-/* Adds the keys and the names of a map. Returns true if one of them is new. */
+/* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new. */
 bool maps_add(struct maps *maps, const struct map *map);
 /* Adds the committed maps of the file `maps`. If `crypto` is not NULL, an admin must have signed
  * each, and they must be those that `head` names. Returns 0, -ENOMEM, KHO_ECHECKSUM if the file has

@@ -422,6 +422,21 @@ static void notes_separate(struct search *search)
     search->access_count = kept;
 }
 
+static void unaudited_select(struct search *search)
+{
+    for (size_t i = 0; i < search->maps.unaudited_count; i++) {
+        const struct unaudited_period *off = &search->maps.unaudited[i];
+        bool wanted = false;
+        for (size_t k = 0; k < search->target_count; k++)
+            wanted |= search->targets[k].collection == off->collection;
+        if (!wanted || off->until_ms < search->head.expired_ms ||
+            !periods_overlap((struct period){off->from_ms, off->until_ms}, search->period))
+            continue;
+        search->unaudited = array_extend(search->unaudited, search->unaudited_count, sizeof *off);
+        search->unaudited[search->unaudited_count++] = *off;
+    }
+}
+
 void search_run(struct search *search)
 {
     search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = true;
@@ -435,6 +450,7 @@ void search_run(struct search *search)
     search->access_count = accesses_merge(search->accesses, search->access_count);
     if (!search->events)
         notes_separate(search);
+    unaudited_select(search);
 }
 
 void search_fini(struct search *search)
@@ -443,6 +459,7 @@ void search_fini(struct search *search)
     maps_fini(&search->maps);
     free(search->accesses);
     free(search->notes);
+    free(search->unaudited);
     free(search->gaps);
     free(search->targets);
     free(search->candidates);

@@ -19,6 +19,9 @@ struct search {
     /* The events that turned the collection's auditing off or on, up to the end of the period. */
     struct access *notes;
     size_t note_count;
+    /* The same according to the maps, which outlast the notes: those that overlap the period. */
+    struct unaudited_period *unaudited;
+    size_t unaudited_count;
     struct gap *gaps; /* those that overlap the period */
     size_t gap_count;
     uint32_t damaged_volumes; /* missing or not fully readable, so entries may be missing */

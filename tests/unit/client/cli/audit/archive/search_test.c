@@ -223,6 +223,42 @@ static void the_period_selects_accesses_and_gaps(void **state)
     assert_string_equal(search.gaps[0].node, "a");
 }
 
+/* The retention period removes the note that auditing was turned off, but not the map. */
+static void the_maps_show_when_auditing_was_off(void **state)
+{
+    (void)state;
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    uint64_t off_ms = site.writer.now_ms;
+    site.collections[2].unaudited = true;
+    site_map(&site);
+    volume_end();
+    site.writer.now_ms += 2000;
+    assert_int_equal(writer_expire(&site.writer, 1), 0);
+    assert_string_equal(who("notes", "x", false), "");
+    assert_int_equal(search.unaudited_count, 1);
+    assert_int_equal(search.unaudited[0].from_ms, off_ms);
+    assert_int_equal(search.unaudited[0].until_ms, UINT64_MAX);
+    who("cars", "x", false);
+    assert_int_equal(search.unaudited_count, 0);
+
+    site.collections[2].unaudited = false;
+    site_map(&site);
+    who("notes", "x", false);
+    assert_int_equal(search.unaudited_count, 1);
+    assert_int_equal(search.unaudited[0].until_ms, site.writer.now_ms);
+    period.from_ms = site.writer.now_ms + 1;
+    who("notes", "x", false);
+    assert_int_equal(search.unaudited_count, 0);
+
+    /* It is unknown since when a collection that is new to the archive has been unaudited. */
+    site.collections[2] = (struct map_collection){
+        .name = "boats", .id = 4, .since = 4, .separator = '/', .unaudited = true};
+    site_map(&site);
+    period = (struct period){0, SITE_START_MS};
+    who("boats", "x", false);
+    assert_int_equal(search.unaudited_count, 1);
+}
+
 static void a_damaged_index_hides_nothing_and_a_missing_volume_is_reported(void **state)
 {
     struct path path;
@@ -275,6 +311,7 @@ int main(void)
         TEST(listings_count_if_they_covered_the_key),
         TEST(a_name_stands_for_every_collection_that_had_it),
         TEST(the_period_selects_accesses_and_gaps),
+        TEST(the_maps_show_when_auditing_was_off),
         TEST(a_damaged_index_hides_nothing_and_a_missing_volume_is_reported),
         TEST(an_event_is_listed_once_and_can_be_escaped),
     };
