@@ -94,6 +94,17 @@ struct gap gap_of(const struct checkpoint *head, const struct item *item)
     return gap;
 }
 
+bool gap_of_chain(const struct checkpoint *head, const struct chain *chain, struct gap *ret_gap)
+{
+    uint64_t until_ms = chain->time_ms != 0 ? chain->time_ms : head->time_ms;
+    if (!chain_is_uncollected(chain) || until_ms < head->expired_ms)
+        return false;
+    *ret_gap = (struct gap){
+        .shard = chain->shard, .uncollected = true, .expected = 1, .until_ms = until_ms};
+    memcpy(ret_gap->node, chain->node, sizeof ret_gap->node);
+    return true;
+}
+
 /* The most serious flaw comes first. */
 static const struct flaw {
     uint16_t flag;
@@ -118,13 +129,20 @@ static const struct flaw *worst_flaw(const struct gap *gap)
 
 const char *gap_kind(const struct gap *gap)
 {
-    return worst_flaw(gap)->kind;
+    return gap->uncollected ? "uncollected" : worst_flaw(gap)->kind;
 }
 
 const char *gap_describe(const struct gap *gap, struct gap_text *text)
 {
     struct utc_text from, until;
     char expected[64] = "", since[64] = "before ";
+    if (gap->uncollected) {
+        snprintf(text->text, sizeof text->text,
+                 "node %s, shard %u: the node left the cluster before its log was collected "
+                 "(before %s UTC)",
+                 gap->node, gap->shard, utc_text(gap->until_ms, &until));
+        return text->text;
+    }
     if (gap->expected != gap->sequence)
         snprintf(expected, sizeof expected, "; block %" PRIu64 " was expected", gap->expected);
     if (gap->from_ms != 0)

@@ -5,10 +5,12 @@
 
 #include "client/cli/audit/archive/maps.h"
 
-/* A block with flaws. The archive may lack entries of its shard from `from_ms` to `until_ms`. */
+/* A block with flaws, or a log that was never collected. The archive may lack entries of its shard
+ * from `from_ms` to `until_ms`. */
 struct gap {
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
     uint16_t shard, flaws;
+    bool uncollected; /* the node left before any block was collected; `sequence` is 0 */
     uint64_t expected, sequence;
     uint64_t from_ms, until_ms;
 };
@@ -24,6 +26,14 @@ int chain_extend(struct chain *chain, const struct crypto *crypto, const struct 
 
 /* Returns the gap of an item. `head` supplies the node's name. */
 struct gap gap_of(const struct checkpoint *head, const struct item *item);
+/* Returns true if the node has left the cluster, and the archive has no block of this chain. */
+static inline bool chain_is_uncollected(const struct chain *chain)
+{
+    return chain->departed && chain->sequence == 0;
+}
+/* Stores the gap of an uncollected chain. Returns false for any other chain, and if the retention
+ * period would have removed all of its entries. */
+bool gap_of_chain(const struct checkpoint *head, const struct chain *chain, struct gap *ret_gap);
 /* Returns the stable name of the gap's most serious flaw, such as "hole". */
 const char *gap_kind(const struct gap *gap);
 /* Returns a sentence that names the node, the shard, the block and that flaw. */

@@ -41,12 +41,15 @@
  *    16  32 node             its name, NUL-padded
  *    48  32 hash             of the last block
  *    80   8 sequence         of the last block, or 0
- *    88   8 time_ms          of the last block
+ *    88   8 time_ms          of the last block. For a departed chain without blocks, it is when the
+ *                            collector learnt that the node had left
  *    96   8 collected_ms     the archive has every entry of the shard up to this time, or 0
  *   104   2 shard
  *   106   1 departed         1 if the node has left the cluster map
  *   107   1 reserved
  *   108   4 breaks           how many blocks have ever had one of FLAWS_BROKEN
+ *
+ * If only the logs of other nodes name a data directory, it has one departed chain, for shard 0.
  *
  * A volume starts with the checkpoint that ended the previous volume, so it can be verified without
  * that one. Items follow, in the order in which they were collected.

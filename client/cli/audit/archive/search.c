@@ -327,6 +327,14 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
     return true;
 }
 
+static void gap_add(struct search *search, struct gap gap)
+{
+    if (!periods_overlap((struct period){gap.from_ms, gap.until_ms}, search->period))
+        return;
+    search->gaps = array_extend(search->gaps, search->gap_count, sizeof gap);
+    search->gaps[search->gap_count++] = gap;
+}
+
 /* Returns false if the volume does not have what the row points to. */
 static bool candidate_read(struct search *search, const struct candidate *candidate,
                            struct crypto_bytes volume)
@@ -336,11 +344,7 @@ static bool candidate_read(struct search *search, const struct candidate *candid
         return false;
     if (candidate->row.bucket != BUCKET_GAPS)
         return entry_read(search, candidate, &item);
-    struct gap gap = gap_of(&search->head, &item);
-    if (periods_overlap((struct period){gap.from_ms, gap.until_ms}, search->period)) {
-        search->gaps = array_extend(search->gaps, search->gap_count, sizeof gap);
-        search->gaps[search->gap_count++] = gap;
-    }
+    gap_add(search, gap_of(&search->head, &item));
     return true;
 }
 
@@ -439,6 +443,10 @@ static void unaudited_select(struct search *search)
 
 void search_run(struct search *search)
 {
+    struct gap gap;
+    for (uint32_t i = 0; i < search->head.chain_count; i++)
+        if (gap_of_chain(&search->head, &search->head.chains[i], &gap))
+            gap_add(search, gap);
     search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = true;
     for (search->volume = search->head.first_volume;
          search->volume <= search->head.volume && search->damaged_volumes < DAMAGED_VOLUMES_MAX;

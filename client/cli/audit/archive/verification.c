@@ -136,6 +136,14 @@ static int volume_start(struct replay *replay, uint32_t number, struct crypto_by
 
 /* --- Volumes ---------------------------------------------------------------------------------- */
 
+static void gap_add(struct verification *result, struct gap gap)
+{
+    if (result->gap_count >= FINDINGS_MAX)
+        return;
+    result->gaps = array_extend(result->gaps, result->gap_count, sizeof gap);
+    result->gaps[result->gap_count++] = gap;
+}
+
 static int item_replay(struct replay *replay, const uint8_t *header, const struct item *stored)
 {
     struct verification *result = replay->result;
@@ -151,9 +159,8 @@ static int item_replay(struct replay *replay, const uint8_t *header, const struc
         bool skips = (gap.flaws & (FLAW_HOLE | FLAW_LATE)) != 0;
         chain_changed(replay, gap.node, gap.shard, skips ? gap.expected : gap.sequence,
                       gap_describe(&gap, &message));
-    } else if (judged.flaws != 0 && result->gap_count < FINDINGS_MAX) {
-        result->gaps = array_extend(result->gaps, result->gap_count, sizeof *result->gaps);
-        result->gaps[result->gap_count++] = gap_of(&result->head, &judged);
+    } else if (judged.flaws != 0) {
+        gap_add(result, gap_of(&result->head, &judged));
     }
     result->blocks++;
     return volume_hash_add(result->crypto, header, stored, chain->hash, replay->state.volume_hash);
@@ -272,6 +279,10 @@ int verification_run(struct verification *verification)
     int status = head_verify(verification);
     if (status != 0)
         return status;
+    struct gap gap;
+    for (uint32_t i = 0; i < head->chain_count; i++)
+        if (gap_of_chain(head, &head->chains[i], &gap))
+            gap_add(verification, gap);
     struct replay replay = {.result = verification, .comparable = head->first_volume == 1};
     status = maps_verify(&replay);
     for (uint32_t number = head->first_volume;

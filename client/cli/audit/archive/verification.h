@@ -30,7 +30,7 @@ struct verification {
     uint64_t volumes, blocks, bytes;
     struct change *changes;
     size_t change_count;
-    struct gap *gaps; /* the flaws that the blocks already had when they were collected */
+    struct gap *gaps; /* uncollected logs, and the flaws that blocks had when collected */
     size_t gap_count;
 };
 

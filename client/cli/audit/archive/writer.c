@@ -18,10 +18,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <proto/audit_directory.h>
+
 #include "client/cli/audit/archive/index.h"
 #include "client/cli/util/atomic_file.h"
 
 #define DAY_MS UINT64_C(86400000)
+
+/* A hostile node can invent data directories, and must not be able to make the head too large. */
+enum { UNCOLLECTED_MAX = 256 };
 
 static int failed(struct writer *writer, int status, const char *problem)
 {
@@ -331,11 +336,54 @@ int writer_add_map(struct writer *writer, const struct map *map)
             chain->departed = false;
         }
     }
+    for (uint32_t i = 0; i < head->chain_count; i++) {
+        struct chain *chain = &head->chains[i];
+        if (chain->sequence == 0 && (chain->time_ms == 0 || !chain->departed))
+            chain->time_ms = chain->departed ? writer->now_ms : 0;
+    }
     if (head->chain_count > CHAINS_MAX)
         return failed(writer, -E2BIG, "it has seen too many shards");
     writer->dirty = true;
     int status = maps_add(&writer->maps, map) ? map_append(writer, map) : 0;
     return failed(writer, status, "cannot write the file 'maps'");
+}
+
+/* Gives a data directory that no map has shown a departed chain. If its map is merely late,
+ * writer_add_map() revives the chain. Beyond the limit, the last such gap is extended instead. */
+static void directory_add(struct writer *writer, const struct audit_directory *directory)
+{
+    struct checkpoint *head = &writer->head;
+    struct chain *chain = NULL;
+    uint32_t count = 0;
+    if (checkpoint_find(head, &directory->incarnation, 0) != NULL)
+        return;
+    for (uint32_t i = 0; i < head->chain_count; i++) {
+        if (chain_is_uncollected(&head->chains[i])) {
+            chain = &head->chains[i];
+            count++;
+        }
+    }
+    if (count < UNCOLLECTED_MAX && head->chain_count < CHAINS_MAX) {
+        chain = checkpoint_chain(head, &directory->incarnation, 0);
+        memcpy(chain->node, directory->node, sizeof chain->node);
+        chain->departed = true;
+    }
+    if (chain != NULL)
+        chain->time_ms = writer->now_ms;
+}
+
+/* Looks in a block for nodes that have joined and left between two maps that the collector saw. */
+static void directories_add(struct writer *writer, const struct item *item)
+{
+    struct audit_entry entry;
+    struct audit_directory directory;
+    uint32_t offset = AUDIT_HEADER;
+    while (audit_entry_next(item->block, &item->header, &offset, &entry) > 0) {
+        size_t at = 0;
+        while (entry.kind == AUDIT_EVENT && entry.action == AUDIT_ACTION_MAP &&
+               audit_directory_next(&entry, &at, &directory))
+            directory_add(writer, &directory);
+    }
 }
 
 int writer_add_block(struct writer *writer, uint32_t chain, struct item *item)
@@ -358,6 +406,8 @@ int writer_add_block(struct writer *writer, uint32_t chain, struct item *item)
     if (status == 0)
         status = write_at(writer->volume_fd, item->block, item->header.length,
                           head->length + sizeof header);
+    if (status == 0 && (item->flaws & FLAW_FORGED) == 0)
+        directories_add(writer, item);
     head->length += (uint32_t)item_size(item);
     writer->dirty = true;
     return failed(writer, status, "cannot write to the last volume");

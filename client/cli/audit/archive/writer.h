@@ -40,7 +40,8 @@ void writer_close(struct writer *writer);
  * chain, and the other chains are marked as departed. */
 int writer_add_map(struct writer *writer, const struct map *map);
 /* Judges a block and appends it to the chain at this position, whatever its flaws are. The caller
- * has set the item's `block` and `header`, and this function sets the rest. */
+ * has set the item's `block` and `header`, and this function sets the rest. It adds a departed
+ * chain for each unknown data directory that the block names. */
 int writer_add_block(struct writer *writer, uint32_t chain, struct item *item);
 /* Makes everything durable, and raises the chains' `committed`. */
 int writer_commit(struct writer *writer);

@@ -3,9 +3,11 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <proto/audit_directory.h>
 #include <proto/wire.h>
 
 #include "client/cli/audit/archive/search.h"
+#include "client/cli/audit/archive/verification.h"
 #include "client/cli/audit/report.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/unit.h"
@@ -259,6 +261,62 @@ static void the_maps_show_when_auditing_was_off(void **state)
     assert_int_equal(search.unaudited_count, 1);
 }
 
+static void log_directory(const char *node, struct kho_id incarnation)
+{
+    struct audit_directory_text statement;
+    char text[160];
+    int len = snprintf(text, sizeof text, "map of epoch 9: node x added; %s",
+                       audit_directory_format(node, &incarnation, &statement));
+    site_begin(&site, 0);
+    site_entry(&site, &(struct audit_entry){.kind = AUDIT_EVENT,
+                                            .action = AUDIT_ACTION_MAP,
+                                            .client = AUDIT_NO_CLIENT,
+                                            .body = (const uint8_t *)text,
+                                            .body_len = (uint16_t)len});
+    site_end(&site);
+}
+
+/* A node has joined and left while the collector was down, so only other nodes' logs name it. */
+static void a_node_that_no_archived_map_has_is_a_gap(void **state)
+{
+    const struct kho_id unknown = {{0xd9, [15] = 0x0f}};
+    struct verification found = {.dir = dir, .crypto = site.parties.admin};
+    (void)state;
+    log_directory("b", site.nodes[1].incarnation);
+    log_directory("d", unknown);
+    log_directory("d", unknown);
+    assert_non_null(checkpoint_find(&site.writer.head, &unknown, 0));
+    assert_who("notes", "x", false, "");
+    assert_int_equal(search.gap_count, 1);
+    assert_string_equal(search.gaps[0].node, "d");
+    assert_string_equal(gap_kind(&search.gaps[0]), "uncollected");
+    assert_int_equal(verification_run(&found), 0);
+    assert_int_equal(found.change_count, 0);
+    assert_int_equal(found.gap_count, 1);
+    verification_fini(&found);
+    period.from_ms = site.writer.now_ms;
+    site_map(&site);
+    who("notes", "x", false);
+    assert_int_equal(search.gap_count, 0);
+
+    /* If the map was merely late, the gap disappears. */
+    period.from_ms = 0;
+    log_key(2, "tax", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    site.nodes[2].incarnation = unknown;
+    site_map(&site);
+    who("notes", "x", false);
+    assert_int_equal(search.gap_count, 0);
+
+    /* A hostile node can add only a limited number of chains, and that hides no later gap. */
+    for (uint32_t i = 0; i < 300; i++)
+        log_directory("e", (struct kho_id){{0xee, (uint8_t)i, (uint8_t)(i >> 8)}});
+    assert_true(site.writer.head.chain_count < 300);
+    period.from_ms = ++site.writer.now_ms;
+    log_directory("f", (struct kho_id){{0xff}});
+    who("notes", "x", false);
+    assert_int_equal(search.gap_count, 1);
+}
+
 static void a_damaged_index_hides_nothing_and_a_missing_volume_is_reported(void **state)
 {
     struct path path;
@@ -312,6 +370,7 @@ int main(void)
         TEST(a_name_stands_for_every_collection_that_had_it),
         TEST(the_period_selects_accesses_and_gaps),
         TEST(the_maps_show_when_auditing_was_off),
+        TEST(a_node_that_no_archived_map_has_is_a_gap),
         TEST(a_damaged_index_hides_nothing_and_a_missing_volume_is_reported),
         TEST(an_event_is_listed_once_and_can_be_escaped),
     };
