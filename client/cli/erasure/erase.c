@@ -8,8 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <proto/version.h>
-
 #include "client/cli/erasure/commands.h"
 #include "client/cli/erasure/receipt_call.h"
 #include "client/cli/erasure/receipt_files.h"
@@ -256,7 +254,7 @@ static int repeat_receipt(struct erase *erase, const struct receipt_file *file, 
     for (size_t i = 0; i < receipt->group_count && receipt->part == 0; i++) {
         struct kho_item *item = add_item(erase, receipt->groups[i].key, receipt->groups[i].key_len);
         item->condition = KHO_IF_NEWER;
-        item->version.counter = version_counter_at(receipt->time_ms);
+        item->version.counter = receipt->time_ms << 20; /* see struct kho_version */
     }
     if (code == EXIT_OK)
         code = erase_items(erase, true);

@@ -6,8 +6,8 @@
 #include "tests/sim/privacy/eraser.h"
 
 #include "tests/sim/privacy/erasure_check.h"
+#include "tests/sim/workload/actions/faults_node.h"
 #include "tests/sim/workload/actions/grants.h"
-#include "tests/sim/workload/faults.h"
 
 enum { PERSONS_MAX = 48, PERSON_KEYS = 4, RECEIPTS_MAX = 16, RECEIPTS_PER_ROUND = 4 };
 enum { PERSONS_AT_START = 3, CALLS_PER_ROUND = 48, RECENT_PERSONS = 4 };
@@ -479,7 +479,7 @@ static void receipt_finish(struct eraser *e, struct receipt_state *state)
         if (!state->complete && tries % 4 == 3) {
             call_started(e, submit_repair(call_prepare(e, ACTION_OTHER), e->admin, NULL));
             (void)call_wait(e);
-            faults_remove_stray_files(w);
+            nodes_remove_stray_files(w);
         }
     }
 }

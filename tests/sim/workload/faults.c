@@ -475,21 +475,3 @@ void faults_heal(struct workload *w)
         wait_until_serving(w, node, 0);
     }
 }
-
-void faults_remove_stray_files(struct workload *w)
-{
-    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
-        struct node *node = &w->cluster->nodes[i];
-        for (uint32_t k = 0; k < node->shard_count && node->up && !w->sim->failed; k++) {
-            const struct node_shard *s = &node->shards[k];
-            const struct file_name name = {.kind = FILE_SEGMENT, .id = s->stray_segment};
-            if (name.id == 0 || !vdisk_ever_damaged(s->disk))
-                continue;
-            sim_trace(w->sim, "admin: deletes a stray file of %s.%u", node->name, k);
-            node_kill(node);
-            vdisk_unlink(s->disk, name);
-            node_bring_up(w, node);
-            wait_until_serving(w, node, 0);
-        }
-    }
-}

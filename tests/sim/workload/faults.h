@@ -10,9 +10,5 @@ void faults_choose(struct workload *workload);
 void faults_begin(struct workload *workload);
 /* Ends all faults and brings all nodes up. */
 void faults_heal(struct workload *workload);
-/* Deletes a stray file that a shard has warned of, and restarts its node, as the warning asks. A
- * preallocated segment becomes stray if it is damaged. On an undamaged disk, a stray file is a bug,
- * so it stays. */
-void faults_remove_stray_files(struct workload *workload);
 
 #endif

@@ -422,3 +422,22 @@ void inject_node_fault(struct injector *injector)
     }
     node_fault_begin(w, node, duration_ns);
 }
+
+void nodes_remove_stray_files(struct workload *w)
+{
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
+        struct node *node = &w->cluster->nodes[i];
+        for (uint32_t k = 0; k < node->shard_count && node->up && !w->sim->failed; k++) {
+            const struct node_shard *s = &node->shards[k];
+            const struct file_name name = {.kind = FILE_SEGMENT, .id = s->stray_segment};
+            if (name.id == 0 || !vdisk_ever_damaged(s->disk))
+                continue;
+            sim_trace(w->sim, "admin: deletes a stray file of %s.%u", node->name, k);
+            node_kill(node);
+            vdisk_unlink(s->disk, name);
+            node_bring_up(w, node);
+            if (!node_wait_serving(node, 900 * SIM_S))
+                sim_fail(w->sim, "%s does not restart: %s", node->name, node->failure);
+        }
+    }
+}

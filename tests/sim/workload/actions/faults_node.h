@@ -22,6 +22,10 @@ void inject_garbage(struct injector *injector);
  * power cut. */
 void inject_node_down(struct injector *injector, struct node *node);
 void node_bring_up(struct workload *workload, struct node *node);
+/* Deletes a stray file that a shard has warned of, and restarts its node, as the warning asks. A
+ * preallocated segment becomes stray if it is damaged. On an undamaged disk, a stray file is a bug,
+ * so it stays. */
+void nodes_remove_stray_files(struct workload *workload);
 /* Returns swapped and cloned data directories to their own nodes. These nodes are down
  * afterwards. */
 void datadirs_restore(struct workload *workload);
