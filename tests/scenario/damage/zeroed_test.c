@@ -4,7 +4,7 @@
  * commits can go undetected, because no checkpoint records them yet. These commits are said to be
  * in the window. The simulator's ledger, its own record of each shard's commits, tracks which they
  * are. It must tolerate the loss of only those. */
-#include "tests/scenario/lib/story.h"
+#include "tests/scenario/security/access_rig.h"
 
 static void zero_log(struct story *s, unsigned node)
 {
@@ -63,6 +63,40 @@ static void test_loss_within_the_window_is_counted(void **state)
     story_end(s);
 }
 
+static void delay_audit_read(void *arg, const struct node_shard *shard, const struct op *op)
+{
+    (void)arg;
+    bool delayed = op->owner == OP_OWNER_AUDIT && op->kind == OP_READ;
+    vdisk_faults(shard->disk)->hung_until_ns =
+        delayed ? shard->node->cluster->sim->now_ns + 200 * SIM_MS : 0;
+}
+
+/* The store is ready before the audit log, and appends an empty commit meanwhile. That commit was
+ * not recovered, so it is in the window like any other new one. */
+static void test_commit_during_the_start_is_in_the_window(void **state)
+{
+    (void)state;
+    static const struct cluster_observer observer = {.submitted = delay_audit_read};
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    options.observer = &observer;
+    struct story *s = story_begin(&options, 1);
+    struct node *node = &s->nodes[0];
+    const struct ledger *ledger = vdisk_ledger(node->disk);
+    uint64_t before = first_stat(s, STAT_records_written);
+    node_kill(&s->nodes[2]); /* so that the put waits for node 0 */
+    story_put(s, "k", "value");
+    assert_int_equal(first_stat(s, STAT_records_written), before + 1);
+    uint64_t recovered = first_stat(s, STAT_durable_sequence);
+    node_kill(node);
+    node_start(node);
+    while (first_stat(s, STAT_durable_sequence) <= recovered)
+        assert_true(sim_step(&s->sim) && !node_serving(node));
+    assert_true(node_wait_serving(node, SIM_S));
+    assert_int_equal(ledger->protected_sequence, recovered);
+    assert_int_equal(ledger->acknowledged_sequence, recovered + 1);
+    story_end(s);
+}
+
 /* A commit leaves the window after one second in which the shard could have written a checkpoint. A
  * clean stop ends the window at once. */
 static void test_length_of_the_window(void **state)
@@ -94,6 +128,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_no_stale_read),
         cmocka_unit_test(test_loss_within_the_window_is_counted),
+        cmocka_unit_test(test_commit_during_the_start_is_in_the_window),
         cmocka_unit_test(test_length_of_the_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -70,10 +70,12 @@ static void deliver_completions(struct node_shard *s)
     }
 }
 
-static void drain_log_events(struct node_shard *s)
+/* Returns true if the store has logged the end of its recovery. */
+static bool drain_log_events(struct node_shard *s)
 {
     struct node *node = s->node;
     struct event event;
+    bool recovered = false;
     while (shard_next_event(s->shard, &event)) {
         sim_trace(node->cluster->sim, "%s.%u: [%u] %s", node->name, s->number, event.level,
                   event.text);
@@ -82,11 +84,13 @@ static void drain_log_events(struct node_shard *s)
         s->damage_logged |= strstr(event.text, " is damaged;") != NULL;
         if (strstr(event.text, " is not in the manifest") != NULL)
             s->stray_segment = strtoull(event.text + strlen("segment-"), NULL, 16);
+        recovered |= strstr(event.text, " is ready: ") != NULL;
         if (event.level != EVENT_ERROR)
             continue;
         snprintf(node->failure, sizeof node->failure, "%s", event.text);
         snprintf(s->failure, sizeof s->failure, "%s", event.text);
     }
+    return recovered;
 }
 
 /* Tracks the zeroing of files. Returns true if `op` syncs a file that has just been zeroed and a
@@ -266,11 +270,12 @@ static void run_shard_step(struct node_shard *s, struct kho_now now)
         shard_tick(s->shard, now);
     shard_step_end(s->shard, now);
     submit_queued_ops(s);
-    drain_log_events(s);
+    bool recovered = drain_log_events(s);
     shard_check_memory(s);
     cluster_report_map(s->node->cluster, shard_map(s->shard), &s->map_hash, s->node);
     enum shard_phase phase = shard_phase(s->shard);
-    if (phase == SHARD_SERVING && !vdisk_ledger(s->disk)->serving)
+    /* The store may write new commits while the shard still waits for its audit log. */
+    if ((recovered || phase == SHARD_SERVING) && !vdisk_ledger(s->disk)->serving)
         shard_check_recovery(s);
     if (phase == SHARD_SERVING && s->steps++ % 32 == 0)
         shard_check_no_damage(s);

@@ -83,7 +83,7 @@ static bool shard_is_replica(const struct node_shard *s)
     return false;
 }
 
-/* Checks a shard that begins to serve. Its recovered sequence number must cover every acknowledged
+/* Checks a store after its recovery. Its recovered sequence number must cover every acknowledged
  * commit outside the window of undetected loss (ledger.h). If it has logged damage, it must have a
  * damage marker, so that it does not vote. */
 void shard_check_recovery(const struct node_shard *s)

@@ -4,7 +4,7 @@
 
 #include "tests/sim/cluster/cluster.h"
 
-/* Calls a callback of the cluster's observer, if it has one. */
+/* Calls a callback of the cluster's observer. Both may be NULL. */
 #define CLUSTER_OBSERVE(cluster, callback, ...)                                                    \
     do {                                                                                           \
         const struct cluster_options *options_ = &(cluster)->options;                              \
@@ -17,7 +17,7 @@ void shard_check_no_damage(const struct node_shard *shard);
 void shard_check_memory(const struct node_shard *shard);
 /* Checks a shard that has just entered `phase`. */
 void shard_check_start(const struct node_shard *shard, enum shard_phase phase);
-/* Checks a shard that begins to serve. */
+/* Checks a shard whose store has just finished its recovery. */
 void shard_check_recovery(const struct node_shard *shard);
 /* Checks an operation that the shard submits to its disk. */
 void shard_check_disk_op(const struct node_shard *shard, const struct op *op);

@@ -60,7 +60,7 @@ void ledger_process_ended(struct ledger *ledger, bool clean);
  * then sets *ret_since_ns to the time at which the zeroed commit was acknowledged. */
 bool ledger_loss_in_window(const struct ledger *ledger, const struct vdisk *disk,
                            uint64_t *ret_since_ns);
-/* The shard has recovered its log up to `sequence` and serves. All commits up to `sequence` now
+/* The store has recovered its log up to `sequence` and is ready. All commits up to `sequence` now
  * leave the window, so the shard must notice if it loses them. */
 void ledger_serving(struct ledger *ledger, uint64_t sequence);
 
