@@ -13,7 +13,8 @@
  * In an attested request, each record is signed when it is written to the response (R11).
  *
  * An entry is written to the audit log when it is served or refused, or when its read is issued.
- * That read returns the version which the index has at that moment.
+ * That read returns the version which the index has at that moment. The client's right is checked
+ * before the read is issued, and again before its result is written.
  *
  * An unreadable record gets an error status, which is not a vote. It is never reported as absent
  * (R2). */
@@ -177,15 +178,20 @@ static void read_large_begin(struct conn *conn, struct read_slot *slot)
     job_schedule(conn);
 }
 
-/* Writes the result of a completed read, or queues its large value. Returns true if that ended the
- * request. */
+static bool read_still_allowed(const struct read_slot *slot)
+{
+    return access_still_allowed(slot->request->conn, slot->read.collection,
+                                read_kind(slot->read.key_len, slot->mode));
+}
+
+/* Writes the result of a completed read, or queues its large value. A read that was never started
+ * has been denied. Returns true if that ended the request. */
 static bool read_deliver(struct read_slot *slot)
 {
     struct request *request = slot->request;
     struct conn *conn = request->conn;
     bool open = conn->phase == CONN_OPEN || conn->phase == CONN_DRAINING;
-    bool allowed = open && access_still_allowed(conn, slot->read.collection,
-                                                read_kind(slot->read.key_len, slot->mode));
+    bool allowed = open && slot->read_started && read_still_allowed(slot);
     if (allowed && read_is_large(&slot->read, slot->mode)) {
         request->large_slot = slot;
         if (conn->large_slot != NULL)
@@ -420,12 +426,14 @@ enum job_result handle_read_run(struct request *request)
         server->work_units_left--;
         request->body_offset += READ_INDEX_BYTES + WIRE_READ_REQUEST + group.queries[i].key_len;
         slot->index = group.index[i];
-        slot->read_started = true;
+        slot->read_started = read_still_allowed(slot);
         if (request->audited && !KHO_MUTATION(audit_read_unlogged))
             read_audit(request->conn, &policy, &group.queries[i],
-                       auditing_outcome(slot->read.status,
+                       auditing_outcome(slot->read_started ? slot->read.status : KHO_EDENIED,
                                         slot->read.has_value ? WIRE_PRESENT : WIRE_ABSENT));
-        if (store_read(server->store, &slot->read, server->shared.now) && handle_read_done(slot))
+        bool done =
+            !slot->read_started || store_read(server->store, &slot->read, server->shared.now);
+        if (done && handle_read_done(slot))
             return JOB_DONE;
     }
     queue_remove(&request->link);

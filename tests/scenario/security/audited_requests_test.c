@@ -269,6 +269,42 @@ static void a_lookup_on_one_replica_is_logged(void **state)
     scene_end(t);
 }
 
+/* A grant expires while a READ waits for the disk, so all of its entries are denied. Only the reads
+ * that were issued before are logged as allowed. */
+static void a_read_that_outlives_its_grant_is_logged_as_denied(void **state)
+{
+    enum { ISSUED = 128, WAITING = 5 }; /* a READ has at most 128 reads in flight */
+    struct scene *t = scene_begin();
+    struct node *node = &t->s->nodes[0];
+    struct message m = {.type = WIRE_READ};
+    struct reply reply;
+    uint32_t denied = 0;
+    (void)state;
+    change(t->s, (struct kho_security_change){
+                     .action = KHO_SECURITY_GRANT,
+                     .grant = {"other", "test", RECORDS, KHO_RIGHT_READ, now_s(t->s) + 1000}});
+    story_run_ms(t->s, 100);
+    scene_restart(t, node_stop);
+    story_run_ms(t->s, 2 * AUDIT_WINDOW_MS);
+    vdisk_faults(node->disk)->hung_until_ns = t->s->sim.now_ns + 50 * SIM_MS;
+    for (int i = 0; i < ISSUED + WAITING; i++)
+        add_read(&m, t->s, RECORDS, "ann/address", KHO_READ_RECORD, false);
+    post(&t->other, &m);
+    story_run_ms(t->s, 20);
+    node->skew_ms += 2000 * 1000;
+    do {
+        reply = next_frame(&t->other);
+        for (size_t i = 0; i < reply.header.count; i++)
+            denied += (int32_t)kho_load32(reply.body + i * WIRE_READ_RESPONSE + 4) == KHO_EDENIED;
+    } while ((reply.header.flags & KHO_FRAME_MORE) != 0);
+    assert_int_equal(denied, ISSUED + WAITING);
+    assert_int_equal(LOGGED(t, READ, .key = "ann/address", .name = "other", .outcome = AUDIT_OK),
+                     ISSUED);
+    assert_int_equal(LOGGED(t, READ, .key = "ann/address", .outcome = AUDIT_DENIED), WAITING);
+    assert_int_equal(LOGGED(t, DENIED, .name = "other"), 1);
+    scene_end(t);
+}
+
 /* Each kind of write is logged with its version, and with the purpose of the grant to write. */
 static void writes_are_logged(void **state)
 {
@@ -636,6 +672,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_lookup_on_one_replica_is_logged),
         cmocka_unit_test(a_tombstone_in_a_damaged_partition_is_logged_as_absent),
+        cmocka_unit_test(a_read_that_outlives_its_grant_is_logged_as_denied),
         cmocka_unit_test(writes_are_logged),
         cmocka_unit_test(listings_are_logged),
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
