@@ -208,6 +208,70 @@ static void test_chain(void **state)
     expect_failed("no fault has damaged");
 }
 
+/* Shows the check a block in which one client looks up one key `count` times, 1 ms apart. The block
+ * follows one that the auditor has given up. */
+static void lookups_show(const struct audit_client *client, uint64_t time_ms, uint32_t count)
+{
+    uint8_t block[1024], *at = block + AUDIT_HEADER;
+    struct audit_header header = {.cluster = w->cluster->id,
+                                  .incarnation = node->incarnation,
+                                  .sequence = audit_check_next(w, &node->incarnation, 0) + 1,
+                                  .time_ms = time_ms};
+    block_show(header.sequence - 1, header.previous, true, header.previous);
+    expect_failed("is not signed with the node key");
+    audit_check_unreadable(w, &node->incarnation, 0, header.sequence - 1);
+    expect_failed("no fault has damaged");
+    cluster_run(w->cluster, SIM_MS); /* so that no later response can have been in that block */
+    memcpy(header.node_key, node->crypto->node_key, sizeof header.node_key);
+    audit_entry_encode(&(struct audit_entry){.kind = AUDIT_CLIENT, .body_len = AUDIT_CLIENT_SIZE},
+                       at);
+    audit_client_encode(client, at + AUDIT_ENTRY_HEADER);
+    at += AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE;
+    for (uint32_t i = 0; i < count; i++, at += AUDIT_ENTRY_HEADER + AUDIT_KEY_SIZE) {
+        const struct audit_entry entry = {.kind = AUDIT_KEYS,
+                                          .action = AUDIT_ACTION_PROBE,
+                                          .collection = 1,
+                                          .after_ms = (int32_t)i,
+                                          .body_len = AUDIT_KEY_SIZE};
+        audit_entry_encode(&entry, at);
+        audit_key_encode(&(struct audit_key){.outcome = AUDIT_OK}, at + AUDIT_ENTRY_HEADER);
+    }
+    header.length = (uint32_t)(at - block) + CRYPTO_NODE_SIGNATURE_SIZE;
+    audit_header_encode(&header, block);
+    assert_int_equal(audit_block_sign(node->crypto, block, header.length, header.previous), 0);
+    audit_check_blocks(w, &node->incarnation, 0, block, header.length);
+    audit_check_collected(w, &node->shards[0], sim.now_ns);
+}
+
+/* A slow response fits both entries and chooses first. It must leave the earlier one to the
+ * response that fits no other. A third response still gets no entry. */
+static void test_matching(void **state)
+{
+    (void)state;
+    const struct audit_client client = {.role = KHO_ROLE_ADMIN, .name = "nobody"};
+    for (uint64_t responses = 2; responses <= 3; responses++) {
+        uint64_t time_ms = 1000 * responses;
+        lookups_show(&client, time_ms, 2);
+        struct access access = {.client = responses_client_id(&client),
+                                .kind = AUDIT_KEYS,
+                                .outcomes = 1 << AUDIT_OK,
+                                .actions = 1 << AUDIT_ACTION_PROBE,
+                                .collection = 1,
+                                .request_ns = sim.now_ns,
+                                .response_ns = sim.now_ns,
+                                .request_ms = time_ms,
+                                .response_ms = time_ms + 1};
+        audit_check_expect(w, &node->shards[0], &access);
+        access.outcomes |= 1 << AUDIT_FAILED;
+        access.response_ms = time_ms;
+        for (uint64_t i = 1; i < responses; i++)
+            audit_check_expect(w, &node->shards[0], &access);
+        audit_check_verdict(w);
+        assert_int_equal(sim.failed, responses == 3);
+    }
+    expect_failed("lacks a response");
+}
+
 /* --- Erasure ---------------------------------------------------------------------------------- */
 
 /* A value is found although it is compressed and encrypted, and also on a disk that has left. */
@@ -251,7 +315,9 @@ int main(void)
         cmocka_unit_test(test_checks_ran),      cmocka_unit_test(test_nonces),
         cmocka_unit_test(test_image),           cmocka_unit_test(test_wrong_key),
         cmocka_unit_test(test_missing_entries), cmocka_unit_test(test_wide_window),
-        cmocka_unit_test(test_chain),           cmocka_unit_test(test_erased_values),
+        cmocka_unit_test(test_chain),           cmocka_unit_test(test_matching),
+        cmocka_unit_test(test_erased_values),
+
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);
 }

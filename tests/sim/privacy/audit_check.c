@@ -4,7 +4,8 @@
 
 #include "tests/sim/privacy/word_table.h"
 
-#define WINDOW_NS (AUDIT_WINDOW_MS * SIM_MS)
+#define WINDOW_NS     (AUDIT_WINDOW_MS * SIM_MS)
+#define OWNER_SETTLED UINT32_MAX /* a response of an earlier verdict has taken the entry */
 
 /* One start of a shard. */
 struct process {
@@ -55,7 +56,8 @@ struct entry {
     uint32_t block; /* its index in the chain */
     uint32_t collection;
     uint8_t action;
-    bool has_purpose, used;
+    bool has_purpose;
+    uint32_t owner; /* 1 + the index of the last response that has taken it, or 0 */
     struct audit_key first, last;
     struct version version;
 };
@@ -65,6 +67,7 @@ struct expected {
     uint32_t process;
     uint64_t clock_ns; /* of the process at the response */
     bool found;
+    bool visited; /* by entry_take_over(), since an entry last changed its owner */
 };
 
 struct audit_check {
@@ -371,58 +374,95 @@ static bool entry_fits(const struct entry *entry, const struct access *a)
         return false;
     if (a->kind == AUDIT_EVENT)
         return true;
-    if (entry->first.outcome >= AUDIT_OUTCOME_END ||
-        (a->outcomes >> entry->first.outcome & 1) == 0 || (a->needs_purpose && !entry->has_purpose))
+    if (entry->first.outcome >= AUDIT_OUTCOME_END || (a->needs_purpose && !entry->has_purpose))
+        return false;
+    if ((a->outcomes >> entry->first.outcome & 1) == 0 && !(a->denied_late && entry->has_purpose))
         return false;
     if (a->kind == AUDIT_RANGE)
         return key_order(&entry->first, a) <= 0 && key_order(&entry->last, a) >= 0 &&
                (entry->collection == a->collection || entry->collection == KHO_ALL);
-    return !entry->used && version_compare(entry->version, a->version) == 0 &&
+    return version_compare(entry->version, a->version) == 0 &&
            (a->group == 0 || a->group == entry->first.group);
 }
 
-/* Takes the earliest entry that fits a response, or the start of its range. Returns NULL if there
- * is none. */
-static const struct entry *entry_take(struct audit_check *check, const struct expected *e)
+/* Returns the next entry after `previous` that fits a response, or the start of its range. The
+ * first call passes NULL. Returns NULL if there is none. */
+static struct entry *entry_next(struct audit_check *check, const struct expected *e,
+                                const struct entry *previous)
 {
     const struct access *a = &e->access;
+    const struct block *blocks = check->chains[check->processes[e->process].chain].blocks;
     const struct entry lowest = {.subject = subject_of(e->process, a->client, a->kind,
                                                        a->collection, a->partition, a->first),
                                  .time_ms = a->request_ms};
-    size_t at = 0;
-    for (size_t end = check->entry_count; at < end;) {
+    size_t at = previous != NULL ? (size_t)(previous - check->entries) + 1 : 0;
+    for (size_t end = previous != NULL ? at : check->entry_count; at < end;) {
         size_t middle = at + (end - at) / 2;
         if (entry_order(&check->entries[middle], &lowest) < 0)
             at = middle + 1;
         else
             end = middle;
     }
-    struct block *blocks = check->chains[check->processes[e->process].chain].blocks;
-    struct entry *taken = NULL;
-    /* The node's clock may have been set back, so it is the order of the blocks that counts. */
     for (; at < check->entry_count && check->entries[at].subject == lowest.subject &&
            check->entries[at].time_ms <= a->response_ms;
-         at++) {
-        struct entry *entry = &check->entries[at];
-        if ((taken == NULL || entry->block < taken->block) &&
-            blocks[entry->block].signed_ns >= a->request_ns && entry_fits(entry, a))
-            taken = entry;
-    }
-    if (taken == NULL)
-        return NULL;
+         at++)
+        if (blocks[check->entries[at].block].signed_ns >= a->request_ns &&
+            entry_fits(&check->entries[at], a))
+            return &check->entries[at];
+    return NULL;
+}
+
+static void entry_assign(struct audit_check *check, struct entry *entry, const struct expected *e,
+                         uint32_t index)
+{
+    const struct access *a = &e->access;
+    struct block *block = &check->chains[check->processes[e->process].chain].blocks[entry->block];
     /* The entry may be that of an equal request in the same millisecond. */
     if (a->response_ms != UINT64_MAX && a->request_ns > SIM_MS)
-        blocks[taken->block].reached_ns =
-            kho_max(blocks[taken->block].reached_ns, a->request_ns - SIM_MS);
-    taken->used = true;
+        block->reached_ns = kho_max(block->reached_ns, a->request_ns - SIM_MS);
+    entry->owner = index + 1;
+}
+
+/* Takes the earliest entry that fits the response `index`, of which `e` is the uncovered part. An
+ * entry for a key can be taken only once. Returns NULL if there is none. */
+static const struct entry *entry_take(struct audit_check *check, const struct expected *e,
+                                      uint32_t index)
+{
+    struct entry *taken = NULL;
+    /* The node's clock may have been set back, so it is the order of the blocks that counts. */
+    for (struct entry *entry = NULL; (entry = entry_next(check, e, entry)) != NULL;)
+        if ((entry->owner == 0 || e->access.kind != AUDIT_KEYS) &&
+            (taken == NULL || entry->block < taken->block))
+            taken = entry;
+    if (taken != NULL)
+        entry_assign(check, taken, e, index);
     return taken;
 }
 
-/* Several consecutive entries may cover a range together. */
-static bool entries_take(struct audit_check *check, struct expected rest)
+/* Finds an entry for a key by moving its owner to another one, which may move further responses.
+ * This is the augmenting path of a bipartite matching, so no response loses its entry. */
+static bool entry_take_over(struct audit_check *check, uint32_t index)
 {
+    struct expected *e = &check->expected[index];
+    if (e->visited)
+        return false;
+    e->visited = true;
+    if (entry_take(check, e, index) != NULL)
+        return true;
+    for (struct entry *entry = NULL; (entry = entry_next(check, e, entry)) != NULL;)
+        if (entry->owner != OWNER_SETTLED && entry_take_over(check, entry->owner - 1)) {
+            entry_assign(check, entry, e, index);
+            return true;
+        }
+    return false;
+}
+
+/* Several consecutive entries may cover a range together. */
+static bool entries_take(struct audit_check *check, uint32_t index)
+{
+    struct expected rest = check->expected[index];
     struct access *a = &rest.access;
-    for (const struct entry *entry; (entry = entry_take(check, &rest)) != NULL;) {
+    for (const struct entry *entry; (entry = entry_take(check, &rest, index)) != NULL;) {
         if (a->kind != AUDIT_RANGE || entry->last.partition > a->partition ||
             key_fingerprint_compare(entry->last.fingerprint, a->last) >= 0)
             return true;
@@ -432,11 +472,30 @@ static bool entries_take(struct audit_check *check, struct expected rest)
     return false;
 }
 
-/* The responses are in the order of their times, so taking the earliest entry is optimal. Those
- * that accept more entries than others choose in a later pass. */
+/* Responses that accept more entries than others choose in a later pass. */
 static int pass_of(const struct access *a)
 {
-    return 2 * (a->response_ms == UINT64_MAX) + (__builtin_popcount(a->outcomes) > 1);
+    return 2 * (a->response_ms == UINT64_MAX) +
+           (__builtin_popcount(a->outcomes) > 1 || a->denied_late);
+}
+
+/* Gives as many responses as possible an entry. They are in the order of their times, so taking the
+ * earliest entry is optimal within a pass. But a response may take the only entry that fits one of
+ * a later pass, which must then take it over. */
+static void responses_match(struct audit_check *check)
+{
+    for (int pass = 0; pass < 4; pass++)
+        for (uint32_t i = 0; i < check->expected_count; i++)
+            if (pass_of(&check->expected[i].access) == pass)
+                check->expected[i].found = entries_take(check, i);
+    for (uint32_t i = 0; i < check->expected_count; i++) {
+        struct expected *e = &check->expected[i];
+        if (e->found || e->access.kind != AUDIT_KEYS)
+            continue;
+        e->found = entry_take_over(check, i);
+        for (size_t j = 0; j < check->expected_count && e->found; j++)
+            check->expected[j].visited = false;
+    }
 }
 
 /* --- Excuses ---------------------------------------------------------------------------------- */
@@ -498,7 +557,7 @@ static void trace_similar(struct workload *w, const struct expected *e)
                       "audit: %lld ms after the request, the log has action %u with outcome %u%s%s",
                       (long long)(entry->time_ms - a->request_ms), entry->action,
                       entry->first.outcome, entry->has_purpose ? "" : ", without a purpose",
-                      entry->used ? ", for another response" : "");
+                      entry->owner != 0 ? ", for another response" : "");
 }
 
 static void missing_check(struct workload *w, const struct expected *e)
@@ -533,10 +592,7 @@ void audit_check_verdict(struct workload *w)
     struct audit_check *check = w->audit;
     if (check->entry_count > 0)
         qsort(check->entries, check->entry_count, sizeof *check->entries, entry_order);
-    for (int pass = 0; pass < 4; pass++)
-        for (size_t i = 0; i < check->expected_count; i++)
-            if (pass_of(&check->expected[i].access) == pass)
-                check->expected[i].found = entries_take(check, check->expected[i]);
+    responses_match(check);
     for (size_t i = 0; i < check->chain_count; i++)
         for (struct block *b = check->chains[i].blocks;
              b != NULL && b->index + 1 < check->chains[i].count; b++)
@@ -546,6 +602,9 @@ void audit_check_verdict(struct workload *w)
         if (!check->expected[i].found)
             missing_check(w, &check->expected[i]);
     }
+    for (size_t i = 0; i < check->entry_count; i++)
+        if (check->entries[i].owner != 0)
+            check->entries[i].owner = OWNER_SETTLED;
     check->expected_count = 0;
 }
 

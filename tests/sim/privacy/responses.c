@@ -49,6 +49,7 @@ struct exchange {
     const struct node_shard *shard;
     const struct map *map;             /* under which the request was served */
     struct access common;              /* what all its accesses share */
+    bool grant_may_have_ended;         /* the map or the clock's second changed in between */
     const uint8_t *request, *response; /* the bodies */
     size_t request_len, response_len;
     uint8_t request_flags, response_flags;
@@ -171,6 +172,8 @@ static void read_report(const struct exchange *x, const struct wire_read_request
     access.actions = request->mode == KHO_READ_HEADER ? ACTION(STAT) : ACTION(READ);
     access.outcomes = response->status == 0 ? outcomes_of_state(response->state)
                                             : outcomes_of_failure(response->status);
+    /* A read is logged when it is issued, so it may be denied later (R13). */
+    access.denied_late = response->status == KHO_EDENIED && x->grant_may_have_ended;
     if (record != NULL)
         access.group = group_tag(x, request->collection, request->key, request->key_len);
     if (access.outcomes != 0)
@@ -444,10 +447,12 @@ static void response_examine(struct responses *responses, const struct node_shar
         return;
     bool steady = request->clock_changes == shard->node->clock_changes &&
                   request->skew_ms == shard->node->skew_ms;
+    bool same_second = steady && request->wall_ms / 1000 == node_now(shard->node).wall_ms / 1000;
     const struct exchange x = {
         .responses = responses,
         .shard = shard,
         .map = map,
+        .grant_may_have_ended = !same_second || map != shard_map(shard->shard),
         .common = {.client = c->client_id,
                    .type = frame[4],
                    .needs_purpose = c->client.role == KHO_ROLE_SERVICE &&

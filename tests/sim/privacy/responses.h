@@ -16,6 +16,7 @@ struct access {
     uint8_t type;       /* of the request */
     uint8_t outcomes;   /* a bit for each enum audit_outcome that would be true */
     bool needs_purpose; /* only a grant can have allowed it */
+    bool denied_late;   /* it was denied, but may have been logged while a grant allowed it */
     uint32_t actions;   /* a bit for each enum audit_action that would be true */
     uint32_t collection, partition;
     uint32_t group;                     /* the group tag, or 0 if the request had no key */
