@@ -12,7 +12,7 @@
  *
  * Anybody can write a receipt without boundaries, and a compromised node can add its own. A call
  * therefore accepts a receipt for records only if a majority of the nodes has signed a boundary for
- * it. It returns every such receipt, whatever the status is, and no other. */
+ * it (R14.9). If its own result lacks that majority, it returns no receipt. */
 #include "client/erasure/erase.h"
 
 #include <proto/map_signature.h>
@@ -99,7 +99,7 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     int status = receipt_create(&client->heap, claim, &client->map, &receipt);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
-    /* The nodes without a boundary have left. One gap makes the call renew all boundaries. */
+    /* The nodes without a boundary have left. Voiding one more makes the call renew them all. */
     if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
         memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
     if (status == 0)
@@ -129,7 +129,7 @@ static int claim_resolve(const struct client *client, struct erasure_call *call)
     claim->cluster = map->cluster;
     claim->node = node.incarnation;
     claim->scheme = map_key_scheme(map, collection.id);
-    if (call->dated && collection.mode != MAP_MODE_CAS)
+    if (call->has_time_limit && collection.mode != MAP_MODE_CAS)
         return KHO_EMODE;
     for (uint32_t i = 0; i < call->keys.count && collection.mode != MAP_MODE_CAS; i++)
         if (!version_is_zero(key_notes_of(&call->keys.entries[i])->condition))
@@ -148,7 +148,7 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
 {
     struct receipt_claim *claim = &call->request;
     int status = claim_resolve(client, call);
-    if (!call->dated)
+    if (!call->has_time_limit)
         claim->time_ms = cluster_time_ms(client, now);
     struct key_list groups = {0};
     for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
@@ -164,8 +164,9 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     return status;
 }
 
-/* Returns true if a majority of the nodes of `map` has a boundary in the verified receipt. The
- * receipt's own map could be an old one, with few nodes or with keys that were stolen since. */
+/* Returns true if a majority of the nodes has a boundary in the verified receipt. Only the nodes of
+ * `map` count, because the receipt's own map could be an old one with keys that were stolen since.
+ * Nodes that have joined since do not raise the majority, but one signer never outweighs them. */
 static bool majority_has_signed(const struct receipt *receipt, const struct map *map)
 {
     uint32_t signers = 0;
@@ -182,7 +183,8 @@ static bool majority_has_signed(const struct receipt *receipt, const struct map 
             has_signed |= receipt_is_present(slots[shard].boundary);
         signers += has_signed && kho_id_equal(&node.key_id, &current.key_id);
     }
-    return signers > map->node_count / 2u;
+    return signers > kho_min(map->node_count, receipt->map.node_count) / 2u &&
+           signers >= kho_min(map->node_count, 2u);
 }
 
 /* The receipt for a drained node deletes nothing, and only that node signs it. */
@@ -433,6 +435,16 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
     call->shard_count = call->waiting = 0;
 }
 
+/* Returns why too few nodes have signed. */
+static int unsigned_cause(const struct erasure_call *call)
+{
+    static const int refusals[] = {KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED};
+    for (size_t i = 0; i < KHO_COUNT_OF(refusals); i++)
+        if (some_shard_has(call, refusals[i]))
+            return refusals[i];
+    return KHO_EUNAVAILABLE;
+}
+
 static void attempt_ended(struct client *client, struct erasure_call *call, int status,
                           struct kho_now now)
 {
@@ -445,7 +457,7 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
         call->retries++;
     }
     if (status == 0 && !retry && !is_authentic(call->receipt, &call->receipt->map))
-        status = some_shard_has(call, KHO_EHELD) ? KHO_EHELD : KHO_EUNAVAILABLE;
+        status = unsigned_cause(call);
     attempt_stop(client, call);
     if (retry)
         admin_call_retry(client, &call->base, retry_ns);
@@ -502,7 +514,10 @@ static int erasure_admit(const struct client *client, struct erasure_call *call)
     call->receipt = call->given;
     call->given = NULL;
     call->started = true;
-    return call->receipt->view.state == KHO_RECEIPT_COMPLETE;
+    if (call->receipt->view.state != KHO_RECEIPT_COMPLETE)
+        return 0;
+    call->authentic = true; /* all of its nodes have signed it, and nothing is done with it */
+    return 1;
 }
 
 static void erasure_start(struct client *client, struct admin_call *base, struct kho_now now)
@@ -556,7 +571,7 @@ static void erasure_finish(struct client *client, struct admin_call *base, int s
     const char *reason;
     (void)status, (void)now;
     attempt_stop(client, call);
-    if (call->started && is_authentic(call->receipt, &call->receipt->map) &&
+    if (call->started && call->authentic && is_authentic(call->receipt, &call->receipt->map) &&
         receipt_judge(client->crypto, call->receipt, &reason) != KHO_ERECEIPT)
         base->call.done.receipt = &call->receipt->view;
 }
@@ -644,8 +659,8 @@ int client_erase(struct client *client, const struct kho_erasure *erasure, uint3
     else
         memcpy(call->request.name, erasure->collection, strlen(erasure->collection));
     struct key_list *list = (erasure->flags & KHO_ERASE_GROUPS) != 0 ? &call->groups : &call->keys;
-    call->dated = list == &call->groups && erasure->items[0].condition == KHO_IF_NEWER;
-    if (call->dated)
+    call->has_time_limit = list == &call->groups && erasure->items[0].condition == KHO_IF_NEWER;
+    if (call->has_time_limit)
         call->request.time_ms = erasure->items[0].version.counter >> KHO_COUNTER_TIME_BITS;
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
         const struct kho_item *item = &erasure->items[i];

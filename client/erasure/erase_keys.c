@@ -4,8 +4,9 @@
  * have a key or an older version that the others lack. Every key that the receipt lacks is added. A
  * key that has been written since the erasure began is not deleted; its version takes the place of
  * a tombstone. Such a key is added even if no replica lists an older version, because a repair may
- * have spread one before the key was written again. In a cas collection the delete is conditional,
- * so that it also keeps a record that is written after the listing.
+ * have spread one before the key was written again. In a cas collection, a conditional delete
+ * decides that. It also keeps a record that is written after the listing, and settles a write that
+ * is in doubt (R8).
  *
  * If a shard cannot list a group completely, this attempt asks it for no boundary. A delete that
  * fails ends the call, and leaves the receipt as it was. */
@@ -100,10 +101,7 @@ static bool list_record(struct client *client, struct erasure_call *call, uint32
     if (call->error != 0)
         return true;
     struct key_notes *notes = key_notes_of(entry);
-    if (version_compare(record->version, notes->highest) > 0) {
-        notes->highest = record->version;
-        notes->origin = record_origin(record);
-    }
+    notes->highest = version_max(notes->highest, record->version);
     return true;
 }
 
@@ -185,18 +183,18 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
             return KHO_EUNAVAILABLE;
     if (!call->started && claim->group_count > 0 && keys->count > FIRST_KEYS_MAX)
         return -E2BIG;
-    if (!call->started && !call->dated)
+    if (!call->started && !call->has_time_limit)
         return 0;
     for (uint32_t i = keys->count; i-- > 0;) {
         struct kho_receipt_key *entry = &keys->entries[i];
         struct key_notes *notes = key_notes_of(entry);
         if (KHO_MUTATION(receipt_late_keys)) {
             key_list_remove(client, keys, i);
-        } else if (!receipt_is_later_than(claim, notes->origin) &&
-                   !KHO_MUTATION(receipt_deletes_newer)) {
-            supersede(entry, notes->highest); /* the nodes compare ballots, not origins */
         } else if (collection_of(call->receipt).mode == MAP_MODE_CAS) {
             notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
+        } else if (!receipt_is_later_than(claim, notes->highest) &&
+                   !KHO_MUTATION(receipt_deletes_newer)) {
+            supersede(entry, notes->highest);
         }
     }
     return claim->key_count + keys->count > KHO_RECEIPT_KEYS_MAX ? -E2BIG : 0;
@@ -213,7 +211,8 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
     if (result->status != 0 && result->status != KHO_ECHANGED)
         return result->status;
     bool kept = result->status == KHO_ECHANGED && !version_is_zero(version);
-    if (key_op_condition(key_op).kind != KHO_ALWAYS)
+    entry->conditional = key_op_condition(key_op).kind != KHO_ALWAYS;
+    if (entry->conditional)
         version = key_op->version;
     entry->version = (struct kho_version){version.counter, version.writer};
     if (kept)
@@ -293,6 +292,7 @@ int erasure_add_keys(struct client *client, struct erasure_call *call)
         if (status == 0) {
             entry->version = claim.keys[i].version;
             entry->superseded = claim.keys[i].superseded;
+            entry->conditional = claim.keys[i].conditional;
         }
     }
     claim.keys = call->keys.entries;

@@ -41,7 +41,8 @@ struct erasure_call {
     struct receipt_claim request;
     struct key_list groups;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
-    bool dated; /* the groups are erased only up to request.time_ms, which the caller has chosen */
+    bool has_time_limit; /* the groups are erased only up to request.time_ms, which the caller has
+                            chosen */
     bool started;
     struct receipt *given; /* the receipt to advance, until it has been verified */
     struct receipt *receipt;

@@ -92,12 +92,14 @@ static size_t entries_decode(const struct receipt_claim *claim, const uint8_t *b
             return 0;
         const uint8_t *from = bytes + at;
         struct kho_receipt_key entry = {.version = {kho_load64(from), kho_load32(from + 8)},
-                                        .superseded = kho_load16(from + 12),
+                                        .superseded = from[12],
+                                        .conditional = from[13],
                                         .key_len = kho_load16(from + 14),
                                         .key = from + RECEIPT_ENTRY};
         bool first = i == 0 || i == claim->group_count, is_key = i >= claim->group_count;
         at += RECEIPT_ENTRY + entry.key_len;
         if (at > len || entry.key_len > KHO_KEY_MAX || entry.superseded > 1 ||
+            entry.conditional > 1 ||
             (is_key && (entry.key_len == 0 || entry.version.counter == 0)) ||
             (!first && key_list_order(&before, entry.key, entry.key_len) >= 0))
             return 0;
@@ -202,7 +204,8 @@ static uint8_t *entries_encode(const struct kho_receipt_key *entries, uint32_t c
     for (uint32_t i = 0; i < count; i++) {
         kho_store64(to, entries[i].version.counter);
         kho_store32(to + 8, entries[i].version.writer);
-        kho_store16(to + 12, (uint16_t)entries[i].superseded);
+        to[12] = (uint8_t)entries[i].superseded;
+        to[13] = (uint8_t)entries[i].conditional;
         kho_store16(to + 14, (uint16_t)entries[i].key_len);
         to = map_put_bytes(to + RECEIPT_ENTRY, entries[i].key, entries[i].key_len);
     }

@@ -18,15 +18,15 @@
  *    16  16 id           random
  *    32  16 cluster
  *    48  16 node         the incarnation of the one drained node that is erased, or zero
- *    64   8 time_ms      the cluster's time when the erasure was requested
+ *    64   8 time_ms      the cluster's time when the erasure, or the one that it repeats, began
  *    72   4 collection   its id; KHO_ALL if `node` is set, and there are then no entries
  *    76   2 part         the receipt covers only the groups' keys in this part, counted from 0
  *    78   2 parts        into how many parts those keys are divided by hash; a power of two
  *    80   4 group_count
  *    84   4 key_count
  *    88  64 name         of the collection, NUL-padded
- *   152   … entries      { counter 8, writer 4, superseded 2, key_len 2, key } for each group and
- *                        then for each key, both in the order of key_list_order()
+ *   152   … entries      { counter 8, writer 4, superseded 1, conditional 1, key_len 2, key } for
+ *                        each group and then for each key, both in the order of key_list_order()
  *
  * The evidence
  *     0   4 map_len

@@ -229,8 +229,8 @@ bool receipt_erases(const struct kho_receipt *view, const void *key, size_t key_
     if (key_len > KHO_KEY_MAX)
         return false;
     const struct kho_receipt_key *entry = receipt_find(claim->keys, claim->key_count, key, key_len);
-    /* A group's key that was kept may have had several versions since the erasure. */
-    if (entry != NULL && !(entry->superseded && claim->group_count > 0))
+    /* A group's key that was found later may have had several versions since the erasure. */
+    if (entry != NULL && !((entry->superseded || entry->conditional) && claim->group_count > 0))
         return version_compare(given,
                                (struct version){entry->version.counter, entry->version.writer}) < 0;
     size_t group_len = key_placement_len(claim->scheme.separator, key, key_len);

@@ -77,7 +77,9 @@ struct kho_receipt_key {
     /* 1 if the key has no tombstone, because its record is newer than the erasure and was kept.
      * `version` is then just below that record's. */
     int superseded;
-    uint32_t reserved;
+    /* 1 if the key was deleted only on the condition that its record was older than the erasure.
+     * `version` may then be much later than the erasure, so it does not apply to a copy. */
+    int conditional;
 };
 
 /* A receipt, and what it says. Later releases may append members. */
@@ -93,8 +95,9 @@ struct kho_receipt {
     const char *current_name; /* its name in the receipt's map; empty if it has been dropped */
     uint32_t collection_id;
     int separator; /* as in struct kho_collection_info */
-    /* When the erasure was requested, in milliseconds since 1970. The records of `groups` with a
-     * version from before this time are erased, even if `keys` lacks them so far. */
+    /* When the erasure was requested, in milliseconds since 1970, or the time in the groups'
+     * condition. The records of `groups` with a version from before this time are erased, even if
+     * `keys` lacks them so far. */
     uint64_t time_ms;
     /* `time_ms`, or the time of the lowest version in `keys` if that is earlier. The nodes'
      * statements cover what was written before this time. */
@@ -124,8 +127,10 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *
  * Errors of the call: KHO_EKEYSIZE and KHO_ECOLLECTIONNAME. The status can be that of a failed
  * delete, or one of these, before anything is deleted: KHO_EUNSIGNED (the cluster is not secured),
- * KHO_EHELD, KHO_EDENIED, KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (no such
- * node) or -EBUSY (the node still has partitions). */
+ * KHO_EHELD, KHO_EDENIED, KHO_ENOCOLLECTION, KHO_EMODE (a condition needs cas), -E2BIG (the groups
+ * need more parts), -ENOENT (no such node) or -EBUSY (the node still has partitions). If too few
+ * nodes sign after the deletion, it is KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE.
+ */
 KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
                       kho_receipt_cb cb, void *arg, kho_call_id *ret_call);
 
@@ -136,9 +141,9 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
  * and the bytes are copied.
  *
  * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
- * call can return KHO_ERECEIPT. The status can be KHO_ERECEIPT (also if no majority of the current
- * nodes has signed the receipt), KHO_ECLUSTER (the receipt is from another cluster), KHO_EDENIED,
- * KHO_EUNAVAILABLE, KHO_EHELD or that of a failed delete. */
+ * call can return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is
+ * from another cluster) or KHO_ERECEIPT (it is invalid, or too few of the current nodes have signed
+ * it). */
 KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t len, unsigned flags,
                                 uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
                                 kho_call_id *ret_call);

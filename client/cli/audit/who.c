@@ -224,7 +224,8 @@ static void unaudited_print(const struct unaudited_period *off)
         snprintf(from, sizeof from, "%s UTC", utc_text(off->from_ms, &time));
     if (off->until_ms != UINT64_MAX)
         snprintf(until, sizeof until, "to %s UTC", utc_text(off->until_ms, &time));
-    print_wrapped(stdout, 0, 2, "The archived maps have it off from %s %s.", from, until);
+    print_wrapped(stdout, 0, 2, "According to the archived maps, auditing was off from %s %s.",
+                  from, until);
 }
 
 static void result_print(const struct search *search, bool group)

@@ -2,7 +2,7 @@
  *
  * It reads all keys and checks the receipts' directory before it deletes anything. It then erases
  * as many keys per call as fit into a receipt, and stores each receipt before it goes on, even if
- * the call has failed after the deletion. The first error stops the command, which is safe to
+ * the call has failed in the end. The first error stops the command, which is safe to
  * repeat. */
 #include <errno.h>
 #include <stdlib.h>
@@ -132,11 +132,12 @@ static int report_failure(const struct erase *erase, int status, bool has_receip
     case KHO_ENOCOLLECTION:
         return report_no_collection(name);
     case KHO_EHELD:
-        return report_error(status,
-                            "the collection '%s' is under a legal hold, so its records cannot be "
-                            "erased; an admin can lift the hold with 'kho collection set %s "
-                            "--hold off'",
-                            name, name);
+        return report_error(
+            status,
+            "the collection '%s' is under a legal hold, so its records cannot be "
+            "erased; an admin can lift the hold with 'kho collection set %s "
+            "--hold off'; if the hold began during this command, some may already be deleted",
+            name, name);
     case KHO_EUNSIGNED:
         return report_error(status, "nothing was deleted, because only the nodes of a secured "
                                     "cluster can sign a receipt; see 'kho help cluster secure'");
@@ -174,10 +175,14 @@ static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
     return code == EXIT_OK && status != 0 ? report_failure(erase, status, receipt != NULL) : code;
 }
 
-static int erase_items(struct erase *erase, bool groups)
+/* Erases the items, which are keys or groups. If `repeated` is not NULL, only its part of the
+ * groups is erased. */
+static int erase_items(struct erase *erase, bool groups, const struct kho_receipt *repeated)
 {
     size_t limit = groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX;
     struct kho_erasure erasure = {.collection = erase->collection,
+                                  .part = repeated != NULL ? repeated->part : 0,
+                                  .parts = repeated != NULL ? repeated->parts : 1,
                                   .flags = (groups ? KHO_ERASE_GROUPS : 0u) |
                                            (args_flag(erase->args, "now") ? KHO_ERASE_NOW : 0u)};
     int code = EXIT_OK;
@@ -221,43 +226,51 @@ static int erase_given_keys(struct erase *erase)
         memchr(first->key, collection.separator, first->key_len) == NULL)
         report_message("only the given keys are erased; add --group to erase their groups too");
     add_binary_uuids(erase, groups ? collection.separator : -1);
-    return erase_items(erase, groups);
+    return erase_items(erase, groups, NULL);
 }
 
 /* --- Repeating an erasure --------------------------------------------------------------------- */
 
-/* Erases the receipt's deleted keys up to their tombstones, and its groups up to its time, because
- * the copy may have other keys in them. Newer records are kept. */
+static void add_conditional(struct erase *erase, const void *key, size_t len,
+                            struct kho_version version)
+{
+    struct kho_item *item = add_item(erase, key, len);
+    item->condition = KHO_IF_NEWER;
+    item->version = version;
+}
+
+/* Erases the receipt's keys up to their tombstones, and its groups up to its time, because the copy
+ * may have other keys in them. Newer records are kept. */
 static int repeat_receipt(struct erase *erase, const struct receipt_file *file, int separator)
 {
+    enum { COUNTER_TIME_SHIFT = 20 }; /* see struct kho_version */
     const struct kho_receipt *receipt = file->receipt;
+    const struct kho_version time = {.counter = receipt->time_ms << COUNTER_TIME_SHIFT};
+    const char empty_group = (char)separator;
     if (receipt->group_count > 0 && receipt->separator != separator)
         return report_error(CLI_EUSAGE,
-                            "%s erases groups, but '%s' has another separator than its collection; "
-                            "erase the keys with --keys",
+                            "%s erases groups, but the separator of '%s' differs from the original "
+                            "collection's; erase the keys with --keys",
                             file->path, erase->collection);
-    for (size_t i = 0; i < receipt->key_count; i++) {
-        const struct kho_receipt_key *key = &receipt->keys[i];
-        /* The version of a kept key says nothing about the time of the erasure. */
-        if (key->superseded && receipt->group_count == 0)
-            return report_error(CLI_EUSAGE, "%s repeats another erasure; give the original receipt",
-                                file->path);
-        if (key->superseded)
-            continue;
-        struct kho_item *item = add_item(erase, key->key, key->key_len);
-        item->condition = KHO_IF_NEWER;
-        item->version = key->version;
-    }
-    int code = erase_items(erase, false);
+    for (const struct kho_receipt_key *key = receipt->keys;
+         key < receipt->keys + receipt->key_count; key++)
+        if (!key->superseded && !key->conditional)
+            add_conditional(erase, key->key, key->key_len, key->version);
+    if (erase->count < receipt->key_count && receipt->group_count == 0)
+        report_message(
+            "warning: %s is skipped, because it repeats another erasure; use the original receipt",
+            file->path);
+    int code = erase_items(erase, false, NULL);
     clear_items(erase);
-    /* The receipts for the other parts have the same groups. */
-    for (size_t i = 0; i < receipt->group_count && receipt->part == 0; i++) {
-        struct kho_item *item = add_item(erase, receipt->groups[i].key, receipt->groups[i].key_len);
-        item->condition = KHO_IF_NEWER;
-        item->version.counter = receipt->time_ms << 20; /* see struct kho_version */
+    for (size_t i = 0; i < receipt->group_count; i++) {
+        const struct kho_receipt_key *group = &receipt->groups[i];
+        if (group->key_len > 0)
+            add_conditional(erase, group->key, group->key_len, time);
+        else
+            add_conditional(erase, &empty_group, 1, time);
     }
     if (code == EXIT_OK)
-        code = erase_items(erase, true);
+        code = erase_items(erase, true, receipt);
     clear_items(erase);
     return code;
 }
@@ -310,8 +323,8 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     if (used == 0)
         return report_error(
             CLI_EUSAGE,
-            "%s has no receipt to repeat for a collection named '%s'; give the name "
-            "of the original collection with --source",
+            "%s has no receipt to repeat for a collection named '%s'; either they are complete in "
+            "this cluster, or the original collection needs to be named with --source",
             args_text(erase->args, "from-receipt"), source);
     return code;
 }
@@ -341,10 +354,11 @@ static int load_receipts(const struct args *args, struct receipt_files *files)
             code = receipt_report_invalid(&(struct receipt_report){0}, file->path, file->status,
                                           file->error);
         else if (file->receipt->collection[0] != '\0' && !majority_has_signed(file->receipt))
-            code = report_error(KHO_ERECEIPT,
-                                "too few nodes have signed %s, so it may be forged; if it is "
-                                "genuine, erase its keys with --keys",
-                                file->path);
+            code =
+                report_error(KHO_ERECEIPT,
+                             "too few nodes have signed %s, so it may be forged; if it is genuine, "
+                             "repeat the original 'kho erase', which also deletes newer records",
+                             file->path);
     }
     return code;
 }
@@ -406,7 +420,7 @@ static const struct option_spec erase_options[] = {
     {"group", NULL, "Erase the whole group of each key, such as all records of one person."},
     {"keys", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
     {"now", NULL, "Start the nodes' rewrites at once, instead of within a day (admins only)."},
-    {"from-receipt", "DIR", "Erase the keys of these receipts in a mirror or a restored copy."},
+    {"from-receipt", "DIR", "Repeat these receipts' erasures in a copy, or in their own cluster."},
     {"source", "NAME", "With --from-receipt: the original collection (default: COLLECTION)."},
     {"dropped", "ID", "With --from-receipt: confirm the id of the original, if it was dropped."},
     RECEIPT_CA_OPTION,
@@ -424,7 +438,7 @@ const struct command command_erase = {
         "The records are deleted at once. Each node then rewrites the files that may hold their "
         "values, which starts within a day. 'kho receipt check' shows when all nodes have "
         "finished. The command needs a secured cluster and the right 'erase', and works while a "
-        "node is down. A legal hold blocks it.\n\n"
+        "majority of the nodes is up. A legal hold blocks it.\n\n"
         "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "
         "but it then also erases what has been written to the keys since.",

@@ -24,13 +24,13 @@ int receipt_call_advance(struct connection *connection, const struct kho_receipt
 void receipt_call_fini(struct receipt_call *call);
 
 /* Receives the result of one call, and returns an exit code. `receipt` is borrowed, and is NULL if
- * the call has none. A call whose groups are split afterwards has the status 0, and has a receipt
- * if it had already deleted keys. */
+ * the call has none. A call whose groups are split afterwards has the status 0, and may have
+ * a receipt. */
 typedef int (*receipt_part_cb)(int status, const struct kho_receipt *receipt, void *arg);
 
-/* Erases one batch. If its groups have too many keys for a receipt, it splits them into two parts
- * (struct kho_erasure), and repeats that for each part, depth first. Returns EXIT_OK, or the first
- * other exit code of `cb`, which stops it. */
+/* Erases one batch, or its given part. If its groups have too many keys for a receipt, it splits
+ * them into two parts (struct kho_erasure), and repeats that for each part, depth first. Returns
+ * EXIT_OK, or the first other exit code of `cb`, which stops it. */
 int receipt_call_erase_parts(struct connection *connection, struct kho_erasure erasure,
                              receipt_part_cb cb, void *arg);
 

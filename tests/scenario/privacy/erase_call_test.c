@@ -238,6 +238,27 @@ static void a_late_key_of_a_dropped_collection_needs_new_boundaries(void **state
     receipt = NULL;
 }
 
+/* A read from the other two nodes would otherwise bring the old record back under a new ballot. */
+static void a_newer_record_in_doubt_is_settled_before_it_is_kept(void **state)
+{
+    (void)state;
+    begin(true, 3);
+    plant("42/late");
+    node_kill(&s->nodes[2]);
+    assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+    story_run_ms(s, 100);
+    uint64_t before_counter = version_counter_at(node_now(&s->nodes[0]).wall_ms);
+    assert_true(plant_on(&s->nodes[0], "42", "42/late"));
+    bring_back(2);
+    assert_int_equal(advance(s->client, 0), 0);
+    assert_true(entry("42/late")->conditional);
+    node_kill(&s->nodes[0]);
+    struct outcome read = story_read(s, s->client, CLIENT_STAT, "42/late", 0);
+    assert_true(entry("42/late")->superseded ? read.version.counter >= before_counter
+                                             : read.status == KHO_ENOTFOUND);
+    end();
+}
+
 /* One put follows the other, so some are applied between the listing and the delete. */
 static void a_late_key_that_is_written_during_the_check_is_kept(void **state)
 {
@@ -526,6 +547,7 @@ static void a_repeated_erasure_keeps_newer_records(void **state)
         assert_int_equal(erase_with(officer, (struct kho_erasure){"records", items, 2, .flags = 0}),
                          0);
         assert_true(!entry("42/name")->superseded && entry("421/name")->superseded);
+        assert_true(entry("42/name")->conditional);
         assert_true(entry("42/name")->version.counter > version.counter);
     }
     complete();
@@ -587,6 +609,7 @@ int main(void)
         cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
         cmocka_unit_test(a_receipt_that_one_node_has_signed_deletes_nothing),
+        cmocka_unit_test(a_newer_record_in_doubt_is_settled_before_it_is_kept),
         cmocka_unit_test(a_forged_receipt_is_not_signed),
         cmocka_unit_test(a_receipt_without_a_majority_is_not_returned),
         cmocka_unit_test(a_late_key_of_a_dropped_collection_needs_new_boundaries),

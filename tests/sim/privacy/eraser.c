@@ -433,18 +433,19 @@ static bool must_complete(const struct eraser *e, const struct receipt_state *st
            (state->node == NULL || (index >= 0 && entry.state == MAP_NODE_DRAINING));
 }
 
-/* Returns true if a majority of the nodes in the newest map has signed the receipt. */
+/* Returns true if enough nodes of the newest map have signed the receipt (R14.9). */
 static bool majority_has_signed(const struct eraser *e, const struct kho_receipt *receipt)
 {
     const struct map *map = workload_newest_map(e->w);
-    uint32_t signers = 0;
+    uint32_t nodes = 0, signers = 0;
     for (size_t i = 0; i < receipt->node_count; i++) {
         struct kho_id incarnation;
         memcpy(incarnation.bytes, receipt->nodes[i].incarnation, sizeof incarnation.bytes);
+        nodes += receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY;
         signers +=
             receipt->nodes[i].time_ms != 0 && map_node_by_incarnation(map, &incarnation) >= 0;
     }
-    return signers > map->node_count / 2u;
+    return signers > kho_min(nodes, map->node_count) / 2 && signers >= 2;
 }
 
 /* Does what the receipt asks for, as its owner would. Nobody asks for an immediate rewrite. */

@@ -102,14 +102,17 @@ say("a group is also erased where only the copy has its keys, and an open receip
 main.kho("put", "citizens", "5/kept", "old")
 spare.kho("collection", "create", "copy", "--separator", "/")
 spare.kho("put", "copy", "5/name", "older")
-main.kho("erase", "citizens", "5", "--group", "--receipt", "fifth")
+main.kho("erase", "citizens", "5", "/empty-group", "--group", "--receipt", "fifth")
 main.kho("put", "citizens", "5/kept", "new")
 spare.kho("put", "copy", "5/address", "newer")
 repeat = ("--from-receipt", "fifth", "--source", "citizens", "--ca", "pki/ca.pem", "--receipt", "x")
 spare.kho("erase", "copy", *repeat)
 check(set(records(spare, "copy")) == {"5/address"}, "only the newer record is left")
-main.kho("erase", "citizens", *repeat)
+check("a newer record of 1 key" in main.kho("erase", "citizens", *repeat).text, "no tombstone counts as kept")
 check("5/kept" in records(main, "citizens"), "the original keeps its newer record")
+
+text = spare.kho("erase", "copy", "--from-receipt", "mirror-receipts", "--source", "citizens", "--receipt", "x").text
+check("repeats another erasure" in text, "the versions of a repeated erasure are not used: " + text)
 
 say("a UUID whose bytes contain the separator does not select the group before that byte")
 main.kho("put", "citizens", "A/name", "unrelated")

@@ -19,7 +19,7 @@ struct search {
     /* The events that turned the collection's auditing off or on, up to the end of the period. */
     struct access *notes;
     size_t note_count;
-    /* The same according to the maps, which outlast the notes: those that overlap the period. */
+    /* The periods without auditing that overlap the search. The maps outlast the notes. */
     struct unaudited_period *unaudited;
     size_t unaudited_count;
     struct gap *gaps; /* those that overlap the period */

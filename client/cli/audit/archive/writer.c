@@ -348,7 +348,7 @@ int writer_add_map(struct writer *writer, const struct map *map)
     return failed(writer, status, "cannot write the file 'maps'");
 }
 
-/* Gives a data directory that no map has shown a departed chain. If its map is merely late,
+/* Adds a departed chain for a data directory that no archived map lists. If its map is merely late,
  * writer_add_map() revives the chain. Beyond the limit, the last such gap is extended instead. */
 static void directory_add(struct writer *writer, const struct audit_directory *directory)
 {
