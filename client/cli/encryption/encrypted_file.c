@@ -26,7 +26,8 @@ struct file_key {
 static struct cipher_text chunk_text(const struct file_key *key, uint64_t number, uint8_t *chunk,
                                      size_t len)
 {
-    struct cipher_text text = {.key = &key->key, .from = chunk, .to = chunk, .len = len};
+    struct cipher_text text = {.key = &key->key, .from = chunk, .len = len};
+    text.to = chunk;
     kho_store64(text.nonce, number);
     kho_store32(text.nonce + 8, len < ENCRYPTED_CONTENTS);
     return text;
