@@ -21,7 +21,7 @@
 static const uint64_t HOUR_MS = 3600000;
 static const uint64_t CHECK_NS = 1000000000;
 /* A rewrite aims to end this long before the deadline. */
-static const uint64_t MARGIN_MS = 12 * 3600000;
+static const uint64_t MARGIN_MS = UINT64_C(12) * 3600000;
 /* For each byte of a segment, a slowed compaction counts up to this many against its rate limit. */
 enum { THROTTLE_COST = 3 };
 

@@ -362,7 +362,8 @@ static void a_forged_receipt_is_not_signed(void **state)
 {
     struct receipt *edited = receipt_to_edit();
     (void)state;
-    edited->claim.keys = &(struct kho_receipt_key){.key = "421/name", .key_len = 8, .version = {1}};
+    edited->claim.keys =
+        &(struct kho_receipt_key){.key = "421/name", .key_len = 8, .version = {1, 0}};
     edited->claim.key_count = 1;
     forge(edited);
     const struct kho_receipt *forged = receipt;
@@ -564,7 +565,7 @@ static void a_repeated_erasure_of_a_group_keeps_newer_records(void **state)
     story_run_ms(s, 10);
     story_put(s, "42/address", "Hanoi");
     struct kho_item groups[] = {
-        {"42", 2, .condition = KHO_IF_NEWER, .version = {version_counter_at(time_ms)}},
+        {"42", 2, .condition = KHO_IF_NEWER, .version = {version_counter_at(time_ms), 0}},
         {.key = "7", .key_len = 1}};
     struct kho_erasure erasure = {"records", groups, 2, .flags = KHO_ERASE_GROUPS};
     assert_int_equal(client_erase(officer->client, &erasure, 0, NULL, node_now(&s->nodes[0]), NULL),
