@@ -107,6 +107,9 @@ static void state_save(struct audit_log *log)
         (struct audit_saved){.next = log->state.next,
                              .last_file = log->state.file_count > 0 ? last_file(log)->id : 0,
                              .key_id = options->keyring.keys[0].id};
+    if (kho_id_is_zero(&log->saved.key_id))
+        log->saved.key_id = log->saving.key_id;
+    log->saved.key_in_doubt |= !key_is_current(log);
     log->state_dirty = false;
     atomic_file_start(&log->state_file);
 }
@@ -652,10 +655,22 @@ void audit_log_stop(struct audit_log *log, struct kho_now now)
     log->phase = AUDIT_STOPPING;
 }
 
+/* The files count even while the log does not run, because the next start reads them. */
+static void encryption_stats(const struct audit_log *log, uint64_t *stats)
+{
+    const struct audit_saved *saved = &log->saved;
+    if (log->options->keyring.count == 0 || log->phase < AUDIT_IDLE || log->phase == AUDIT_UNUSABLE)
+        return;
+    for (uint32_t i = 0; i < log->state.file_count; i++)
+        stats[STAT_plaintext_files] += audit_file_key(&log->state.files[i]) == NULL;
+    if (saved->key_in_doubt || (!key_is_current(log) && !kho_id_is_zero(&saved->key_id)))
+        stats[STAT_old_key_files]++;
+}
+
 void audit_log_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_state *state = &log->state;
-    bool encrypted = log->options->keyring.count > 0;
+    encryption_stats(log, stats);
     if (!is_active(log))
         return;
     stats[STAT_audit_entries] = log->entries;
@@ -668,8 +683,5 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats)
         if (held > 0)
             stats[STAT_audit_backlog_bytes] +=
                 f->bytes - f->bytes / (f->next - f->first) * (f->next - f->first - held);
-        stats[STAT_plaintext_files] += encrypted && audit_file_key(f) == NULL;
     }
-    if (!key_is_current(log) && !kho_id_is_zero(&log->saved.key_id))
-        stats[STAT_old_key_files]++;
 }

@@ -61,7 +61,10 @@ struct audit_log {
     struct audit_saved {
         uint64_t next;      /* auditors may get the blocks below it */
         uint64_t last_file; /* 0 until the state file shows that this process runs */
+        /* The master key that the state file may need, or zero. A write counts from its start,
+         * because it may replace the file even if it never completes. */
         struct kho_id key_id;
+        bool key_in_doubt; /* a write with another key has begun, so the file may need either */
     } saving, saved;
     uint64_t awaited; /* an auditor waits for the blocks below this sequence */
     struct audit_retry state_retry;

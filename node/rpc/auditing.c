@@ -167,9 +167,11 @@ void auditing_stats(const struct server *server, uint64_t *stats)
 {
     const struct audit_log *log = server->auditing.log;
     const struct accounts *accounts = &server->shared.accounts;
-    if (log == NULL || log->phase != AUDIT_RUNNING)
+    if (log == NULL)
         return;
     audit_log_stats(log, stats);
+    if (log->phase != AUDIT_RUNNING)
+        return;
     stats[STAT_audit_refusals] = server->auditing.refusals;
     bool full = is_refused(log, &(struct account){0});
     for (uint32_t i = 0; i < accounts->count && log->freed_bytes == 0; i++)

@@ -144,8 +144,8 @@ static inline void audit_rig_destroy(struct audit_rig *rig)
     free(rig);
 }
 
-/* Recovers the log and gives it the map. Returns false, with the log down, if recovery fails. */
-static inline bool audit_rig_start(struct audit_rig *rig)
+/* Recovers the log. Returns false, with the log down, if that fails. */
+static inline bool audit_rig_recover(struct audit_rig *rig)
 {
     struct file_found files[MEMORY_FILES];
     env_init(&rig->env, 64 << 20, 1);
@@ -156,6 +156,14 @@ static inline bool audit_rig_start(struct audit_rig *rig)
         audit_rig_kill(rig);
         return false;
     }
+    return true;
+}
+
+/* Recovers the log and gives it the map. Returns false, with the log down, if recovery fails. */
+static inline bool audit_rig_start(struct audit_rig *rig)
+{
+    if (!audit_rig_recover(rig))
+        return false;
     audit_log_apply_map(rig->log, &rig->map, rig->now);
     audit_rig_sleep(rig, AUDIT_WINDOW_MS);
     return true;

@@ -443,6 +443,90 @@ static void the_master_key_rotates(void **state)
     audit_rig_destroy(rig);
 }
 
+static struct op *held_op;
+
+static int hold_directory_sync(struct audit_rig *rig, const struct op *op)
+{
+    if (op->kind == OP_SYNC_DIR)
+        held_op = &rig->log->state_file.op;
+    return op->kind == OP_SYNC_DIR;
+}
+
+/* Ends the directory sync that hold_directory_sync() has kept back. */
+static void release_directory_sync(struct audit_rig *rig, int error)
+{
+    struct op *op = held_op;
+    assert_non_null(op);
+    held_op = NULL;
+    op->result = error;
+    if (error == 0)
+        memory_disk_execute(&rig->disk, op);
+    audit_log_completed(rig->log, op, rig->now);
+    audit_rig_step(rig);
+}
+
+static void use_key(struct audit_rig *rig, uint64_t number)
+{
+    rig->options.keyring = (struct keyring){0};
+    fake_keyring_add(&rig->options.keyring, number);
+}
+
+/* The first state file needs its master key as soon as its write has begun. */
+static void a_rotation_waits_for_the_first_state_file(void **state)
+{
+    struct audit_rig *rig = audit_rig_create("a", true);
+    (void)state;
+    rig->filter = hold_directory_sync;
+    assert_true(audit_rig_start(rig));
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 0);
+    use_key(rig, 2);
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 1);
+    release_directory_sync(rig, 0);
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 1);
+    rig->filter = NULL;
+    release_directory_sync(rig, 0);
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 0);
+    audit_rig_power_cut(rig);
+    assert_true(audit_rig_start(rig));
+    audit_rig_destroy(rig);
+}
+
+/* If the admin returns to the previous key, the file may already have the other one. That is also
+ * true after the write has failed. */
+static void a_reverted_rotation_waits_for_the_state_file(void **state)
+{
+    struct audit_rig *rig = begin("a", true);
+    (void)state;
+    rig->filter = hold_directory_sync;
+    use_key(rig, 2);
+    audit_rig_step(rig);
+    use_key(rig, 1);
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 1);
+    release_directory_sync(rig, -EIO);
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 1);
+    rig->filter = NULL;
+    release_directory_sync(rig, 0);
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 0);
+    audit_rig_power_cut(rig);
+    assert_true(audit_rig_start(rig));
+    audit_rig_destroy(rig);
+}
+
+/* A shard that has lost its map does not write the state file, which still needs the old key. */
+static void a_rotation_waits_for_a_log_without_a_map(void **state)
+{
+    struct audit_rig *rig = begin("a", true);
+    (void)state;
+    audit_rig_stop(rig);
+    use_key(rig, 2);
+    fake_keyring_add(&rig->options.keyring, 1);
+    assert_true(audit_rig_recover(rig));
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 1);
+    audit_rig_set_auditors(rig, "a");
+    assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 0);
+    audit_rig_destroy(rig);
+}
+
 /* An unencrypted log needs the admin's consent to continue with a key. */
 static void an_existing_log_is_encrypted(void **state)
 {
@@ -482,6 +566,9 @@ int main(void)
         cmocka_unit_test(a_replaced_auditor_does_not_fill_the_log),
         cmocka_unit_test(many_removals_free_nothing),
         cmocka_unit_test(the_master_key_rotates),
+        cmocka_unit_test(a_rotation_waits_for_the_first_state_file),
+        cmocka_unit_test(a_reverted_rotation_waits_for_the_state_file),
+        cmocka_unit_test(a_rotation_waits_for_a_log_without_a_map),
         cmocka_unit_test(an_existing_log_is_encrypted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
