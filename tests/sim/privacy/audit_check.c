@@ -439,9 +439,21 @@ static const struct entry *entry_take(struct audit_check *check, const struct ex
     return taken;
 }
 
+/* Returns true if the response's entry may be in blocks that were dropped or are unreadable. */
+static bool was_in_hole(const struct audit_check *check, const struct expected *e)
+{
+    const struct chain *chain = &check->chains[check->processes[e->process].chain];
+    for (size_t i = 0; i < chain->count; i++)
+        if (e->access.request_ns <= chain->blocks[i].hole_until_ns &&
+            (i == 0 || e->access.response_ns >= chain->blocks[i - 1].reached_ns))
+            return true;
+    return false;
+}
+
 /* Finds an entry for a key by moving its owner to another one, which may move further responses.
- * This is the augmenting path of a bipartite matching, so no response loses its entry. */
-static bool entry_take_over(struct audit_check *check, uint32_t index)
+ * This is the augmenting path of a bipartite matching, so no response loses its entry. But with
+ * `from_holes`, the path may end at a response that was in a hole, which then has none. */
+static bool entry_take_over(struct audit_check *check, uint32_t index, bool from_holes)
 {
     struct expected *e = &check->expected[index];
     if (e->visited)
@@ -450,11 +462,14 @@ static bool entry_take_over(struct audit_check *check, uint32_t index)
     if (entry_take(check, e, index) != NULL)
         return true;
     for (struct entry *entry = NULL; (entry = entry_next(check, e, entry)) != NULL;)
-        if (entry->owner != OWNER_SETTLED && entry_take_over(check, entry->owner - 1)) {
+        if (entry->owner != OWNER_SETTLED && entry_take_over(check, entry->owner - 1, from_holes)) {
             entry_assign(check, entry, e, index);
             return true;
         }
-    return false;
+    if (!from_holes || !was_in_hole(check, e))
+        return false;
+    e->found = false;
+    return true;
 }
 
 /* Several consecutive entries may cover a range together. */
@@ -479,36 +494,40 @@ static int pass_of(const struct access *a)
            (__builtin_popcount(a->outcomes) > 1 || a->denied_late);
 }
 
+/* Lets each response for a key that has no entry try to take one over. */
+static void responses_rematch(struct audit_check *check, bool from_holes)
+{
+    bool changed = true;
+    for (uint32_t i = 0; i < check->expected_count; i++) {
+        struct expected *e = &check->expected[i];
+        if (e->found || e->access.kind != AUDIT_KEYS || (from_holes && was_in_hole(check, e)))
+            continue;
+        for (size_t j = 0; j < check->expected_count && changed; j++)
+            check->expected[j].visited = false;
+        changed = e->found = entry_take_over(check, i, from_holes);
+    }
+    for (size_t i = 0; i < check->chain_count; i++)
+        for (struct block *b = check->chains[i].blocks;
+             b != NULL && b->index + 1 < check->chains[i].count; b++)
+            b[1].reached_ns = kho_max(b[1].reached_ns, b->reached_ns);
+}
+
 /* Gives as many responses as possible an entry. They are in the order of their times, so taking the
  * earliest entry is optimal within a pass. But a response may take the only entry that fits one of
- * a later pass, which must then take it over. */
+ * a later pass, which must then take it over. And a response whose own entry is in a hole may take
+ * that of an equal request, if their times overlap or the clock was set back. It must give it back.
+ */
 static void responses_match(struct audit_check *check)
 {
     for (int pass = 0; pass < 4; pass++)
         for (uint32_t i = 0; i < check->expected_count; i++)
             if (pass_of(&check->expected[i].access) == pass)
                 check->expected[i].found = entries_take(check, i);
-    for (uint32_t i = 0; i < check->expected_count; i++) {
-        struct expected *e = &check->expected[i];
-        if (e->found || e->access.kind != AUDIT_KEYS)
-            continue;
-        e->found = entry_take_over(check, i);
-        for (size_t j = 0; j < check->expected_count && e->found; j++)
-            check->expected[j].visited = false;
-    }
+    responses_rematch(check, false);
+    responses_rematch(check, true);
 }
 
 /* --- Excuses ---------------------------------------------------------------------------------- */
-
-/* An equal request in the hole's last millisecond may have taken the entry of a later one. */
-static bool was_in_hole(const struct chain *chain, const struct access *a)
-{
-    for (size_t i = 0; i < chain->count; i++)
-        if (a->request_ns < chain->blocks[i].hole_until_ns + SIM_MS &&
-            (i == 0 || a->response_ns >= chain->blocks[i - 1].reached_ns))
-            return true;
-    return false;
-}
 
 /* Returns true if the auditor never got to the part of the chain that could have the entry. */
 static bool was_not_collected(const struct chain *chain, const struct access *a)
@@ -569,7 +588,7 @@ static void missing_check(struct workload *w, const struct expected *e)
         w->checked.audit_uncollected++;
         return;
     }
-    if (was_in_hole(chain, a)) {
+    if (was_in_hole(w->audit, e)) {
         w->checked.audit_dropped++;
         return;
     }
@@ -593,10 +612,6 @@ void audit_check_verdict(struct workload *w)
     if (check->entry_count > 0)
         qsort(check->entries, check->entry_count, sizeof *check->entries, entry_order);
     responses_match(check);
-    for (size_t i = 0; i < check->chain_count; i++)
-        for (struct block *b = check->chains[i].blocks;
-             b != NULL && b->index + 1 < check->chains[i].count; b++)
-            b[1].reached_ns = kho_max(b[1].reached_ns, b->reached_ns);
     for (size_t i = 0; i < check->expected_count && !w->sim->failed; i++) {
         w->checked.audited += check->expected[i].found;
         if (!check->expected[i].found)
