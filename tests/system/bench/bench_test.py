@@ -82,7 +82,7 @@ check(not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(pat
 say("a service runs the load on secured nodes, while a crowd connects")
 result = run(os.path.join(BIN, "kho-bench"), "get", "--secure", "--audit", "--encrypt",
              "--connect", "5", "--records", "500",
-             "--seconds", "0.2", "--warmup", "0", "--json", "-", within=120)
+             "--seconds", "1", "--warmup", "0", "--json", "-", within=120)
 rows = {row["name"]: row["value"] for row in result.json()["rows"]}
 check(result.json()["security"] == "service" and rows["rate"] > 0 and rows["connect.rate"] > 0 and
       rows["connect.failed"] == 0, "all clients were served: %s" % result)
