@@ -223,6 +223,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     proposer->step = wall_ms != 0 ? PROPOSER_PREPARING : PROPOSER_AWAITING_CLOCKS;
     proposer->wake_ns = 0;
     proposer->contended = proposer->overtaken = false;
+    proposer->newer_replicas = 0;
     proposer->promised_version = (struct version){0};
     proposer->promised_state = WIRE_ABSENT;
     proposer->drawn_ns = now.mono_ns;
@@ -388,6 +389,20 @@ static bool ballot_key_exists(const struct key_op *key_op, const struct wire_pro
            key_op_condition(key_op).kind == KHO_IF_ABSENT && !proposer_of(key_op)->has_base;
 }
 
+/* Notes that a replica's version is above the ballot's bound. A read may miss that version, or find
+ * a lower one chosen with the help of a replica that has a far promise. Every ballot with the lower
+ * bound would then lack the promises of both replicas. The next read must therefore wait for this
+ * replica before it rewrites, and the read of a write must reach this replica's version. */
+static void ballot_note_newer(const struct replica_op *replica_op, struct version version)
+{
+    struct proposer *proposer = proposer_of(replica_op->key_op);
+    if (proposer->far_replicas == 0 || (proposer->far_replicas & replica_op_bit(replica_op)) != 0)
+        return;
+    proposer->newer_replicas |= replica_op_bit(replica_op);
+    if (!proposer->rewriting)
+        proposer->at_least = version_max(proposer->at_least, version);
+}
+
 static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal,
                                 const struct wire_probe_response *probe, uint64_t wall_ms)
 {
@@ -425,6 +440,8 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
     proposer->insist |= refusal == WIRE_REFUSED_TOO_FAR;
     proposer->overtaken |= refusal == WIRE_REFUSED_BALLOT;
     proposer->must_read |= refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
+    if (refusal == WIRE_REFUSED_BOUND)
+        ballot_note_newer(replica_op, probe->version);
 }
 
 void ballot_query_response(struct client *client, struct replica_op *replica_op,

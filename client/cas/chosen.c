@@ -167,7 +167,9 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
         if (chosen_obtain(client, key_op, view, now))
             reader_write_back(client, key_op, view, key_op->call->agreement, now);
     } else if (proposer->overdue) {
-        chosen_rewrite(client, key_op, view, now);
+        /* A replica that has refused the last bound would refuse the same one again. */
+        if ((view->pending & proposer->newer_replicas) == 0)
+            chosen_rewrite(client, key_op, view, now);
     } else {
         if (proposer->disagreed_ns == 0)
             proposer->disagreed_ns = now.mono_ns;

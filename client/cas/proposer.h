@@ -46,6 +46,8 @@ struct proposer {
     uint8_t asks;     /* how often the read has asked again */
 
     uint16_t ahead_ms; /* how far ahead of the nodes' time the ballot is drawn */
+    /* The replicas that have refused the last ballot's bound while others had far promises. */
+    replica_mask_t newer_replicas;
     /* For a restricted client: the replicas that have reported a counter beyond what it may use at
      * the others (R11.7), and the lowest such counter. */
     replica_mask_t far_replicas;

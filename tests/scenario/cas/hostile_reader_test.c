@@ -582,14 +582,14 @@ static void test_readers_give_way(void **state)
     story_end(s);
 }
 
-/* Returns true if the first client's oldest call is sending a proposal. */
-static bool is_proposing(void)
+/* Returns true if the first client's oldest call is at this step. */
+static bool is_at_step(enum proposer_step step)
 {
     const struct queue *calls = &s->client->client->calls;
     if (queue_empty(calls))
         return false;
     const struct kv_call *call = KHO_CONTAINER_OF(calls->next, struct kv_call, call.link);
-    return proposer_of(call->key_ops)->step == PROPOSER_PROPOSING;
+    return proposer_of(call->key_ops)->step == step;
 }
 
 /* A service's put succeeds with one replica down, while a reader asks the other two for its highest
@@ -611,7 +611,7 @@ static void flood_of_prepares(uint32_t delay_ms)
         assert_int_equal(raw_open(&raws[k], replicas[k], NULL, 0), 0);
     uint64_t promised = node_stat(replicas[0], STAT_promises_given);
     for (uint32_t i = 0, proposing = 0; !result.done; i++) {
-        proposing = is_proposing() ? proposing + 1 : 0;
+        proposing = is_at_step(PROPOSER_PROPOSING) ? proposing + 1 : 0;
         for (int k = 0; k < 2; k++)
             vnet_block(s->cluster->net, s->client->index, replicas[k]->index, true,
                        proposing > 0 && proposing < 20 * delay_ms);
@@ -738,6 +738,65 @@ static void test_far_promise_on_highest_version(void **state)
     story_end(s);
 }
 
+/* Leaves a reader's rewrite on replica 0 alone, and gives replica 1 a far promise. A service then
+ * needs the promises of replicas 0 and 2, although the chosen version is that of 1 and 2. */
+static void begin_with_unchosen_rewrite(void)
+{
+    struct proof proof = {0};
+    begin(true);
+    fetch(replicas[0], &older);
+    uint64_t ballot = clock_now();
+    for (int k = 0; k < 2; k++)
+        assert_int_equal(reader_prepare(replicas[k], &older, ballot, &proof), WIRE_PROMISED);
+    assert_int_equal(rewrite(replicas[0], &older, ballot, &proof), 0);
+    assert_int_equal(prepare_as(&s->cluster->admin, 1, replicas[1], clock_now() + DAY / 2).refusal,
+                     0);
+}
+
+/* Runs a call of the first client, whose reads hear replica 0 only after `delay_ms`. Returns the
+ * status of its record. */
+static int run_with_slow_reads(struct call_result *result, uint32_t delay_ms)
+{
+    for (uint32_t reading = 0; !result->done; cluster_run(s->cluster, SIM_MS / 100)) {
+        reading = is_at_step(PROPOSER_READING) ? reading + 1 : 0;
+        vnet_block(s->cluster->net, s->client->index, replicas[0]->index, false,
+                   reading > 0 && reading < 100 * delay_ms);
+    }
+    vnet_heal(s->cluster->net);
+    int status = result->results[0].status;
+    call_result_fini(result);
+    return status;
+}
+
+/* Has the service `writer` put "new", on the condition that the key still has its first value. */
+static int put_if_unchanged(uint32_t delay_ms)
+{
+    struct call_result result = {0};
+    struct version origin = record_origin(&older.record);
+    struct kho_item item = {.key = "k",
+                            .key_len = 1,
+                            .value = "new",
+                            .value_len = 3,
+                            .condition = KHO_IF_VERSION,
+                            .version = {.counter = origin.counter, .writer = origin.writer}};
+    sim_client_restart_as(s->client, &writer.crypto);
+    story_expect(s, "other", NULL); /* fetches the map, without which a call has no step */
+    assert_int_equal(submit_records(&result, s->client, CLIENT_PUT, "records", &item, 1, 2000), 0);
+    return run_with_slow_reads(&result, delay_ms);
+}
+
+/* A conditional write finishes the rewrite, because it cannot get promises for the chosen version.
+ * It does so even if the replica with the rewrite is always the last to respond to a read. */
+static void test_far_promise_on_chosen_version(void **state)
+{
+    (void)state;
+    for (uint32_t delay_ms = 0; delay_ms <= 400; delay_ms += 200) {
+        begin_with_unchosen_rewrite();
+        assert_int_equal(put_if_unchanged(delay_ms), 0);
+        end("new");
+    }
+}
+
 /* A service cannot push a key of a register collection out of its other replicas' reach. */
 static void test_limit_of_counters(void **state)
 {
@@ -775,6 +834,7 @@ int main(void)
         cmocka_unit_test(test_limits_of_ballots),
         cmocka_unit_test(test_nearest_far_promise),
         cmocka_unit_test(test_far_promise_on_highest_version),
+        cmocka_unit_test(test_far_promise_on_chosen_version),
         cmocka_unit_test(test_limit_of_counters),
     };
     return cmocka_run_group_tests_name("hostile_reader", tests, NULL, NULL);
