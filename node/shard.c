@@ -43,6 +43,7 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard)
     shard->stop_deadline_ns = UINT64_MAX;
     env_init(&shard->env, options->memory_max, options->seed);
     shard->env.advise_huge_pages = options->advise_huge_pages;
+    shard->env.process_stats = options->process_stats;
     int status = server_init(&shard->server, &shard->options, &shard->env);
     if (status == 0 && options->crypto != NULL)
         status = audit_log_create(&shard->options, &shard->env, &shard->audit);

@@ -576,7 +576,9 @@ enum wire_marker_kind {
     X(plaintext_files, "files of an encrypted node that still hold unencrypted data")              \
     X(old_key_files, "files that still need a master key other than the current one")              \
     X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
-    X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")
+    X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")                   \
+    X(cpu_us, "CPU time of the node's process since start, including io_uring's workers")          \
+    X(resident_bytes, "resident memory of the node's process")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

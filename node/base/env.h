@@ -19,6 +19,7 @@ struct shard_env {
     uint64_t transient_bytes;
     struct kho_random random;
     void (*advise_huge_pages)(void *memory, size_t bytes); /* see shard_options */
+    void (*process_stats)(uint64_t *stats);                /* see shard_options */
 };
 
 void env_init(struct shard_env *env, uint64_t memory_max, uint64_t seed);

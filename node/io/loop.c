@@ -14,7 +14,9 @@
 #include "node/io/loop.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
@@ -401,6 +403,23 @@ static void advise_huge_pages(void *memory, size_t bytes)
     (void)madvise(memory, bytes, MADV_HUGEPAGE); /* If this fails, the memory is only slower. */
 }
 
+/* io_uring's workers are threads of the process, so its clock includes them. The second field of
+ * statm is the number of resident pages. A figure that cannot be read stays 0. */
+static void process_stats(uint64_t *stats)
+{
+    struct timespec cpu;
+    char text[128] = "";
+    if (clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu) == 0)
+        stats[STAT_cpu_us] = (uint64_t)cpu.tv_sec * 1000000 + (uint64_t)cpu.tv_nsec / 1000;
+    int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (read(fd, text, sizeof text - 1) > 0)
+        stats[STAT_resident_bytes] =
+            strtoull(text + strcspn(text, " "), NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
+    close(fd);
+}
+
 static enum loop_exit driver_open(struct driver *driver)
 {
     const struct loop_options *options = driver->options;
@@ -416,6 +435,7 @@ static enum loop_exit driver_open(struct driver *driver)
     driver->credentials = mailbox_credentials(options->mailboxes);
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
     shard.advise_huge_pages = advise_huge_pages;
+    shard.process_stats = process_stats;
     mailbox_keyring(options->mailboxes, &shard.keyring);
     int code = shard.keyring.count > 0 ? openssl_cipher_create(&driver->cipher) : 0;
     shard.cipher = driver->cipher;

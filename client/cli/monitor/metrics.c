@@ -145,6 +145,7 @@ static const struct metric stat_metrics[] = {
     {"audit_entries", "audit_entries_total", 1, NULL},
     {"audit_dropped_blocks", "audit_dropped_blocks_total", 1, NULL},
     {"audit_refusals", "audit_refusals_total", 1, NULL},
+    {"cpu_us", "cpu_seconds_total", MICRO, NULL},
     {"memory_max", "memory_limit_bytes", 1, NULL},
     {"disk_free", "disk_free_bytes", 1, NULL},
     {"disk_total", "disk_size_bytes", 1, NULL},

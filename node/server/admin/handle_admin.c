@@ -70,6 +70,8 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
         health_reported(server, &report);
     }
     handle_status_stats(server, stats);
+    if (server->env->process_stats != NULL)
+        server->env->process_stats(stats);
     health_check(server); /* so that the log is consistent with the response */
     uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE + WIRE_METRICS;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);

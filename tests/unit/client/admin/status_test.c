@@ -25,6 +25,7 @@ static void test_shards_combined(void **state)
             stats[STAT_disk_total] = 9000;
             stats[STAT_disk_reserve] = 800;
             stats[STAT_uptime_ms] = stats[STAT_commit_p99_us] = 50 + shard;
+            stats[STAT_cpu_us] = stats[STAT_resident_bytes] = 70 + shard;
             stats[STAT_scrub_age] = 3600 * (2 - shard);
             stats[STAT_epoch] = 4 - shard;
         }
@@ -44,6 +45,8 @@ static void test_shards_combined(void **state)
     assert_int_equal(node_stat(node, "disk_reserve"), 800);
     assert_int_equal(node_stat(node, "uptime_ms"), 51);
     assert_int_equal(node_stat(node, "commit_p99_us"), 51);
+    assert_int_equal(node_stat(node, "cpu_us"), 71);
+    assert_int_equal(node_stat(node, "resident_bytes"), 71);
     assert_int_equal(node_stat(node, "scrub_age"), 7200);
     assert_int_equal(node_stat(node, "epoch"), 3);
     fake_destroy(cluster);
