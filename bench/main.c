@@ -2,6 +2,7 @@
  * failed or a record differed, and 2 for a usage error. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 
 #include <base/std_fds.h>
 #include <kho/kho.h>
@@ -77,11 +78,22 @@ static bool has_help_option(int argc, char **argv)
     return false;
 }
 
+/* A client needs a socket for each shard of each node, and --connect runs many clients. */
+static void raise_file_limit(void)
+{
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
+        files.rlim_cur = files.rlim_max;
+        (void)setrlimit(RLIMIT_NOFILE, &files);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const char *command = argc > 1 ? argv[1] : "";
     bool help = has_help_option(argc, argv);
     kho_std_fds_open();
+    raise_file_limit();
     if (strcmp(command, "help") == 0) {
         help = true;
         command = argc > 2 ? argv[2] : "";

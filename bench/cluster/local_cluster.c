@@ -14,10 +14,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <base/base.h>
+
 /* A node's memory limit covers its buffers, its cache and its index, with a margin for growth. The
  * cache takes an eighth of the limit. */
 enum { MEMORY_MB = 384, MEMORY_PER_RECORD = 64, MEMORY_MAX_MB = 4096, CACHE_PART = 8 };
-enum { LOCAL_OPTIONS_MAX = 8 };
+enum { SHARD_MIN_MB = 72, REPLICAS = 3, LOCAL_OPTIONS_MAX = 8 };
 
 /* Looks for kho in this program's directory, and falls back to PATH. */
 static void kho_find(char *path, size_t size)
@@ -137,13 +139,34 @@ static int temp_dir_create(struct local_cluster *local, const char *parent)
     return 0;
 }
 
+static uint64_t memory_wanted_mb(uint64_t records, uint64_t cached_bytes)
+{
+    return MEMORY_MB + records * MEMORY_PER_RECORD / 1000000 +
+           kho_min(cached_bytes * CACHE_PART / 1000000, MEMORY_MAX_MB);
+}
+
 char *local_cluster_memory(char *to, uint64_t records, uint64_t cached_bytes)
 {
-    uint64_t mb = MEMORY_MB + records * MEMORY_PER_RECORD / 1000000;
-    uint64_t cache = cached_bytes * CACHE_PART / 1000000;
-    if (cache > MEMORY_MAX_MB)
-        cache = MEMORY_MAX_MB;
-    sprintf(to, "%" PRIu64 "M", mb + cache);
+    sprintf(to, "%" PRIu64 "M", memory_wanted_mb(records, cached_bytes));
+    return to;
+}
+
+char *local_cluster_memory_share(char *to, unsigned nodes, unsigned shards, uint64_t records,
+                                 uint64_t cached_bytes)
+{
+    uint64_t machine_mb = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE) >> 20;
+    uint64_t share_mb = machine_mb / 4 * 3 / nodes, min_mb = (uint64_t)shards * SHARD_MIN_MB;
+    uint64_t copies = kho_min(nodes, REPLICAS);
+    uint64_t wanted_mb = memory_wanted_mb(records * copies / nodes, cached_bytes * copies / nodes);
+    if (share_mb < min_mb) {
+        fprintf(stderr,
+                "kho-bench: the local nodes need at least %" PRIu64 " MiB of memory, which is more "
+                "than three quarters of this machine's %" PRIu64
+                " MiB; lower --local or --shards\n",
+                nodes * min_mb, machine_mb);
+        return NULL;
+    }
+    sprintf(to, "%" PRIu64 "M", kho_min(kho_max(wanted_mb, min_mb), share_mb));
     return to;
 }
 

@@ -11,7 +11,7 @@
 #include "bench/util/proc_stats.h"
 #include "bench/util/security.h"
 
-enum { LOCAL_NODES_MAX = 16 };
+enum { LOCAL_NODES_MAX = 48 };
 #define LOCAL_SERVICE "bench" /* the service that runs the load on a secured cluster */
 
 struct local_cluster {
@@ -28,16 +28,21 @@ struct local_cluster {
     } nodes[LOCAL_NODES_MAX];
 };
 
-/* Starts 1 to 9 nodes, each with the limit `memory` (such as "2G"). Their data goes into a new
- * directory inside `parent`, so an existing cluster is never touched. If `parent` is NULL, it is
- * $TMPDIR or /var/tmp. `security` may be NULL for nodes without TLS and encryption. Returns 0, or
- * -1 after a message on stderr. After a failure, no node is left running. */
+/* Starts up to LOCAL_NODES_MAX nodes, each with the limit `memory` (such as "2G"). Their data goes
+ * into a new directory inside `parent`, so an existing cluster is never touched. If `parent` is
+ * NULL, it is $TMPDIR or /var/tmp. `security` may be NULL for nodes without TLS and encryption.
+ * Returns 0, or -1 after a message on stderr. After a failure, no node is left running. */
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
                      unsigned shards, const char *memory, const struct security_options *security);
 /* Computes a node's memory limit that fits the index of `records` records and a cache of
  * `cached_bytes`, up to a maximum. Formats it for local_cluster_up() into `to`, which has at least
  * 32 bytes, and returns `to`. */
 char *local_cluster_memory(char *to, uint64_t records, uint64_t cached_bytes);
+/* Like local_cluster_memory(), for one of `nodes` nodes that share the records and this machine.
+ * Together they get at most three quarters of its memory. Returns `to`, or NULL after a message on
+ * stderr if that leaves too little for their `shards` shards. */
+char *local_cluster_memory_share(char *to, unsigned nodes, unsigned shards, uint64_t records,
+                                 uint64_t cached_bytes);
 /* Returns the total CPU time and resident memory of the nodes. */
 struct process_usage local_cluster_usage(const struct local_cluster *local);
 /* Stops the nodes and removes their data. With `keep`, it prints where the data is instead. */

@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <sched.h>
 #include <stdlib.h>
-#include <sys/resource.h>
 
 #include "bench/cluster/connection.h"
 
@@ -67,22 +66,12 @@ static int burst_run(struct burst *burst, uv_loop_t *loop, const struct kho_opti
     return error;
 }
 
-static void process_prepare(void)
-{
-    struct rlimit files;
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
-        files.rlim_cur = files.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &files);
-    }
-    (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
-}
-
 int crowd_run(const struct crowd_plan *plan, struct crowd_figures *ret_figures)
 {
     struct burst burst = {.plan = plan, .figures = ret_figures};
     struct kho_options *options;
     uv_loop_t loop;
-    process_prepare();
+    (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
     int error = connection_options(plan->seeds, plan->certs, &options);
     if (error != 0)
         return error;

@@ -14,6 +14,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <base/base.h>
+
 #include "bench/cluster/collections.h"
 #include "bench/cluster/connection.h"
 #include "bench/cluster/local_cluster.h"
@@ -358,8 +360,12 @@ static int nodes_start(struct bench *b)
         b->admin_certs = b->load_certs = o->security.certs;
         return 0;
     }
-    local_cluster_memory(memory, o->command != LOAD_GET ? NEW_RECORDS : o->records,
-                         o->records * (VALUE_KEY + o->value_max));
+    if (o->memory == NULL &&
+        local_cluster_memory_share(memory, (unsigned)o->local, (unsigned)o->shards,
+                                   o->command != LOAD_GET ? kho_max(NEW_RECORDS, o->records)
+                                                          : o->records,
+                                   o->records * (VALUE_KEY + o->value_max)) == NULL)
+        return -1;
     if (local_cluster_up(&b->local, o->dir, (unsigned)o->local, (unsigned)o->shards,
                          o->memory != NULL ? o->memory : memory, &o->security) != 0)
         return -1;

@@ -7,6 +7,7 @@
 #include <base/units.h>
 
 #include "bench/cluster/collections.h"
+#include "bench/cluster/local_cluster.h"
 #include "bench/data/value.h"
 #include "bench/util/mode.h"
 
@@ -55,7 +56,7 @@ static bool parse_mix(const char *text, void *ret_mix)
 #define AT(member) offsetof(struct load_options, member)
 
 static const struct arg option_table[] = {
-    {"local", "N", ARG_COUNT, AT(local), 1, 9,
+    {"local", "N", ARG_COUNT, AT(local), 1, LOCAL_NODES_MAX,
      .help = "Number of local nodes to start (3 by default)."},
     {"shards", "N", ARG_COUNT, AT(shards), 1, 16, .default_text = "1",
      .help = "Shards per local node."},
@@ -75,8 +76,10 @@ static const struct arg option_table[] = {
     {"keep", NULL, ARG_FLAG, AT(keep),
      .help = "Do not delete the collection (with --cluster) or the local nodes' data at the end."},
     {"memory", "SIZE", ARG_TEXT, AT(memory), 1,
-     .help = "Memory limit of each local node. The default depends on the number of records, and "
-             "is about 2G if the benchmark may write new keys."},
+     .help = "Memory limit of each local node. The default depends on the number of records per "
+             "node. It "
+             "is about 2G if three nodes may get new keys, and at most three quarters of the "
+             "machine's memory for all nodes together."},
     {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400, .default_text = "5s",
      .help = "Length of the measurement."},
     {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 3600, .default_text = "1s",

@@ -560,7 +560,7 @@ static int down_run(const struct args *args)
 }
 
 static const struct option_spec up_options[] = {
-    {"nodes", "N", "Number of nodes in a new cluster, 1 to 9 (default: 3)."},
+    {"nodes", "N", "Number of nodes in a new cluster, 1 to 48 (default: 3)."},
     {"shards", "N", "Shards (threads) per node in a new cluster, 1 to 16 (default: 1)."},
     {"memory", "SIZE",
      "Memory limit per node in a new cluster (default: 256M plus 256M per shard)."},

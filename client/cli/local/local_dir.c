@@ -286,6 +286,16 @@ static unsigned first_port(const char *dir)
     return LOCAL_PORT_FIRST + 10 * (1 + hash % 2000);
 }
 
+/* The nodes are named a to z, and then aa, ab and so on. */
+static void name_node(size_t index, char *name)
+{
+    enum { LETTERS = 26 };
+    if (index >= LETTERS)
+        *name++ = (char)('a' + index / LETTERS - 1);
+    name[0] = (char)('a' + index % LETTERS);
+    name[1] = '\0';
+}
+
 int local_create(const char *dir, size_t count, struct local *ret_local)
 {
     *ret_local = (struct local){.lock = -1};
@@ -303,7 +313,7 @@ int local_create(const char *dir, size_t count, struct local *ret_local)
     for (size_t i = 0; i < count; i++, port++) {
         while (port < 65536 && !port_is_free((uint16_t)port))
             port++;
-        ret_local->nodes[i].name[0] = (char)('a' + i);
+        name_node(i, ret_local->nodes[i].name);
         ret_local->nodes[i].port = (uint16_t)port;
     }
     ret_local->count = count;

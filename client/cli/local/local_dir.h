@@ -29,7 +29,7 @@
 
 #define LOCAL_KEY_FILE "master-key" /* in the directory of each node */
 
-enum { LOCAL_NODES_MAX = 9, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
+enum { LOCAL_NODES_MAX = 48, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
 enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 2 }; /* with etcd and the monitor */
 
 struct local_node {

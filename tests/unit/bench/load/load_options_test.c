@@ -126,7 +126,7 @@ static void refused(void **state)
         {LOAD_PUT, "--incompressible=1", "value"},
         {LOAD_APPEND, "--records 5", "--records"},
         {LOAD_GET, "--records 0", "--records"},
-        {LOAD_PUT, "--local 10", "--local"},
+        {LOAD_PUT, "--local 49", "--local"},
         {LOAD_MIXED, "--workload g", "--workload"},
         {LOAD_PUT, "--workload a", "--workload"},
         {LOAD_GET, "--distribution normal", "--distribution"},
