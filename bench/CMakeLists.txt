@@ -8,7 +8,8 @@ target_link_libraries(kho_report PRIVATE kho_flags PUBLIC PkgConfig::JANSSON m)
 # The code that needs neither a cluster nor a disk is a library, for the unit tests and peers/.
 kho_sources(KHO_BENCH_LIB data util)
 list(FILTER KHO_BENCH_LIB EXCLUDE REGEX "/util/report\\.c$")
-foreach(file load/workload.c load/load_options.c engine/options.c engine/rows.c rig/record_set.c)
+foreach(file load/workload.c load/load_options.c load/timeline.c engine/options.c engine/rows.c
+    rig/record_set.c)
   list(APPEND KHO_BENCH_LIB ${CMAKE_CURRENT_SOURCE_DIR}/${file})
 endforeach()
 add_library(kho_bench_lib STATIC ${KHO_BENCH_LIB})

@@ -10,6 +10,17 @@ kho-bench - measure the throughput and latency of kho
 # COMMANDS
 
 @commands
+# ENVIRONMENT
+
+*KHO_CLUSTER*
+	The default of *--cluster*. It is ignored if *--local*, *--shards*, *--dir*, *--memory*, *--secure* or *--encrypt* asks for local nodes.
+
+*KHO_CERTS*
+	The default of *--certs*.
+
+*TMPDIR*
+	The default of *--dir*.
+
 # SEE ALSO
 
 *kho*(1), *kho-node*(8)

@@ -36,13 +36,16 @@ static const char usage[] =
     "\n"
     "Examples\n"
     "  kho-bench put --batch 256 --inflight 8\n"
-    "  kho-bench mixed --workload b --json result.json\n"
+    "  kho-bench mixed --workload b --json result.json --html result.html\n"
+    "  kho-bench get --batch 1 --find-rate 'p99<5ms'\n"
     "\n"
-    "A benchmark starts its own local nodes, unless --cluster names a running\n"
-    "cluster. On such a cluster it uses only collections named bench.*, and drops\n"
-    "them at the end unless --keep is given.\n"
+    "A benchmark starts its own local nodes, unless --cluster or KHO_CLUSTER names a\n"
+    "running cluster. On such a cluster it uses only collections named bench.*, and\n"
+    "drops them at the end unless --keep is given. --local overrides KHO_CLUSTER.\n"
+    "churn, feed and engine never use a running cluster.\n"
     "\n"
-    "Exit codes: 0 success; 1 failed operation or incorrect data; 2 usage error.\n";
+    "Exit codes: 0 success; 1 failed operation, incorrect data, or no rate that meets\n"
+    "the target of --find-rate; 2 usage error.\n";
 
 static int load_run_main(int argc, char **argv)
 {
@@ -93,6 +96,7 @@ int main(int argc, char **argv)
     const char *command = argc > 1 ? argv[1] : "";
     bool help = has_help_option(argc, argv);
     kho_std_fds_open();
+    setvbuf(stdout, NULL, _IOLBF, 0); /* Progress must show in a pipe or a file too. */
     raise_file_limit();
     if (strcmp(command, "help") == 0) {
         help = true;

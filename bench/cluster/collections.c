@@ -20,11 +20,6 @@ enum {
     GRANT_S = 7 * 86400
 };
 
-struct status_call {
-    struct connection *connection;
-    struct capacity capacity;
-};
-
 struct count_call {
     struct connection *connection;
     uint64_t records;
@@ -78,35 +73,14 @@ static int check_names(const struct collections *collections,
     return 0;
 }
 
-static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
-                      size_t count, void *arg)
+/* At least one node must have responded. */
+static struct capacity capacity_of(const struct node_stats *stats)
 {
-    struct status_call *call = arg;
-    double disk = 0, index = 0, responded = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (nodes[i].status != 0)
-            continue;
-        responded++;
-        disk += (double)connection_stat(&nodes[i], "disk_free");
-        /* Estimate the free index memory: the cache takes an eighth of the node's memory limit, the
-         * buffers take a fixed amount, and the index may use the rest. */
-        index += (double)connection_stat(&nodes[i], "memory_max") * 7 / 8 - BUFFER_BYTES -
-                 (double)connection_stat(&nodes[i], "index_bytes");
-    }
-    if (responded > 0)
-        call->capacity = (struct capacity){.disk_bytes = disk / responded * (double)count,
-                                           .index_bytes = index / responded * (double)count};
-    connection_done(client, responded > 0 ? status : KHO_EUNAVAILABLE, call->connection);
-}
-
-static int capacity_read(struct connection *connection, struct capacity *ret_capacity)
-{
-    struct status_call call = {.connection = connection};
-    int error = connection_wait(
-        connection, kho_status(connection->client, COLLECTIONS_CHECK_MS, on_status, &call));
-    if (error == 0)
-        *ret_capacity = call.capacity;
-    return error;
+    double responded = (double)stats->responded, scale = (double)stats->nodes / responded;
+    /* Estimate the free index memory: the cache takes an eighth of a node's memory limit, the
+     * buffers take a fixed amount, and the index may use the rest. */
+    double index = stats->memory_max * 7 / 8 - responded * BUFFER_BYTES - stats->index_bytes;
+    return (struct capacity){.disk_bytes = stats->disk_free * scale, .index_bytes = index * scale};
 }
 
 /* Checks that `needed` is at most half of the capacity that was free before the run. Otherwise it
@@ -131,9 +105,11 @@ static int check_within_half_capacity(const struct collections *collections, str
 static int check_capacity(struct collections *collections, struct connection *connection,
                           unsigned replicas)
 {
-    int error = capacity_read(connection, &collections->initial);
+    struct node_stats stats;
+    int error = node_stats_read(connection, COLLECTIONS_CHECK_MS, &stats);
     if (error != 0)
         return report_error("cannot read the status of the nodes", error);
+    collections->initial = capacity_of(&stats);
     if (collections->existing)
         return 0;
     double records = (double)collections->records * replicas;
@@ -143,16 +119,11 @@ static int check_capacity(struct collections *collections, struct connection *co
                                       "nothing was written: the run needs up to");
 }
 
-int collections_check_usage(const struct collections *collections)
+int collections_check_usage(const struct collections *collections, const struct node_stats *stats)
 {
-    struct connection connection;
-    struct capacity now;
-    int error = connection_open(&connection, collections->seeds, collections->certs, false);
-    if (error == 0)
-        error = capacity_read(&connection, &now);
-    connection_close(&connection);
-    if (error != 0)
+    if (stats->responded == 0)
         return 0;
+    const struct capacity now = capacity_of(stats);
     const struct capacity used = {.disk_bytes = collections->initial.disk_bytes - now.disk_bytes,
                                   .index_bytes =
                                       collections->initial.index_bytes - now.index_bytes};

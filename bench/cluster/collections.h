@@ -12,6 +12,8 @@
 
 #include <kho/kho.h>
 
+#include "bench/cluster/node_stats.h"
+
 #define COLLECTIONS_PREFIX   "bench."
 #define COLLECTIONS_CHECK_MS 3000u
 
@@ -46,10 +48,10 @@ struct collections {
  * standard error. Call collections_cleanup() in both cases. */
 int collections_prepare(struct collections *collections);
 
-/* Guards a run whose size is not known in advance; call it every few seconds. Returns -1 after a
- * message on standard error if half of the initial free disk space or index memory is gone. Returns
- * 0 otherwise, also if the cluster does not respond within COLLECTIONS_CHECK_MS. */
-int collections_check_usage(const struct collections *collections);
+/* Guards a run whose size is not known in advance; call it with new `stats` at least every
+ * COLLECTIONS_CHECK_MS. Returns -1 after a message on standard error if half of the initial free
+ * disk space or index memory is gone. Returns 0 otherwise, also if no node has responded. */
+int collections_check_usage(const struct collections *collections, const struct node_stats *stats);
 
 /* Drops the collections that collections_prepare() has created. With `keep`, it only prints their
  * names. Returns 0, or -1 after a message on standard error that names what is left behind. */

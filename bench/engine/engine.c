@@ -148,7 +148,9 @@ int engine_main(int argc, char **argv)
     logger_open(EVENT_WARNING);
     report_init(&engine.report, "engine");
     report_reserve_stdout(&engine.report, options.json);
+    report_heading(&engine.report, "Measuring one shard against the raw speed of its disk and CPU");
     mode_report(&engine.report, KHO_MODE_REGISTER);
+    putchar('\n');
     bool ok = engine_run(&engine) == 0;
     if (options.json != NULL && report_write(&engine.report, ok, options.json) != 0)
         ok = false;

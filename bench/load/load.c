@@ -39,6 +39,7 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
     }
     histogram_merge(&sum->never_started, &f->never_started);
     sum->delayed += f->delayed;
+    sum->completed += f->completed;
     sum->failed += f->failed;
     sum->missing += f->missing;
     sum->wrong += f->wrong;
@@ -47,6 +48,21 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
         sum->first_error = f->first_error;
     if (sum->call_error == 0)
         sum->call_error = f->call_error;
+}
+
+uint64_t load_figures_records(const struct load_figures *f)
+{
+    uint64_t records = 0;
+    for (size_t op = 0; op < OPS; op++)
+        records += f->ops[op].records;
+    return records;
+}
+
+void load_figures_latency(const struct load_figures *f, struct histogram *ret_all)
+{
+    *ret_all = f->never_started;
+    for (size_t op = 0; op < OPS; op++)
+        histogram_merge(ret_all, &f->ops[op].latency);
 }
 
 /* --- Completions ------------------------------------------------------------------------------ */
@@ -79,6 +95,7 @@ static void record_completion(struct load *load, const struct call *call, uint64
     }
     if (in_window(plan->window, plan->calls_per_second > 0 ? call->slot.began_ns : now_ns))
         histogram_add(&load->figures->ops[op].latency, now_ns - call->slot.began_ns, 1);
+    load->figures->completed += call->work.count;
     load->figures->read_back += op == OP_READBACK ? call->work.count : 0;
 }
 

@@ -28,14 +28,18 @@ struct load_figures {
     uint64_t delayed;
     struct histogram never_started;
     /* Numbers of records over all phases, including those outside the window. */
-    uint64_t failed, missing, wrong, read_back;
+    uint64_t completed, failed, missing, wrong, read_back;
     int first_error; /* status of the first failed record */
     int call_error;  /* the error that stopped further calls, or 0 */
 };
 
 void load_figures_merge(struct load_figures *sum, const struct load_figures *figures);
+/* Returns the records of all operations that completed in the window. */
+uint64_t load_figures_records(const struct load_figures *figures);
+/* Merges the latencies of all operations, including those that never started. */
+void load_figures_latency(const struct load_figures *figures, struct histogram *ret_all);
 
-/* The measurement window, in uv_hrtime() nanoseconds. No call starts after its end. */
+/* The measurement window, in uv_hrtime() nanoseconds. No call is due after its end. */
 struct load_window {
     uint64_t begin_ns, end_ns;
 };

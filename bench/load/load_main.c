@@ -1,13 +1,18 @@
 /* load_main.c: runs a load benchmark. It starts the nodes, and client processes preload the records
- * that the workload needs. All clients are then measured in the same time window, and the CPU time
- * of every process is read at both ends of it. Finally each client reads back and checks a sample
- * of its acknowledged writes.
+ * that the workload needs. The clients then run one or more rounds. In a round, all of them are
+ * measured in the same time window, after a warm-up. --percent first runs a round that measures the
+ * capacity, and --find-rate follows that with a round per trial. Finally each client reads back and
+ * checks a sample of its acknowledged writes.
  *
- * The parent only waits during the window, so that it takes no CPU time from clients and nodes. The
- * benchmark fails if a record fails, is missing or differs, or if a client exits early. */
+ * During a window, the parent only reads the clients' totals and the nodes' statistics once per
+ * interval. The benchmark fails if a record is missing or differs, if one fails other than in a
+ * trial, or if a client exits early. */
 #include "bench/load/load_main.h"
 
-#include <signal.h>
+#include <errno.h>
+#include <libgen.h>
+#include <limits.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,16 +22,25 @@
 #include <base/base.h>
 
 #include "bench/cluster/collections.h"
-#include "bench/cluster/connection.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/load/load_report.h"
+#include "bench/load/load_text.h"
 #include "bench/load/overhead.h"
+#include "bench/load/timeline.h"
 #include "bench/load/workers.h"
-#include "bench/util/mode.h"
-#include "bench/util/signals.h"
+#include "bench/util/interrupt.h"
+#include "bench/util/page.h"
 
 enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
+/* How long to wait for the nodes' statistics. A node of a running cluster may be down, and the
+ * lines of progress must go on, so the wait within a window is shorter than that at its ends. */
+enum { LOCAL_STATS_MS = 30000, END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
+/* The closed loop that measures the capacity keeps this many records in flight, or more to have
+ * this many calls. */
+enum { CAPACITY_RECORDS = 1024, CAPACITY_CALLS = 16, CAPACITY_SECONDS_MAX = 30 };
+enum { TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
 #define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
+#define RATE_MAX    1e9
 
 struct bench {
     const struct load_options *options;
@@ -34,26 +48,33 @@ struct bench {
     struct local_cluster local;
     const char *seeds;
     const char *admin_certs, *load_certs; /* NULL without security */
-    struct crowd_figures crowd;
     struct collections collection;
     struct workers workers;
+    struct connection connection; /* the parent's, which is opened after the workers are forked */
     struct report report;
-    struct load_figures *sum; /* totals of all clients */
-    struct load_costs costs;
+    struct timeline timeline;
+    struct timeline_totals totals;
+    struct load_round round;    /* the current or last round */
+    struct load_round reported; /* the round that the rows describe; `seconds` is 0 without one */
+    double generator_seconds;   /* CPU time per record of the load generator itself */
+    bool target_missed;         /* --find-rate has found no rate */
     int failures;
 };
-
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int number)
-{
-    interrupted = number;
-}
 
 static void report_error(struct bench *b, const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
     b->failures++;
+}
+
+static bool is_stopped(const struct bench *b)
+{
+    return b->failures > 0 || interrupt_requested();
+}
+
+static bool reads_records(const struct load_options *o)
+{
+    return o->command == LOAD_GET || o->command == LOAD_MIXED;
 }
 
 /* --- A client process ------------------------------------------------------------------------- */
@@ -92,7 +113,7 @@ static int client_preload(struct client *c, struct worker_result *result)
 static int client_prepare(struct client *c, struct worker_result *result)
 {
     const struct load_options *o = c->options;
-    bool reads = o->command == LOAD_GET || o->command == LOAD_MIXED;
+    bool reads = reads_records(o);
     int error = 0;
     if (reads && !o->loaded)
         error = client_preload(c, result);
@@ -106,31 +127,34 @@ static int client_prepare(struct client *c, struct worker_result *result)
 static int client_work(struct client *c, struct workers *workers)
 {
     const struct load_options *o = c->options;
-    if (workers_await_start(workers) != 0)
-        return UV_EPIPE;
-    const struct load_plan plan = {.batch = o->batch,
-                                   .inflight = o->inflight,
-                                   .window = workers->window,
-                                   .calls_per_second =
-                                       o->rate / (double)o->batch / (double)o->clients,
-                                   .fixed_intervals = o->fixed_intervals,
-                                   .seed = o->seed + c->workload.client};
+    const struct worker_order *order = workers->order;
+    int error = 0;
     workload_start_phase(&c->workload, PHASE_RUN);
-    int error =
-        load_run(c->connection.client, &c->connection.loop, &c->workload, &plan, c->figures);
+    while (error == 0 && workers_await_order(workers)) {
+        const struct load_plan plan = {.batch = o->batch,
+                                       .inflight = order->inflight,
+                                       .window = &order->window,
+                                       .calls_per_second =
+                                           order->rate / (double)o->batch / (double)o->clients,
+                                       .fixed_intervals = o->fixed_intervals,
+                                       .seed = o->seed + c->workload.client};
+        error =
+            load_run(c->connection.client, &c->connection.loop, &c->workload, &plan, c->figures);
+    }
     return error == 0 ? phase_run(c, PHASE_READBACK) : error;
 }
 
 static int crowd_main(struct bench *b, struct workers *workers, struct worker_result *result)
 {
-    if (workers_await_start(workers) != 0)
-        return 1;
-    const struct crowd_plan plan = {.seeds = b->seeds,
-                                    .certs = b->load_certs,
-                                    .collection = b->options->collection,
-                                    .clients = b->options->connect,
-                                    .window = *workers->window};
-    int error = crowd_run(&plan, &result->crowd);
+    struct crowd_plan plan = {.seeds = b->seeds,
+                              .certs = b->load_certs,
+                              .collection = b->options->collection,
+                              .clients = b->options->connect};
+    int error = 0;
+    while (error == 0 && workers_await_order(workers)) {
+        plan.window = workers->order->window;
+        error = crowd_run(&plan, &result->crowd);
+    }
     if (result->crowd.failed > 0)
         fprintf(stderr, "kho-bench: a client of --connect failed: %s\n",
                 kho_strerror(result->crowd.first_error));
@@ -162,33 +186,41 @@ static int client_main(struct workers *workers, size_t index, void *arg)
     return error == 0 ? 0 : 1;
 }
 
-/* --- Measuring -------------------------------------------------------------------------------- */
+/* --- A round ---------------------------------------------------------------------------------- */
 
-static void sleep_until(uint64_t at_ns)
+/* Reads the nodes' statistics. The run fails if a local node does not respond, or if it has used
+ * too much of a running cluster's free capacity. */
+static void nodes_read(struct bench *b, uint32_t cluster_ms, struct node_stats *ret_stats)
 {
-    /* A signal that arrives just before a sleep does not interrupt it, so each sleep is short. */
-    const uint64_t slice_ns = 100000000;
-    for (uint64_t now_ns; interrupted == 0 && (now_ns = uv_hrtime()) < at_ns;) {
-        uint64_t left_ns = at_ns - now_ns;
-        nanosleep(&(struct timespec){.tv_nsec = (long)(left_ns < slice_ns ? left_ns : slice_ns)},
-                  NULL);
-    }
+    bool local = b->options->cluster == NULL;
+    int error = node_stats_read(&b->connection, local ? LOCAL_STATS_MS : cluster_ms, ret_stats);
+    if (is_stopped(b))
+        return;
+    if (local && !ret_stats->complete)
+        report_error(b, "cannot read the status of every local node",
+                     error != 0 ? error : KHO_EUNAVAILABLE);
+    if (!local && collections_check_usage(&b->collection, ret_stats) != 0)
+        b->failures++;
 }
 
-/* Waits like sleep_until(). With --cluster, it also checks periodically how much of the cluster's
- * free capacity the load has used, and ends early with a failure if that is too much. No check
- * starts so late that it could run past `at_ns`. */
-static void wait_checking_capacity(struct bench *b, uint64_t at_ns)
+/* Waits until `at_ns`, unless the run stops. Meanwhile it checks a running cluster's capacity, but
+ * not so late that a check could run past `at_ns`. */
+static void wait_until(struct bench *b, uint64_t at_ns)
 {
-    const uint64_t interval_ns = (uint64_t)COLLECTIONS_CHECK_MS * 1000000;
-    while (b->options->cluster != NULL && b->failures == 0 && interrupted == 0 &&
-           uv_hrtime() + 2 * interval_ns < at_ns) {
-        sleep_until(uv_hrtime() + interval_ns);
-        if (collections_check_usage(&b->collection) != 0)
-            b->failures++;
+    /* A signal that arrives just before a sleep does not interrupt it, so each sleep is short. */
+    const uint64_t slice_ns = 100000000, check_ns = (uint64_t)COLLECTIONS_CHECK_MS * 1000000;
+    const uint64_t margin_ns = (uint64_t)PROGRESS_STATS_MS * 1000000;
+    uint64_t checked_ns = uv_hrtime();
+    for (uint64_t now_ns; !is_stopped(b) && (now_ns = uv_hrtime()) < at_ns;) {
+        if (b->options->cluster != NULL && now_ns >= checked_ns + check_ns &&
+            now_ns + margin_ns < at_ns) {
+            nodes_read(b, PROGRESS_STATS_MS, &(struct node_stats){0});
+            checked_ns = now_ns;
+            continue;
+        }
+        nanosleep(&(struct timespec){.tv_nsec = (long)kho_min(at_ns - now_ns, slice_ns)}, NULL);
+        uv_run(&b->connection.loop, UV_RUN_NOWAIT);
     }
-    if (b->failures == 0)
-        sleep_until(at_ns);
 }
 
 static double cpu_of_clients(const struct bench *b)
@@ -202,40 +234,219 @@ static double cpu_of_clients(const struct bench *b)
     return sum;
 }
 
-/* Waits for the measurement window to pass. Each CPU time is the reading at its end minus the
- * reading at its start. */
-static void window_wait(struct bench *b, struct load_window window)
+/* Sums the clients' figures into those of the round. While the clients run, the sum may lack the
+ * calls that they are just recording. */
+static void figures_collect(struct bench *b)
 {
-    struct load_costs *c = &b->costs;
-    wait_checking_capacity(b, window.begin_ns);
-    c->nodes_seconds = -local_cluster_usage(&b->local).cpu_seconds;
-    c->client_seconds = -cpu_of_clients(b);
-    wait_checking_capacity(b, window.end_ns);
-    struct process_usage usage = local_cluster_usage(&b->local);
-    c->nodes_seconds += usage.cpu_seconds;
-    c->client_seconds += cpu_of_clients(b);
-    c->rss_bytes = (double)usage.rss_bytes;
-    if (!b->local.up)
-        c->nodes_seconds = -1;
+    memset(&b->round.figures, 0, sizeof b->round.figures);
+    for (size_t i = 0; i < b->options->clients; i++)
+        load_figures_merge(&b->round.figures, &b->workers.results[i].figures);
 }
 
-static void results_collect(struct bench *b)
+/* Returns true if all clients have become ready, and false if they have not yet or the run stops.
+ */
+static bool clients_poll(struct bench *b)
 {
-    double preloaded = 0, seconds = 0;
-    for (size_t i = 0; i < b->workers.count; i++) {
-        const struct worker_result *result = &b->workers.results[i];
-        load_figures_merge(b->sum, &result->figures);
-        preloaded += (double)result->preloaded;
-        if (result->preload_seconds > seconds)
-            seconds = result->preload_seconds;
+    int ready = workers_poll_ready(&b->workers);
+    if (ready < 0 && !interrupt_requested()) {
+        fprintf(stderr, "kho-bench: a client process exited early\n");
+        b->failures++;
     }
-    if (b->options->connect > 0)
-        b->crowd = b->workers.results[b->options->clients].crowd;
-    if (preloaded > 0)
-        b->costs.preload_rate = preloaded / seconds;
+    return ready > 0;
 }
 
-static void clients_measure(struct bench *b)
+/* Adds the point that ends `seconds` into the window, from the round's latest figures. */
+static void point_add(struct bench *b, double seconds)
+{
+    const struct load_figures *f = &b->round.figures;
+    b->totals.seconds = seconds;
+    b->totals.records = load_figures_records(f);
+    b->totals.errors = f->failed + f->missing + f->wrong;
+    b->totals.nodes = b->round.after;
+    load_figures_latency(f, &b->totals.latency);
+    const json_t *point = timeline_add(&b->timeline, &b->totals);
+    if (point != NULL && b->options->target.name == NULL)
+        load_text_point(point);
+}
+
+/* Adds a point at the end of each interval but the last, which takes the rest of the window. */
+static void intervals_watch(struct bench *b, struct load_window window)
+{
+    const uint64_t interval_ns = (uint64_t)(b->options->interval * 1e9);
+    for (;;) {
+        uint64_t passed = (uv_hrtime() - window.begin_ns) / interval_ns;
+        uint64_t at_ns = window.begin_ns + (passed + 1) * interval_ns;
+        if (at_ns + interval_ns / 2 > window.end_ns)
+            return;
+        wait_until(b, at_ns);
+        uint64_t now_ns = uv_hrtime();
+        if (is_stopped(b) || now_ns >= window.end_ns)
+            return;
+        figures_collect(b);
+        nodes_read(b, PROGRESS_STATS_MS, &b->round.after);
+        point_add(b, (double)(now_ns - window.begin_ns) / 1e9);
+    }
+}
+
+/* Runs a warm-up and a window of `seconds`, and leaves the results in b->round. A `charted` round
+ * is added to the time series. Returns false if the run has stopped. */
+static bool round_run(struct bench *b, struct worker_order order, double seconds, bool charted)
+{
+    struct load_round *round = &b->round;
+    order.window.begin_ns = uv_hrtime() + START_DELAY_NS + (uint64_t)(b->options->warmup * 1e9);
+    order.window.end_ns = order.window.begin_ns + (uint64_t)(seconds * 1e9);
+    memset(b->workers.results, 0, b->workers.count * sizeof *b->workers.results);
+    workers_give_order(&b->workers, order);
+    round->seconds = seconds;
+    round->rate = order.rate;
+    wait_until(b, order.window.begin_ns);
+    round->client_seconds = -cpu_of_clients(b);
+    nodes_read(b, END_STATS_MS, &round->before);
+    timeline_start(&b->timeline, &round->before);
+    if (charted && !is_stopped(b))
+        intervals_watch(b, order.window);
+    wait_until(b, order.window.end_ns);
+    round->client_seconds += cpu_of_clients(b);
+    nodes_read(b, END_STATS_MS, &round->after);
+    while (!is_stopped(b) && !clients_poll(b))
+        continue;
+    /* The last point includes the calls that were due in the window, but completed after it. */
+    figures_collect(b);
+    if (b->options->connect > 0)
+        round->crowd = b->workers.results[b->options->clients].crowd;
+    if (charted && !is_stopped(b))
+        point_add(b, seconds);
+    return !is_stopped(b);
+}
+
+/* --- The rounds of a run ---------------------------------------------------------------------- */
+
+/* Says what went wrong with the records. The caller may tolerate those that only failed. */
+static void figures_check(struct bench *b, const struct load_figures *f, bool tolerate_failed)
+{
+    if (f->call_error != 0)
+        report_error(b, "the library rejected a call", f->call_error);
+    if (f->failed > 0 && !tolerate_failed)
+        report_error(b, "at least one read or write failed; the first error was", f->first_error);
+    if (f->missing + f->wrong > 0) {
+        fprintf(stderr,
+                "kho-bench: %llu records were not found, and %llu differed from what was written\n",
+                (unsigned long long)f->missing, (unsigned long long)f->wrong);
+        b->failures++;
+    }
+}
+
+/* Waits until the clients have written their records and read them once, and shows the progress. */
+static void preload_await(struct bench *b)
+{
+    const struct load_options *o = b->options;
+    double preloaded = 0, seconds = 0, total = (double)o->records * (o->loaded ? 1 : 2);
+    uint64_t shown_ns = uv_hrtime();
+    char records[32];
+    while (!is_stopped(b) && !clients_poll(b)) {
+        if (!reads_records(o) || uv_hrtime() - shown_ns < PROGRESS_S * 1000000000ull)
+            continue;
+        figures_collect(b);
+        printf("Preparing %s records: %.0f %%\n", format_thousands(records, (double)o->records),
+               fmin(100 * (double)b->round.figures.completed / total, 100));
+        shown_ns = uv_hrtime();
+    }
+    figures_collect(b);
+    figures_check(b, &b->round.figures, false);
+    for (size_t i = 0; i < o->clients; i++) {
+        preloaded += (double)b->workers.results[i].preloaded;
+        seconds = fmax(seconds, b->workers.results[i].preload_seconds);
+    }
+    if (preloaded > 0)
+        report_row(&b->report, "preload.rate", preloaded / seconds, "records/s");
+}
+
+/* Returns the records per second of a closed loop that saturates the cluster, or 0 if the run has
+ * stopped. */
+static double capacity_measure(struct bench *b)
+{
+    const struct load_options *o = b->options;
+    const size_t calls = kho_min(kho_max(CAPACITY_RECORDS / o->batch, CAPACITY_CALLS), o->inflight);
+    const double seconds = fmin(o->seconds, CAPACITY_SECONDS_MAX);
+    char text[32];
+    printf("Measuring the capacity with %zu calls in flight, which takes %g s.\n", calls,
+           o->warmup + seconds);
+    round_run(b, (struct worker_order){.inflight = calls}, seconds, false);
+    figures_check(b, &b->round.figures, false);
+    double capacity = (double)load_figures_records(&b->round.figures) / seconds;
+    if (!is_stopped(b) && capacity == 0) {
+        fprintf(stderr, "kho-bench: no call completed in %g s; raise --seconds\n", seconds);
+        b->failures++;
+    }
+    if (is_stopped(b))
+        return 0;
+    printf("The capacity is %s records/s.\n\n", format_thousands(text, capacity));
+    report_row(&b->report, "capacity", capacity, "records/s");
+    return capacity;
+}
+
+static void load_measure(struct bench *b)
+{
+    const struct load_options *o = b->options;
+    double rate = o->percent > 0 ? capacity_measure(b) * o->percent / 100 : o->rate;
+    if (is_stopped(b))
+        return;
+    load_text_point_titles();
+    if (round_run(b, (struct worker_order){.rate = rate, .inflight = o->inflight}, o->seconds,
+                  true))
+        b->reported = b->round;
+    figures_check(b, &b->round.figures, false);
+}
+
+/* The rows describe the last trial that passed at the rate that was found, or else the last one. */
+static void rate_find(struct bench *b)
+{
+    const struct load_options *o = b->options;
+    double capacity = capacity_measure(b);
+    struct rate_search search;
+    if (is_stopped(b))
+        return;
+    json_t *trials = json_array();
+    if (json_object_set_new(b->report.root, "trials", trials) != 0) {
+        report_error(b, "cannot start the search", UV_ENOMEM);
+        return;
+    }
+    rate_search_init(&search, capacity,
+                     fmin(TRIAL_CALLS_MIN * (double)o->batch / o->seconds, capacity / 4), RATE_MAX);
+    load_text_trial_titles(&o->target);
+    while (search.rate > 0 && !is_stopped(b) &&
+           round_run(b, (struct worker_order){.rate = search.rate, .inflight = o->inflight},
+                     o->seconds, true)) {
+        bool met = load_report_trial(&b->report, &o->target, &b->round);
+        load_text_trial(json_array_size(trials),
+                        json_array_get(trials, json_array_size(trials) - 1));
+        figures_check(b, &b->round.figures, true);
+        rate_search_record(&search, met);
+        if (search.met == b->round.rate)
+            b->reported = b->round;
+    }
+    if (is_stopped(b)) {
+        b->reported.seconds = 0;
+        return;
+    }
+    b->target_missed = search.met == 0;
+    if (b->target_missed)
+        b->reported = b->round;
+    report_row(&b->report, "rate.found", search.met, "records/s");
+}
+
+/* Lets the clients read back their last writes and exit. */
+static void clients_finish(struct bench *b)
+{
+    for (size_t i = 0; i < b->options->clients; i++)
+        memset(&b->workers.results[i].figures, 0, sizeof(struct load_figures));
+    b->failures += (int)workers_finish(&b->workers);
+    figures_collect(b);
+    figures_check(b, &b->round.figures, false);
+    load_figures_merge(&b->reported.figures, &b->round.figures);
+}
+
+static void clients_run(struct bench *b)
 {
     const struct load_options *o = b->options;
     int error = workers_start(&b->workers, o->clients + (o->connect > 0), client_main, b);
@@ -243,19 +454,22 @@ static void clients_measure(struct bench *b)
         report_error(b, "cannot start the client processes", error);
         return;
     }
-    if (workers_wait_ready(&b->workers) != 0) {
-        fprintf(stderr, "kho-bench: a client process exited before it was ready\n");
-        b->failures++;
+    preload_await(b);
+    if (is_stopped(b))
+        return;
+    error = connection_open(&b->connection, b->seeds, b->admin_certs, false);
+    if (error != 0) {
+        report_error(b, b->seeds, error);
         return;
     }
-    struct load_window window = {.begin_ns =
-                                     uv_hrtime() + START_DELAY_NS + (uint64_t)(o->warmup * 1e9)};
-    window.end_ns = window.begin_ns + (uint64_t)(o->seconds * 1e9);
-    workers_signal_start(&b->workers, window);
-    window_wait(b, window);
-    if (interrupted == 0 && b->failures == 0)
-        b->failures += (int)workers_wait(&b->workers);
-    results_collect(b);
+    /* This connects to every node before the load starts. */
+    nodes_read(b, END_STATS_MS, &b->round.before);
+    if (o->target.name != NULL)
+        rate_find(b);
+    else
+        load_measure(b);
+    if (!is_stopped(b))
+        clients_finish(b);
 }
 
 static void generator_measure(struct bench *b)
@@ -263,8 +477,8 @@ static void generator_measure(struct bench *b)
     struct workload w;
     int error = workload_init(&w, b->options, &b->values, 0, 1);
     if (error == 0) {
-        b->costs.generator_seconds = overhead_measure(&w, b->options->batch);
-        error = b->costs.generator_seconds < 0 ? UV_ENOMEM : 0;
+        b->generator_seconds = overhead_measure(&w, b->options->batch);
+        error = b->generator_seconds < 0 ? UV_ENOMEM : 0;
         workload_fini(&w);
     }
     if (error != 0)
@@ -273,80 +487,47 @@ static void generator_measure(struct bench *b)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-struct status_call {
-    struct connection connection;
-    struct bench *bench;
-};
-
-static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
-                      size_t count, void *arg)
-{
-    struct status_call *s = arg;
-    double records = 0, disk = 0, index = 0;
-    for (size_t i = 0; i < count; i++) {
-        records += (double)connection_stat(&nodes[i], "records");
-        disk += (double)connection_stat(&nodes[i], "segment_bytes");
-        index += (double)connection_stat(&nodes[i], "index_bytes");
-        if (nodes[i].status != 0 && s->bench->local.up) {
-            fprintf(stderr, "kho-bench: cannot read the status of node %s: %s\n", nodes[i].name,
-                    kho_strerror(nodes[i].status));
-            s->bench->failures++;
-        }
-    }
-    if (records > 0) {
-        report_row(&s->bench->report, "disk.per_record", disk / records, "bytes");
-        report_row(&s->bench->report, "memory.per_record", index / records, "bytes");
-        report_row(&s->bench->report, "stored", records / (double)count, "records");
-    }
-    connection_done(client, status, &s->connection);
-}
-
 /* Reports the number of records per node, and the log and index bytes per record. The log bytes
  * include overwritten versions. */
-static void report_nodes(struct bench *b)
+static void report_space(struct bench *b)
 {
-    struct status_call s = {.bench = b};
-    int error = connection_open(&s.connection, b->seeds, b->admin_certs, false);
-    if (error == 0)
-        error = connection_wait(
-            &s.connection, kho_status(s.connection.client, CONNECTION_DEADLINE_MS, on_status, &s));
-    connection_close(&s.connection);
-    if (error != 0)
-        report_error(b, "cannot read the status of the nodes", error);
-}
-
-static void report_failures(struct bench *b)
-{
-    const struct load_figures *f = b->sum;
-    if (f->call_error != 0)
-        report_error(b, "the library rejected a call", f->call_error);
-    if (f->failed > 0)
-        report_error(b, "at least one read or write failed; the first error was", f->first_error);
-    if (f->missing + f->wrong > 0) {
-        fprintf(stderr,
-                "kho-bench: %llu records were not found, and %llu differed from what was written\n",
-                (unsigned long long)f->missing, (unsigned long long)f->wrong);
-        b->failures++;
-    }
-    if (interrupted != 0) {
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", (int)interrupted);
-        b->failures++;
-    }
+    struct node_stats stats;
+    (void)node_stats_read(&b->connection, END_STATS_MS, &stats);
+    if (stats.records == 0)
+        return;
+    report_row(&b->report, "disk.per_record", stats.segment_bytes / stats.records, "bytes");
+    report_row(&b->report, "memory.per_record", stats.index_bytes / stats.records, "bytes");
+    report_row(&b->report, "stored", stats.records / (double)stats.responded, "records");
 }
 
 static void report_all(struct bench *b)
 {
     const struct load_options *o = b->options;
-    load_report_figures(&b->report, o, b->sum, &b->costs);
-    if (o->connect > 0) {
-        report_row(&b->report, "connect.rate", (double)b->crowd.served / b->crowd.seconds,
-                   "clients/s");
-        report_row(&b->report, "connect.failed", (double)b->crowd.failed, "clients");
+    load_report_round(&b->report, o, &b->reported, b->generator_seconds);
+    if (o->target.name == NULL)
+        timeline_report(&b->timeline, &b->report);
+    report_space(b);
+    if (o->rows) {
+        putchar('\n');
+        report_print(&b->report);
     }
-    report_nodes(b);
-    report_print(&b->report);
-    if (o->histogram != NULL && load_report_histogram(o, b->sum) != 0)
+    load_text_summary(&b->report, o);
+    if (o->histogram != NULL && load_report_histogram(o, &b->reported.figures) != 0)
         b->failures++;
+}
+
+/* Checks before the run that a file of results can be created, so that a long run is not lost. */
+static void output_check(struct bench *b, const char *option, const char *path)
+{
+    char copy[PATH_MAX];
+    if (path == NULL || strcmp(path, "-") == 0 || access(path, W_OK) == 0)
+        return;
+    snprintf(copy, sizeof copy, "%s", path);
+    if (errno == ENOENT && access(dirname(copy), W_OK) == 0)
+        return;
+    fprintf(stderr, "kho-bench: cannot write %s: %s; choose another file for %s\n", path,
+            strerror(errno), option);
+    b->failures++;
 }
 
 /* --- The run ---------------------------------------------------------------------------------- */
@@ -403,39 +584,54 @@ static void run(struct bench *b)
     if (nodes_start(b) != 0 || collection_prepare(b) != 0)
         b->failures++;
     else
-        clients_measure(b);
-    report_failures(b);
-    if (b->failures == 0)
+        clients_run(b);
+    if (interrupt_requested()) {
+        fprintf(stderr, "kho-bench: stopped by signal %d\n", interrupt_signal());
+        b->failures++;
+    } else if (b->reported.seconds > 0) {
         report_all(b);
+    }
+}
+
+static void run_and_report(struct bench *b)
+{
+    const struct load_options *o = b->options;
+    report_init(&b->report, load_command_name(o->command));
+    report_reserve_stdout(&b->report, o->json);
+    load_text_heading(&b->report, o);
+    load_report_settings(&b->report, o);
+    b->timeline.points = json_array();
+    json_object_set(b->report.root, "series", b->timeline.points);
+    interrupt_catch();
+    run(b);
+    workers_stop(&b->workers);
+    connection_close(&b->connection);
+    if (o->cluster != NULL && collections_cleanup(&b->collection, o->keep) != 0)
+        b->failures++;
+    if (o->html != NULL && page_write(&b->report, b->failures == 0, o->html) != 0)
+        b->failures++;
+    if (o->json != NULL && report_write(&b->report, b->failures == 0, o->json) != 0)
+        b->failures++;
+    local_cluster_down(&b->local, o->keep);
+    json_decref(b->timeline.points);
+    report_fini(&b->report);
 }
 
 int load_main(const struct load_options *options)
 {
-    struct bench b = {.options = options};
-    b.sum = calloc(1, sizeof *b.sum);
-    int error = b.sum == NULL ? UV_ENOMEM
-                              : values_init(&b.values, options->value_min, options->value_max,
-                                            !options->incompressible, options->seed);
+    static struct bench b; /* Its histograms are too large for the stack. */
+    b.options = options;
+    output_check(&b, "--json", options->json);
+    output_check(&b, "--html", options->html);
+    output_check(&b, "--histogram", options->histogram);
+    int error = values_init(&b.values, options->value_min, options->value_max,
+                            !options->incompressible, options->seed);
     if (error != 0) {
         report_error(&b, "cannot generate the test values", error);
-        free(b.sum);
         return 1;
     }
-    report_init(&b.report, load_command_name(options->command));
-    report_reserve_stdout(&b.report, options->json);
-    mode_report(&b.report, options->mode);
-    security_report(&b.report, &options->security);
-    load_report_settings(&b.report, options);
-    signals_catch(on_signal);
-    run(&b);
-    workers_stop(&b.workers);
-    if (options->cluster != NULL && collections_cleanup(&b.collection, options->keep) != 0)
-        b.failures++;
-    if (options->json != NULL && report_write(&b.report, b.failures == 0, options->json) != 0)
-        b.failures++;
-    local_cluster_down(&b.local, options->keep);
-    report_fini(&b.report);
+    if (b.failures == 0)
+        run_and_report(&b);
     values_fini(&b.values);
-    free(b.sum);
-    return b.failures == 0 ? 0 : 1;
+    return b.failures == 0 && !b.target_missed ? 0 : 1;
 }

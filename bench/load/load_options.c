@@ -57,12 +57,12 @@ static bool parse_mix(const char *text, void *ret_mix)
 
 static const struct arg option_table[] = {
     {"local", "N", ARG_COUNT, AT(local), 1, LOCAL_NODES_MAX,
-     .help = "Number of local nodes to start (3 by default)."},
-    {"shards", "N", ARG_COUNT, AT(shards), 1, 16, .default_text = "1",
-     .help = "Shards per local node."},
+     .help = "Number of local nodes to start (3 by default), even if KHO_CLUSTER is set."},
+    {"shards", "N", ARG_COUNT, AT(shards), 1, 16, .help = "Shards per local node (1 by default)."},
     {"cluster", "LIST", ARG_TEXT, AT(cluster), 1,
-     .help = "Use the running cluster at HOST:PORT,… instead of local nodes. The CPU time of its "
-             "nodes is not measured."},
+     .help =
+         "Load the running cluster at HOST:PORT,… instead of local nodes. Default: $KHO_CLUSTER, "
+         "unless --local or another option for local nodes is given."},
     {"collection", "NAME", ARG_TEXT, AT(collection), 1, .default_text = COLLECTION_DEFAULT,
      .help = "Collection to create or, with --loaded, to reuse. The name must start with "
              "'" COLLECTIONS_PREFIX "'."},
@@ -80,23 +80,33 @@ static const struct arg option_table[] = {
              "node. It "
              "is about 2G if three nodes may get new keys, and at most three quarters of the "
              "machine's memory for all nodes together."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400, .default_text = "5s",
-     .help = "Length of the measurement."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400,
+     .help = "Length of the measurement (5 s by default), or of each trial of --find-rate (2 s)."},
     {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 3600, .default_text = "1s",
-     .help = "Length of the warm-up before the measurement."},
+     .help = "Length of the warm-up before each measurement."},
+    {"interval", "TIME", ARG_SECONDS, AT(interval), 0.1, 3600, .default_text = "1s",
+     .help = "Time that each line of progress, and each point of a chart, covers."},
     {"workload", "A", ARG_CUSTOM, AT(mix), .default_text = "a", .parse = parse_mix,
      .variants = FOR_MIXED, .help = "YCSB workload, from a to f."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, 65536,
      .help = "Records per call (256 by default, 1 for mixed). The library also combines small "
              "calls into larger network messages."},
     {"inflight", "N", ARG_COUNT, AT(inflight), 1, 65536,
-     .help = "Calls in flight per client (8 by default, 64 for mixed). With --rate this is an "
+     .help = "Calls in flight per client (8 by default, 64 for mixed). In an open loop this is an "
              "upper limit, and the default is 65,536 divided by --batch."},
     {"rate", "R", ARG_REAL, AT(rate), 1, 1e9,
      .help = "Start calls on a schedule of R records per second in total (an open loop), instead "
              "of when earlier calls complete. Latency counts from the scheduled start of a call."},
+    {"percent", "P", ARG_REAL, AT(percent), 1, 200,
+     .help = "First measure the capacity with a closed loop, for at most 30 s after the warm-up. "
+             "Then run like --rate at P % of it."},
+    {"find-rate", "TARGET", ARG_CUSTOM, AT(target), .parse = latency_target_parse,
+     .help = "Search for the highest --rate that meets a latency target such as 'p99<5ms', with "
+             "the quotes. "
+             "It has p50, p90, p99, p999 or max, and a time in us, ms or s."},
     {"fixed", NULL, ARG_FLAG, AT(fixed_intervals),
-     .help = "With --rate, start calls at equal intervals instead of random (Poisson) intervals."},
+     .help =
+         "In an open loop, start calls at equal intervals instead of random (Poisson) intervals."},
     {"clients", "N", ARG_COUNT, AT(clients), 1, 64, .default_text = "1",
      .help = "Client processes that share the work."},
     {"connect", "N", ARG_COUNT, AT(connect), 0, 10000,
@@ -126,6 +136,9 @@ static const struct arg option_table[] = {
      .help = "Disable the client's compression of individual values."},
     {"seed", "N", ARG_COUNT, AT(seed), 0, 1e18, .default_text = "1",
      .help = "Seed of the generated records and operations."},
+    {"rows", NULL, ARG_FLAG, AT(rows), .help = "Print every row of the report before the summary."},
+    {"html", "FILE", ARG_TEXT, AT(html), 1,
+     .help = "Write a self-contained page to FILE, with charts of the rate and the latency."},
     {"json", "FILE", ARG_TEXT, AT(json), 1,
      .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
     {"histogram", "FILE", ARG_TEXT, AT(histogram), 1,
@@ -145,11 +158,13 @@ static const char workload_notes[] =
     "A scan reads one page of a listing, in key hash order, from a random position.\n"
     "\nExamples\n"
     "  kho-bench mixed --workload b\n"
-    "  kho-bench mixed --workload a --rate 5000 --seconds 30s\n";
+    "  kho-bench mixed --workload a --rate 5000 --seconds 30s\n"
+    "  kho-bench mixed --percent 70 --seconds 30m --interval 1m\n";
 
 static const char put_notes[] = "Examples\n"
                                 "  kho-bench put --batch 256 --inflight 8\n"
                                 "  kho-bench put --batch 1 --inflight 64 --value 4K\n"
+                                "  kho-bench put --batch 1 --find-rate 'p99<5ms' --html put.html\n"
                                 "  kho-bench put --mode cas --conditional --records 200000\n";
 static const char append_notes[] = "Example\n"
                                    "  kho-bench append --batch 256 --inflight 8\n";
@@ -175,14 +190,30 @@ const char *load_command_name(enum load_command command)
     return load_commands[command].name;
 }
 
+static bool is_open_loop(const struct load_options *o)
+{
+    return o->rate > 0 || o->percent > 0 || o->target.name != NULL;
+}
+
+/* An option that only local nodes can follow must never lead to load on a real cluster. */
+static bool wants_local_nodes(const struct load_options *o)
+{
+    return o->local != 0 || o->shards != 0 || o->dir != NULL || o->memory != NULL ||
+           o->security.secure || o->security.encrypt;
+}
+
 static void options_fill_defaults(struct load_options *o)
 {
     bool mixed = o->command == LOAD_MIXED;
     if (o->cluster == NULL && o->local == 0)
         o->local = 3;
+    if (o->shards == 0)
+        o->shards = 1;
+    if (o->seconds == 0)
+        o->seconds = o->target.name != NULL ? 2 : 5;
     if (o->batch == 0)
         o->batch = mixed ? 1 : 256;
-    if (o->inflight == 0 && o->rate > 0)
+    if (o->inflight == 0 && is_open_loop(o))
         o->inflight = 65536 / o->batch;
     else if (o->inflight == 0)
         o->inflight = mixed ? 64 : 8;
@@ -205,7 +236,7 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
         return args_fail(
             why, why_size,
             "--cluster uses a running cluster and --local starts a new one; use only one of them");
-    if (o->cluster != NULL && o->shards != 1)
+    if (o->cluster != NULL && o->shards > 1)
         return args_fail(why, why_size,
                          "--shards applies only to local nodes and cannot be used with --cluster");
     if (o->loaded && o->cluster == NULL)
@@ -223,10 +254,16 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
     if (o->command == LOAD_PUT && o->records == 0 && o->distribution != KEY_CHOICE_KINDS)
         return args_fail(why, why_size,
                          "--distribution chooses among existing keys, so put needs --records");
-    if (o->fixed_intervals && o->rate == 0)
+    if ((o->rate > 0) + (o->percent > 0) + (o->target.name != NULL) > 1)
         return args_fail(
             why, why_size,
-            "--fixed needs --rate, because it sets how the calls of an open loop are spaced");
+            "--rate, --percent and --find-rate each set the rate; use only one of them");
+    if (o->html != NULL && strcmp(o->html, "-") == 0)
+        return args_fail(why, why_size, "--html needs the name of a file, not '-'");
+    if (o->fixed_intervals && !is_open_loop(o))
+        return args_fail(why, why_size,
+                         "--fixed needs --rate, --percent or --find-rate, because it sets how the "
+                         "calls of an open loop are spaced");
     return 0;
 }
 
@@ -257,8 +294,11 @@ int load_options_parse(enum load_command command, int count, char *const *words,
     struct load_options options = {.command = command,
                                    .records = (FOR_READING & 1u << command) != 0 ? 100000 : 0,
                                    .distribution = KEY_CHOICE_KINDS};
-    if (args_parse(&load_commands[command], count, words, &options, why, why_size) != 0 ||
-        options_check(&options, why, why_size) != 0 ||
+    if (args_parse(&load_commands[command], count, words, &options, why, why_size) != 0)
+        return -1;
+    if (options.cluster == NULL && !wants_local_nodes(&options))
+        options.cluster = args_environment("KHO_CLUSTER");
+    if (options_check(&options, why, why_size) != 0 ||
         security_check(&options.security, options.cluster, why, why_size) != 0)
         return -1;
     options_fill_defaults(&options);

@@ -10,6 +10,7 @@
 
 #include "bench/data/ycsb.h"
 #include "bench/util/args.h"
+#include "bench/util/rate_search.h"
 #include "bench/util/security.h"
 
 /* The load generator measures itself with up to this many records chosen ahead, or one batch. */
@@ -20,6 +21,7 @@ enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS }
 struct load_options {
     enum load_command command;
     double seconds, warmup; /* lengths of the measurement and the warm-up, in seconds */
+    double interval;        /* seconds between two points of the time series */
     uint64_t local;         /* number of local nodes to start, or 0 */
     uint64_t shards;        /* shards per local node */
     const char *cluster;    /* addresses of a running cluster, or NULL */
@@ -32,7 +34,9 @@ struct load_options {
     struct security_options security;
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
-    double rate;          /* total records per second in an open loop; 0 selects a closed loop */
+    double rate;    /* total records per second in an open loop; 0 selects a closed loop */
+    double percent; /* if not 0, the rate is this percentage of the measured capacity */
+    struct latency_target target; /* the target of --find-rate, if it has a name */
     bool fixed_intervals; /* an open loop uses equal intervals instead of Poisson arrivals */
     /* For put, the number of keys to overwrite repeatedly, or 0 to always write new keys. For get
      * and mixed, the number of records to preload. */
@@ -49,6 +53,8 @@ struct load_options {
     bool keep; /* The collection, or the data of local nodes, is not removed at the end. */
     uint64_t seed;
     const char *json;      /* path of the JSON report, or NULL */
+    const char *html;      /* path of the page with the charts, or NULL */
+    bool rows;             /* All rows are printed too. */
     const char *histogram; /* path of the latency distribution, or NULL */
 };
 
@@ -58,7 +64,7 @@ extern const struct args_command load_commands[LOAD_COMMANDS];
 const char *load_command_name(enum load_command command);
 
 /* Parses the options that follow the command. Returns 0, or -1 with a message in `why`. The strings
- * in the result are borrowed from `words`. */
+ * in the result are borrowed from `words` or from the environment. */
 int load_options_parse(enum load_command command, int count, char *const *words,
                        struct load_options *ret_options, char *why, size_t why_size);
 

@@ -17,6 +17,15 @@ void load_report_settings(struct report *report, const struct load_options *o)
         "records", (json_int_t)o->records, "distribution", key_choice_names[o->distribution],
         "value_min", (json_int_t)o->value_min, "value_max", (json_int_t)o->value_max,
         "incompressible", (int)o->incompressible, "seed", (json_int_t)o->seed);
+    json_object_set_new(settings, "interval", json_real(o->interval));
+    if (o->cluster != NULL)
+        json_object_set_new(settings, "cluster", json_string(o->cluster));
+    if (o->percent > 0)
+        json_object_set_new(settings, "percent", json_real(o->percent));
+    if (o->target.name != NULL)
+        json_object_set_new(
+            settings, "find_rate",
+            json_pack("{s:s, s:f}", "latency", o->target.name, "below_us", o->target.limit_us));
     if (o->connect > 0)
         json_object_set_new(settings, "connect", json_integer((json_int_t)o->connect));
     if (o->command == LOAD_PUT)
@@ -48,75 +57,99 @@ static void report_latency(struct report *report, const char *prefix, const stru
                         "us");
 }
 
-/* Merges the latencies of all operations, including those that never started. */
-static void latency_of_all(const struct load_figures *f, struct histogram *ret_all)
+static void report_operations(struct report *report, const struct load_round *round)
 {
-    *ret_all = f->never_started;
-    for (size_t op = 0; op < OPS; op++)
-        histogram_merge(ret_all, &f->ops[op].latency);
-}
-
-static void report_operations(struct report *report, const struct load_options *o,
-                              const struct load_figures *f)
-{
+    const struct load_figures *f = &round->figures;
     for (size_t op = 0; op < OPS; op++) {
         char prefix[16];
         if (f->ops[op].calls == 0)
             continue;
         snprintf(prefix, sizeof prefix, "%s.", work_op_names[op]);
-        report_prefixed_row(report, prefix, "rate", (double)f->ops[op].records / o->seconds,
+        report_prefixed_row(report, prefix, "rate", (double)f->ops[op].records / round->seconds,
                             "records/s");
         report_latency(report, prefix, &f->ops[op].latency);
     }
 }
 
-static void report_open_loop(struct report *report, const struct load_options *o,
-                             const struct load_figures *f)
+static void report_open_loop(struct report *report, const struct load_round *round)
 {
-    report_row(report, "rate.intended", o->rate, "records/s");
-    report_row(report, "delayed", (double)f->delayed, "calls");
-    report_row(report, "never_started", (double)f->never_started.count, "calls");
+    report_row(report, "rate.intended", round->rate, "records/s");
+    report_row(report, "delayed", (double)round->figures.delayed, "calls");
+    report_row(report, "never_started", (double)round->figures.never_started.count, "calls");
 }
 
-static void report_costs(struct report *report, const struct load_costs *c, uint64_t records)
+static void report_costs(struct report *report, const struct load_round *round,
+                         double generator_seconds)
 {
-    double us_per_record_scale = records > 0 ? 1e6 / (double)records : 0;
-    if (c->nodes_seconds >= 0) {
-        report_row(report, "cpu.nodes", c->nodes_seconds * us_per_record_scale, "us/record");
-        report_row(report, "cpu.total",
-                   (c->nodes_seconds + c->client_seconds) * us_per_record_scale, "us/record");
-    }
-    report_row(report, "cpu.client", c->client_seconds * us_per_record_scale, "us/record");
-    report_row(report, "cpu.client.generator", c->generator_seconds * 1e6, "us/record");
-    if (c->nodes_seconds >= 0)
-        report_row(report, "memory.rss", c->rss_bytes / 1e6, "MB");
+    const struct node_stats *before = &round->before, *after = &round->after;
+    uint64_t records = load_figures_records(&round->figures);
+    double per_record = records > 0 ? 1 / (double)records : 0;
+    double client_us = round->client_seconds * 1e6, nodes_us = after->cpu_us - before->cpu_us;
+    report_row(report, "cpu.client", client_us * per_record, "us/record");
+    report_row(report, "cpu.client.generator", generator_seconds * 1e6, "us/record");
+    if (!node_stats_continue(before, after))
+        return;
+    report_row(report, "cpu.nodes", nodes_us * per_record, "us/record");
+    report_row(report, "cpu.total", (nodes_us + client_us) * per_record, "us/record");
+    report_row(report, "memory.rss", after->resident_bytes / 1e6, "MB");
+    report_row(report, "compaction.segments",
+               after->compacted_segments - before->compacted_segments, "segments");
+    report_row(report, "compaction.read",
+               (after->compaction_read_bytes - before->compaction_read_bytes) / 1e6, "MB");
+    if (after->reads > before->reads)
+        report_row(report, "cache.misses",
+                   100 * (after->disk_reads - before->disk_reads) / (after->reads - before->reads),
+                   "%");
 }
 
-void load_report_figures(struct report *report, const struct load_options *o,
-                         const struct load_figures *f, const struct load_costs *c)
+void load_report_round(struct report *report, const struct load_options *o,
+                       const struct load_round *round, double generator_seconds)
 {
     static struct histogram all;
-    uint64_t records = 0, bytes = 0;
-    for (size_t op = 0; op < OPS; op++) {
-        records += f->ops[op].records;
+    const struct load_figures *f = &round->figures;
+    uint64_t records = load_figures_records(f), bytes = 0;
+    for (size_t op = 0; op < OPS; op++)
         bytes += f->ops[op].bytes;
-    }
-    latency_of_all(f, &all);
-    report_row(report, "rate", (double)records / o->seconds, "records/s");
-    report_row(report, "bandwidth", (double)bytes / 1e6 / o->seconds, "MB/s");
+    load_figures_latency(f, &all);
+    report_row(report, "rate", (double)records / round->seconds, "records/s");
+    report_row(report, "bandwidth", (double)bytes / 1e6 / round->seconds, "MB/s");
     report_latency(report, "", &all);
-    report_costs(report, c, records);
-    if (o->rate > 0)
-        report_open_loop(report, o, f);
+    report_costs(report, round, generator_seconds);
+    if (round->rate > 0)
+        report_open_loop(report, round);
     if (o->command == LOAD_MIXED)
-        report_operations(report, o, f);
-    if (c->preload_rate > 0)
-        report_row(report, "preload.rate", c->preload_rate, "records/s");
+        report_operations(report, round);
     report_row(report, "records", (double)records, "records");
     report_row(report, "read_back", (double)f->read_back, "records");
     report_row(report, "errors", (double)f->failed, "records");
     report_row(report, "missing", (double)f->missing, "records");
     report_row(report, "wrong", (double)f->wrong, "records");
+    if (o->connect > 0) {
+        report_row(report, "connect.rate", (double)round->crowd.served / round->crowd.seconds,
+                   "clients/s");
+        report_row(report, "connect.failed", (double)round->crowd.failed, "clients");
+    }
+}
+
+bool load_report_trial(struct report *report, const struct latency_target *target,
+                       const struct load_round *round)
+{
+    static struct histogram all;
+    const struct load_figures *f = &round->figures;
+    load_figures_latency(f, &all);
+    struct rate_trial trial = {.latency_us =
+                                   (double)histogram_percentile(&all, target->percent) / 1e3,
+                               .errors = f->failed + f->missing + f->wrong,
+                               .due = all.count,
+                               .never_started = f->never_started.count};
+    for (size_t op = 0; op < OPS; op++)
+        trial.completed += f->ops[op].calls;
+    const char *failure = rate_trial_failure(&trial, target);
+    json_array_append_new(json_object_get(report->root, "trials"),
+                          json_pack("{s:f, s:f, s:f, s:s?}", "offered", round->rate, "rate",
+                                    (double)load_figures_records(f) / round->seconds, "latency",
+                                    trial.latency_us, "failure", failure));
+    return failure == NULL;
 }
 
 int load_report_histogram(const struct load_options *o, const struct load_figures *f)
@@ -125,7 +158,7 @@ int load_report_histogram(const struct load_options *o, const struct load_figure
     FILE *file = fopen(o->histogram, "we");
     int error = file == NULL;
     if (file != NULL) {
-        latency_of_all(f, &all);
+        load_figures_latency(f, &all);
         error = histogram_write(&all, 1000, file) != 0;
         error |= fclose(file) != 0;
     }

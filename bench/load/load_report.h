@@ -2,22 +2,30 @@
 #ifndef KHO_BENCH_LOAD_LOAD_REPORT_H
 #define KHO_BENCH_LOAD_LOAD_REPORT_H
 
+#include "bench/cluster/node_stats.h"
+#include "bench/load/crowd.h"
 #include "bench/load/load.h"
 #include "bench/load/load_options.h"
 #include "bench/util/report.h"
 
-/* Measurements that the parent process adds to those of the clients. */
-struct load_costs {
-    double nodes_seconds;     /* CPU time of all local nodes in the window; negative if unknown */
-    double client_seconds;    /* CPU time of all clients in the window */
-    double generator_seconds; /* CPU time per record of the load generator itself */
-    double rss_bytes;         /* resident memory of all local nodes */
-    double preload_rate;      /* records per second; 0 if nothing was preloaded */
+/* The results of one measurement window. */
+struct load_round {
+    double seconds;
+    double rate;                 /* records per second that were offered; 0 in a closed loop */
+    struct load_figures figures; /* totals of all clients */
+    struct crowd_figures crowd;
+    double client_seconds;           /* CPU time of all clients */
+    struct node_stats before, after; /* at the two ends of the window */
 };
 
 void load_report_settings(struct report *report, const struct load_options *options);
-void load_report_figures(struct report *report, const struct load_options *options,
-                         const struct load_figures *figures, const struct load_costs *costs);
+/* `generator_seconds` is the CPU time per record of the load generator itself. */
+void load_report_round(struct report *report, const struct load_options *options,
+                       const struct load_round *round, double generator_seconds);
+/* Judges a round as a trial of --find-rate, and adds it to the report's "trials". Returns true if
+ * it has met the target. */
+bool load_report_trial(struct report *report, const struct latency_target *target,
+                       const struct load_round *round);
 /* Writes the latencies of all operations to options->histogram. Returns 0, or -1 after a message on
  * stderr. */
 int load_report_histogram(const struct load_options *options, const struct load_figures *figures);

@@ -77,22 +77,23 @@ static void start(struct pipeline *p, uint64_t began_ns)
         p->stopping = true;
 }
 
-/* Starts the calls of an open loop that are due, and sets the timer for the next one. */
+/* Starts the calls of an open loop that are due, and sets the timer for the next one. A call is
+ * missed only for lack of a slot, and not because the timer has fired just after the end. */
 static void start_due(struct pipeline *p, uint64_t now_ns)
 {
+    while (!p->stopping && p->due_ns <= now_ns && p->due_ns < p->end_ns && p->idle != NULL) {
+        start(p, p->due_ns);
+        p->due_ns = arrivals_next(&p->arrivals);
+        p->armed = false;
+    }
     if (!p->stopping && now_ns >= p->end_ns) {
         for (; p->due_ns < p->end_ns; p->due_ns = arrivals_next(&p->arrivals))
             p->missed(p, p->due_ns, now_ns);
         p->stopping = true;
     }
-    while (!p->stopping && p->due_ns <= now_ns) {
-        if (p->idle == NULL) {
-            p->delayed++;
-            return; /* The next completion starts the call. */
-        }
-        start(p, p->due_ns);
-        p->due_ns = arrivals_next(&p->arrivals);
-        p->armed = false;
+    if (!p->stopping && p->due_ns <= now_ns) {
+        p->delayed++;
+        return; /* The next completion starts the call. */
     }
     if (p->stopping || p->armed)
         return;

@@ -33,10 +33,10 @@ struct pipeline {
      * capacity, and any other error ends the run. In an open loop it may return PIPELINE_SKIPPED,
      * which frees the slot and continues the run. */
     int (*submit)(struct pipeline_call *call);
-    /* Reports a scheduled call that had not started at `end_ns`. Only an open loop that has an
+    /* Reports a scheduled call that still had no slot at `end_ns`. Only an open loop that has an
      * `end_ns` needs it. */
     void (*missed)(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns);
-    uint64_t end_ns;         /* no call starts after this uv_hrtime(); 0 means no limit */
+    uint64_t end_ns;         /* no call is due after this uv_hrtime(); 0 means no limit */
     double calls_per_second; /* 0 selects a closed loop */
     bool fixed_intervals;    /* an open loop uses equal intervals instead of Poisson arrivals */
     uint64_t seed;           /* seed of the Poisson arrivals */

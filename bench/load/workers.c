@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -15,7 +14,7 @@ enum { POLL_MS = 100 };
 
 static size_t shared_bytes(const struct workers *workers)
 {
-    return sizeof *workers->window + workers->count * sizeof *workers->results;
+    return sizeof *workers->order + workers->count * sizeof *workers->results;
 }
 
 static int shared_state_create(struct workers *workers)
@@ -24,8 +23,8 @@ static int shared_state_create(struct workers *workers)
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED)
         return -errno;
-    workers->window = memory;
-    workers->results = (void *)(workers->window + 1);
+    workers->order = memory;
+    workers->results = (void *)(workers->order + 1);
     if (pipe(workers->ready) != 0 || pipe(workers->go) != 0)
         return -errno;
     return 0;
@@ -64,10 +63,10 @@ int workers_start(struct workers *workers, size_t count,
     return error;
 }
 
-int workers_await_start(struct workers *workers)
+bool workers_await_order(struct workers *workers)
 {
     char byte = 1;
-    return write(workers->ready[1], &byte, 1) == 1 && read(workers->go[0], &byte, 1) == 1 ? 0 : -1;
+    return write(workers->ready[1], &byte, 1) == 1 && read(workers->go[0], &byte, 1) == 1;
 }
 
 static bool any_worker_exited(const struct workers *workers)
@@ -81,38 +80,33 @@ static bool any_worker_exited(const struct workers *workers)
     return false;
 }
 
-int workers_wait_ready(struct workers *workers)
+int workers_poll_ready(struct workers *workers)
 {
-    for (size_t ready = 0; ready < workers->count;) {
-        struct pollfd end = {.fd = workers->ready[0], .events = POLLIN};
-        char bytes[WORKERS_MAX];
-        int n = poll(&end, 1, POLL_MS);
-        if (n < 0)
-            return -1;
-        if (n > 0) {
-            ssize_t got = read(workers->ready[0], bytes, sizeof bytes);
-            if (got <= 0)
-                return -1;
-            ready += (size_t)got;
-        } else if (any_worker_exited(workers)) {
-            return -1;
-        }
-    }
-    return 0;
+    struct pollfd end = {.fd = workers->ready[0], .events = POLLIN};
+    char bytes[WORKERS_MAX];
+    if (poll(&end, 1, POLL_MS) <= 0)
+        return any_worker_exited(workers) ? -1 : 0;
+    ssize_t got = read(workers->ready[0], bytes, sizeof bytes);
+    if (got <= 0)
+        return -1;
+    workers->ready_count += (size_t)got;
+    return workers->ready_count == workers->count;
 }
 
-void workers_signal_start(struct workers *workers, struct load_window window)
+void workers_give_order(struct workers *workers, struct worker_order order)
 {
     char byte = 1;
-    *workers->window = window;
+    *workers->order = order;
+    workers->ready_count = 0;
     for (size_t i = 0; i < workers->count; i++)
         if (write(workers->go[1], &byte, 1) != 1)
             return; /* The remaining workers have exited, or will exit when the pipe closes. */
 }
 
-size_t workers_wait(struct workers *workers)
+size_t workers_finish(struct workers *workers)
 {
     size_t failed = 0;
+    pipe_end_close(&workers->go[1]);
     for (size_t i = 0; i < workers->count; i++) {
         int status = -1;
         if (workers->pids[i] > 0 && waitpid(workers->pids[i], &status, 0) < 0 && errno == EINTR)
@@ -135,7 +129,7 @@ void workers_stop(struct workers *workers)
         pipe_end_close(&workers->ready[i]);
         pipe_end_close(&workers->go[i]);
     }
-    if (workers->window != NULL)
-        munmap(workers->window, shared_bytes(workers));
+    if (workers->order != NULL)
+        munmap(workers->order, shared_bytes(workers));
     *workers = (struct workers){.count = 0};
 }

@@ -1,8 +1,10 @@
-/* workers.h: client processes that start their work at the same time. Each worker prepares, reports
- * that it is ready, and waits for the parent's start signal. The results are in shared memory. */
+/* workers.h: client processes that start each round of their work at the same time. A worker
+ * reports that it is ready, waits for the parent's order, carries it out and reports again. The
+ * results are in shared memory, where the parent can watch them grow. */
 #ifndef KHO_BENCH_LOAD_WORKERS_H
 #define KHO_BENCH_LOAD_WORKERS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 
@@ -18,11 +20,17 @@ struct worker_result {
     struct crowd_figures crowd;
 };
 
+struct worker_order {
+    struct load_window window;
+    double rate; /* records per second of all workers; 0 selects a closed loop */
+    size_t inflight;
+};
+
 struct workers {
-    size_t count;
+    size_t count, ready_count;
     pid_t pids[WORKERS_MAX];
     int ready[2], go[2]; /* pipes that carry one byte per worker */
-    struct load_window *window;
+    struct worker_order *order;
     struct worker_result *results; /* one per worker */
 };
 
@@ -30,15 +38,17 @@ struct workers {
  * must not have other threads or an open client. Returns 0 or -errno. */
 int workers_start(struct workers *workers, size_t count,
                   int (*work)(struct workers *workers, size_t index, void *arg), void *arg);
-/* A worker calls this when it is ready. Returns 0 when the window has been set, or -1 if the parent
- * has given up. */
-int workers_await_start(struct workers *workers);
-/* The parent calls this to wait until all workers are ready. Returns 0, or -1 if one has exited. */
-int workers_wait_ready(struct workers *workers);
-/* Sets the measurement window and tells the workers to start. */
-void workers_signal_start(struct workers *workers, struct load_window window);
-/* Waits for all workers to exit. Returns the number that failed. */
-size_t workers_wait(struct workers *workers);
+/* A worker calls this when it is ready. Returns true when there is a new order, or false if no more
+ * will come. */
+bool workers_await_order(struct workers *workers);
+/* The parent calls this to wait for a moment. Returns 1 if all workers are ready, 0 if some are not
+ * yet, or -1 if one has exited. */
+int workers_poll_ready(struct workers *workers);
+/* Gives an order to the workers, which must all be ready. */
+void workers_give_order(struct workers *workers, struct worker_order order);
+/* Tells the workers that no more orders will come, and waits for them to exit. Returns the number
+ * that failed. */
+size_t workers_finish(struct workers *workers);
 /* Kills the remaining workers and frees all resources. A zeroed struct is allowed. */
 void workers_stop(struct workers *workers);
 

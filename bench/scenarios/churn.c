@@ -576,7 +576,13 @@ int churn_main(int argc, char **argv)
         return report_error(&c, "cannot generate the test values", error) == 0 ? 0 : 1;
     report_init(&c.report, "churn");
     report_reserve_stdout(&c.report, options.json);
+    report_heading(&c.report,
+                   options.replace_only
+                       ? "Measuring how fast a lost node is replaced"
+                       : "Measuring the latency while nodes are drained, replaced and repaired");
+    report_cluster(&c.report, NULL, NODES);
     mode_report(&c.report, options.mode);
+    putchar('\n');
     signals_catch(on_signal);
     run(&c);
     c.failures += interrupted != 0;

@@ -372,7 +372,10 @@ int feed_main(int argc, char **argv)
         return args_usage_error(&feed_command, message);
     report_init(&b.report, "feed");
     report_reserve_stdout(&b.report, options.json);
+    report_heading(&b.report, "Measuring how fast the change feed catches up and delivers");
+    report_cluster(&b.report, NULL, NODES);
     mode_report(&b.report, KHO_MODE_CAS);
+    putchar('\n');
     signals_catch(on_signal);
     bool ok = run(&b);
     if (ok)

@@ -51,6 +51,7 @@ struct hanoi_options {
     struct security_options security;
     uint64_t seed;
     uint64_t batch, inflight;
+    uint64_t local;      /* number of local nodes */
     const char *dir;     /* the parent of the local nodes' directory, or NULL */
     const char *cluster; /* the addresses of a running cluster to use instead, or NULL */
     bool keep;        /* The collections, or the data of local nodes, are not removed at the end. */
@@ -74,10 +75,14 @@ static const struct arg option_table[] = {
      .help = "Records per call."},
     {"inflight", "N", ARG_COUNT, AT(inflight), 1, 1024, .default_text = "8",
      .help = "Calls in flight."},
+    {"local", "N", ARG_COUNT, AT(local), 1, LOCAL_NODES_MAX,
+     .help = "Number of local nodes to start (3 by default), even if KHO_CLUSTER is set."},
     {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"cluster", "LIST", ARG_TEXT, AT(cluster),
-     .help = "Use the running cluster at HOST:PORT,… instead of local nodes."},
+     .help =
+         "Load the running cluster at HOST:PORT,… instead of local nodes. Default: $KHO_CLUSTER, "
+         "unless --local or another option for local nodes is given."},
     {"keep", NULL, ARG_FLAG, AT(keep),
      .help = "Do not delete the collections (with --cluster) or the local nodes' data at the end."},
     {"json", "FILE", ARG_TEXT, AT(json),
@@ -656,18 +661,25 @@ static int prepare(struct hanoi *h)
 static int hanoi_run(const struct hanoi_options *options)
 {
     struct hanoi h = {.options = options};
-    char memory[32];
+    char memory[32], records[32];
     if (prepare(&h) != 0)
         goto out;
     report_init(&h.report, "hanoi");
     report_reserve_stdout(&h.report, options->json);
+    report_heading(&h.report,
+                   "Measuring how fast %s records of Hà Nội's citizens are loaded and checked",
+                   format_thousands(records, (double)record_count(&h)));
+    report_cluster(&h.report, options->cluster, options->local);
     mode_report(&h.report, options->mode);
     security_report(&h.report, &options->security);
+    putchar('\n');
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
-    local_cluster_memory(memory, record_count(&h), 0);
     if (options->cluster == NULL &&
-        local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory, &options->security) != 0)
+        (local_cluster_memory_share(memory, (unsigned)options->local, 1, record_count(&h), 0) ==
+             NULL ||
+         local_cluster_up(&h.local, options->dir, (unsigned)options->local, 1, memory,
+                          &options->security) != 0))
         h.failures++;
     else
         run_scenario(&h);
@@ -693,12 +705,27 @@ out:
     return h.failures == 0 ? 0 : 1;
 }
 
+/* Chooses between local nodes and a running cluster. Returns 0, or -1 with a message in `error`. */
+static int cluster_choose(struct hanoi_options *o, char *error, size_t error_size)
+{
+    if (o->cluster != NULL && o->local != 0)
+        return args_fail(
+            error, error_size,
+            "--cluster uses a running cluster and --local starts a new one; use only one of them");
+    if (o->cluster == NULL && o->local == 0 && o->dir == NULL && !o->security.secure &&
+        !o->security.encrypt)
+        o->cluster = args_environment("KHO_CLUSTER");
+    if (o->local == 0)
+        o->local = LOCAL_NODES;
+    return security_check(&o->security, o->cluster, error, error_size);
+}
+
 int hanoi_main(int argc, char **argv)
 {
     char error[ARGS_ERROR_MAX];
     struct hanoi_options options = {.dir = NULL};
     if (args_parse(&hanoi_command, argc - 1, argv + 1, &options, error, sizeof error) != 0 ||
-        security_check(&options.security, options.cluster, error, sizeof error) != 0)
+        cluster_choose(&options, error, sizeof error) != 0)
         return args_usage_error(&hanoi_command, error);
     return hanoi_run(&options);
 }

@@ -21,6 +21,12 @@ int args_fail(char *error, size_t error_size, const char *format, ...)
     return -1;
 }
 
+const char *args_environment(const char *name)
+{
+    const char *value = getenv(name);
+    return value != NULL && *value != '\0' ? value : NULL;
+}
+
 int args_usage_error(const struct args_command *command, const char *error)
 {
     fprintf(stderr, "kho-bench: %s\nRun 'kho-bench help %s' for the options.\n", error,

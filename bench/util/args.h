@@ -46,6 +46,8 @@ struct args_command {
  * `options`. Returns 0, or -1 with a message in `error`. A failure may leave `options` changed. */
 int args_parse(const struct args_command *command, int count, char *const *words, void *options,
                char *error, size_t error_size);
+/* Returns the value of an environment variable, or NULL if it is unset or empty. */
+const char *args_environment(const char *name);
 /* Formats a message into `error` and returns -1. */
 int args_fail(char *error, size_t error_size, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

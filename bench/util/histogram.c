@@ -45,12 +45,23 @@ void histogram_add(struct histogram *h, uint64_t value, uint64_t times)
 
 void histogram_merge(struct histogram *h, const struct histogram *from)
 {
+    if (from->count == 0)
+        return;
     for (unsigned i = 0; i < HISTOGRAM_BUCKETS; i++)
         h->buckets[i] += from->buckets[i];
     h->count += from->count;
     h->sum += from->sum;
     if (from->max > h->max)
         h->max = from->max;
+}
+
+void histogram_difference(const struct histogram *after, const struct histogram *before,
+                          struct histogram *ret_gained)
+{
+    histogram_clear(ret_gained);
+    for (unsigned i = 0; i < HISTOGRAM_BUCKETS; i++)
+        if (after->buckets[i] > before->buckets[i])
+            histogram_add(ret_gained, bucket_end(i), after->buckets[i] - before->buckets[i]);
 }
 
 uint64_t histogram_percentile(const struct histogram *h, double percent)

@@ -18,6 +18,5 @@ bool mode_parse(const char *text, void *ret_mode)
 void mode_report(struct report *report, enum kho_mode mode)
 {
     json_object_set_new(report->root, "mode", json_string(mode_name(mode)));
-    printf("%-22s %14s\n", "mode", mode_name(mode));
-    fflush(stdout); /* A process that is forked later must not print the line again. */
+    report_line(report, "Mode", "%s", mode_name(mode));
 }

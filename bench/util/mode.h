@@ -19,8 +19,7 @@
 bool mode_parse(const char *text, void *ret_mode);
 /* Returns "cas" or "register". */
 const char *mode_name(enum kho_mode mode);
-/* Adds the member "mode" to the report, and prints the mode as the first line of the results. Call
- * it after report_reserve_stdout(). */
+/* Adds the member "mode" to the report, and the mode to its heading. */
 void mode_report(struct report *report, enum kho_mode mode);
 
 #endif

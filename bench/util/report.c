@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <math.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,6 +56,7 @@ void report_init(struct report *report, const char *bench)
 {
     report->root = json_object();
     report->rows = json_array();
+    report->sections = json_array();
     report->out = stdout;
     json_object_set_new(report->root, "bench", json_string(bench));
     json_object_set_new(report->root, "machine", machine_describe());
@@ -82,7 +84,54 @@ void report_fini(struct report *report)
         fclose(report->out);
     report->out = NULL;
     json_decref(report->root);
-    report->root = NULL;
+    json_decref(report->sections);
+    report->root = report->sections = NULL;
+}
+
+/* Prints the rest of a line, and returns it as a string. */
+__attribute__((format(printf, 1, 0))) static json_t *print_and_keep(const char *format,
+                                                                    va_list arguments)
+{
+    va_list copy;
+    va_copy(copy, arguments);
+    vprintf(format, copy);
+    va_end(copy);
+    putchar('\n');
+    fflush(stdout); /* A process that is forked later must not print the line again. */
+    return json_vsprintf(format, arguments);
+}
+
+void report_heading(struct report *report, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    json_array_append_new(report->sections, json_pack("{s:o?, s:[]}", "title",
+                                                      print_and_keep(format, arguments), "lines"));
+    va_end(arguments);
+}
+
+void report_line(struct report *report, const char *label, const char *format, ...)
+{
+    json_t *section = json_array_get(report->sections, json_array_size(report->sections) - 1);
+    va_list arguments;
+    va_start(arguments, format);
+    printf("  %-10s ", label);
+    json_array_append_new(json_object_get(section, "lines"),
+                          json_pack("[s, o?]", label, print_and_keep(format, arguments)));
+    va_end(arguments);
+}
+
+void report_cluster(struct report *report, const char *cluster, uint64_t local_nodes)
+{
+    const char *variable = getenv("KHO_CLUSTER");
+    if (cluster == NULL) {
+        report_line(report, "Cluster", "%llu new node%s on this machine",
+                    (unsigned long long)local_nodes, local_nodes == 1 ? "" : "s");
+        return;
+    }
+    report_line(report, "Cluster", "the RUNNING CLUSTER at %s", cluster);
+    if (variable != NULL && strcmp(variable, cluster) == 0)
+        report_line(report, "", "KHO_CLUSTER names it. To load new nodes instead, pass --local 3.");
 }
 
 static json_t *number(double value)
@@ -154,6 +203,12 @@ int report_write(struct report *report, bool ok, const char *path)
         return -1;
     }
     return 0;
+}
+
+double member_number(const json_t *object, const char *name)
+{
+    const json_t *member = json_object_get(object, name);
+    return json_is_number(member) ? json_number_value(member) : NAN;
 }
 
 char *format_thousands(char *to, double value)

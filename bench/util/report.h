@@ -11,12 +11,16 @@
 
 #include <jansson.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <stdio.h>
 
 struct report {
     json_t *root;
     json_t *rows; /* owned by `root` */
-    FILE *out;    /* the original standard output */
+    /* The text that was printed, as [{"title":, "lines": [[LABEL, TEXT]]}]. It is not in the JSON.
+     */
+    json_t *sections;
+    FILE *out; /* the original standard output */
 };
 
 void report_init(struct report *report, const char *bench);
@@ -24,6 +28,15 @@ void report_init(struct report *report, const char *bench);
  * report and redirects all other output to standard error. NULL is allowed. */
 void report_reserve_stdout(struct report *report, const char *path);
 void report_fini(struct report *report);
+/* Prints the title of a section. The first one says in words what the benchmark measures. */
+void report_heading(struct report *report, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Prints a line of the current section. An empty `label` continues the previous line. */
+void report_line(struct report *report, const char *label, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Prints the line that says what is loaded: the running `cluster` or, if that is NULL, new nodes.
+ */
+void report_cluster(struct report *report, const char *cluster, uint64_t local_nodes);
 void report_row(struct report *report, const char *name, double value, const char *unit);
 void report_row_baseline(struct report *report, const char *name, double value, const char *unit,
                          double baseline);
@@ -36,6 +49,8 @@ void report_print(const struct report *report);
  * message on stderr. */
 int report_write(struct report *report, bool ok, const char *path);
 
+/* Returns the value of a numeric member, or NAN if the object has none. NULL is allowed. */
+double member_number(const json_t *object, const char *name);
 /* Formats a number like 12,345,678 into `to`, which has at least 32 bytes. Returns `to`. */
 char *format_thousands(char *to, double value);
 

@@ -3,6 +3,7 @@ results and leaves nothing behind."""
 
 import json
 import os
+import re
 
 from harness import BIN, Cluster, check, done, path, run, say
 
@@ -19,7 +20,7 @@ MUST_BE_ZERO = ["errors", "missing", "wrong"]
 def load(*args):
     say("kho-bench " + " ".join(args))
     report = path("report.json")
-    run(BENCH, *args, *COMMON, "--json", report, within=120)
+    result = run(BENCH, *args, *COMMON, "--interval", "0.5", "--json", report, within=120)
     with open(report, encoding="utf-8") as file:
         root = json.load(file)
     check(root["ok"] is True, "the run succeeded: %s" % root)
@@ -32,6 +33,15 @@ def load(*args):
         check(rows.get(name) == 0, "%s is zero in %s" % (name, rows))
     check(rows["p50"] <= rows["p99"] <= rows["p999"] <= rows["max"],
           "the percentiles are in ascending order: %s" % rows)
+    times = [0] + [point["time"] for point in root["series"]]
+    records = sum(point["rate"] * (point["time"] - start)
+                  for point, start in zip(root["series"], times))
+    check(times[-1] == 1.5 and abs(records - rows["records"]) <= 0.01 * records,
+          "the time series covers the records of all clients: %s" % root)
+    text = result.out.decode()
+    check(text.startswith("Measuring ") and "3 new nodes" in text and "\nSummary\n" in text and
+          len(re.findall(r"^ +\d\.\d ", text, re.M)) == len(root["series"]),
+          "the text has a heading, a line per interval and a summary: %s" % result)
     return rows
 
 
@@ -98,13 +108,31 @@ rows = load("put", "--rate", "1e8", "--batch", "64", "--inflight", "4", "--fixed
 check(rows["delayed"] > 0 and rows["never_started"] > 0 and rows["p99"] > 100e3,
       "the latency of delayed calls includes their waiting time: %s" % rows)
 
+say("a search for a rate that cannot exist, and its page")
+result = run(BENCH, "get", "--records", "500", "--batch", "16", "--find-rate", "max<1us",
+             "--seconds", "0.3", "--warmup", "0", "--local", "1", "--html", path("page.html"),
+             "--json", "-", expect=1, within=120)
+check("NO RATE" in result.text and all(trial["failure"] for trial in result.json()["trials"]),
+      "every trial missed the target: %s" % result)
+with open(path("page.html"), encoding="utf-8") as file:
+    page = file.read()
+check("NO RATE" in page and "Latency of each trial" in page and "nan" not in page,
+      "the page has the summary and the chart of the trials: %s" % page)
+
 say("an existing cluster, with records from an earlier run")
 cluster = Cluster(None)
 seeds = ",".join("127.0.0.1:%d" % cluster.port(name) for name in cluster.names)
 EXISTING = ["--cluster", seeds, "--seconds", "0.3", "--warmup", "0", "--records", "1000"]
 run(BENCH, "get", *EXISTING, "--keep")
-result = run(BENCH, "get", *EXISTING, "--loaded", "--json", "-")
+os.environ["KHO_CLUSTER"] = seeds
+result = run(BENCH, "get", *EXISTING[2:], "--loaded", "--percent", "10", "--json", "-")
+del os.environ["KHO_CLUSTER"]
 check(result.json()["ok"] is True, "standard output contains only the report: %s" % result)
+rows = {row["name"]: row["value"] for row in result.json()["rows"]}
+check("RUNNING CLUSTER at " + seeds in result.text and rows["cpu.nodes"] > 0 and
+      rows["memory.rss"] > 0, "the nodes of KHO_CLUSTER report their usage: %s" % result)
+check(abs(rows["rate.intended"] / rows["capacity"] - 0.1) < 0.001,
+      "the rate is a tenth of the capacity: %s" % rows)
 result = run(BENCH, "get", *EXISTING, expect=1)
 check("'bench.load' already exists" in result.text,
       "the collection of another run is not reused: %s" % result)
@@ -120,5 +148,7 @@ check("but it holds 1000" in result.text, "missing records are reported: %s" % r
 say("usage errors")
 run(BENCH, "put", "--batch", "0", expect=2)
 run(BENCH, "put", "--conditional", expect=2)
+result = run(BENCH, "put", "--html", path("missing", "page.html"), expect=1)
+check("cannot write" in result.text and not result.out, "the run does not start: %s" % result)
 run(BENCH, "help", "get")
 done()

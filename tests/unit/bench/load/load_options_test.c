@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "bench/load/load_options.h"
@@ -74,6 +75,26 @@ static void running_cluster(void **state)
     assert_int_equal(parse(LOAD_GET, "--cluster 10.0.0.1:7700 --local 3"), -1);
 }
 
+/* KHO_CLUSTER applies unless an option names another cluster or needs local nodes. */
+static void environment(void **state)
+{
+    static const char *const local[] = {"--local 3",   "--shards 1", "--dir d",
+                                        "--memory 1G", "--secure",   "--encrypt"};
+    (void)state;
+    setenv("KHO_CLUSTER", "a:1", 1);
+    assert_int_equal(parse(LOAD_GET, "--loaded"), 0);
+    assert_string_equal(options.cluster, "a:1");
+    assert_int_equal(parse(LOAD_GET, "--cluster b:2"), 0);
+    assert_string_equal(options.cluster, "b:2");
+    for (size_t i = 0; i < sizeof local / sizeof local[0]; i++) {
+        assert_int_equal(parse(LOAD_GET, local[i]), 0);
+        assert_true(options.cluster == NULL && options.local == 3);
+    }
+    setenv("KHO_CLUSTER", "", 1);
+    assert_int_equal(parse(LOAD_GET, ""), 0);
+    assert_null(options.cluster);
+}
+
 /* Some defaults depend on the command and on other options. */
 static void dependent(void **state)
 {
@@ -95,6 +116,8 @@ static void dependent(void **state)
     assert_int_equal(parse(LOAD_PUT, "--rate 1e5 --fixed --batch 16"), 0);
     assert_true(options.rate == 1e5 && options.fixed_intervals);
     assert_int_equal(options.inflight, 4096);
+    assert_int_equal(parse(LOAD_PUT, "--find-rate p99<5ms --fixed --batch 16"), 0);
+    assert_true(options.inflight == 4096 && options.seconds == 2);
     assert_int_equal(parse(LOAD_GET, "--cluster a:1 --loaded"), 0);
     assert_true(options.loaded);
 }
@@ -133,6 +156,10 @@ static void refused(void **state)
         {LOAD_PUT, "--distribution zipfian", "--distribution"},
         {LOAD_APPEND, "--distribution sequential", "--distribution"},
         {LOAD_PUT, "--fixed", "--fixed"},
+        {LOAD_PUT, "--find-rate p99", "such as 'p99<5ms'"},
+        {LOAD_PUT, "--find-rate p99<5ms --rate 5", "only one"},
+        {LOAD_PUT, "--percent 70 --rate 5", "only one"},
+        {LOAD_PUT, "--html -", "--html"},
         {LOAD_GET, "--loaded", "--loaded"},
         {LOAD_GET, "--clients 65", "--clients"},
         {LOAD_GET, "--clients 8 --records 7", "--records"},
@@ -154,7 +181,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(defaults),        cmocka_unit_test(both_spellings),
         cmocka_unit_test(running_cluster), cmocka_unit_test(dependent),
-        cmocka_unit_test(refused),
+        cmocka_unit_test(refused),         cmocka_unit_test(environment),
     };
+    unsetenv("KHO_CLUSTER");
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,54 @@
+/* node_stats.c: sums the responses to one kho_status(). A node that does not respond adds nothing,
+ * and makes the reading incomplete. */
+#include "bench/cluster/node_stats.h"
+
+struct status_call {
+    struct connection *connection;
+    struct node_stats *stats;
+};
+
+static void node_add(struct node_stats *sum, const struct kho_node_status *node)
+{
+#define ADD(name) (sum->name += (double)connection_stat(node, #name))
+    ADD(records);
+    ADD(segment_bytes);
+    ADD(index_bytes);
+    ADD(memory_max);
+    ADD(disk_free);
+    ADD(resident_bytes);
+    ADD(cpu_us);
+    ADD(reads);
+    ADD(disk_reads);
+    ADD(compacted_segments);
+    ADD(compaction_read_bytes);
+#undef ADD
+    sum->responded++;
+}
+
+static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    struct status_call *call = arg;
+    size_t with_cpu = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (nodes[i].status != 0)
+            continue;
+        node_add(call->stats, &nodes[i]);
+        with_cpu += connection_stat(&nodes[i], "cpu_us") > 0;
+    }
+    call->stats->nodes = count;
+    call->stats->complete = count > 0 && with_cpu == count;
+    if (status == 0 && call->stats->responded == 0)
+        status = KHO_EUNAVAILABLE;
+    connection_done(client, status, call->connection);
+}
+
+int node_stats_read(struct connection *connection, uint32_t deadline_ms,
+                    struct node_stats *ret_stats)
+{
+    struct status_call call = {.connection = connection, .stats = ret_stats};
+    *ret_stats = (struct node_stats){.nodes = 0};
+    uv_update_time(&connection->loop);
+    return connection_wait(connection,
+                           kho_status(connection->client, deadline_ms, on_status, &call));
+}

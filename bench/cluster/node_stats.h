@@ -1,0 +1,31 @@
+/* node_stats.h: the statistics of a cluster's nodes that benchmarks use, summed over the nodes. */
+#ifndef KHO_BENCH_CLUSTER_NODE_STATS_H
+#define KHO_BENCH_CLUSTER_NODE_STATS_H
+
+#include "bench/cluster/connection.h"
+
+struct node_stats {
+    size_t nodes, responded;
+    /* Every node has responded, and is new enough to report its CPU time. Only two complete
+     * readings can be subtracted from each other. */
+    bool complete;
+    /* Each member is the sum of the statistic that has its name. */
+    double records, segment_bytes, index_bytes, memory_max, disk_free, resident_bytes;
+    double cpu_us, reads, disk_reads, compacted_segments, compaction_read_bytes;
+};
+
+/* Queries all nodes, and waits at most `deadline_ms` for them. Returns 0 if any has responded, or
+ * else an error code. `ret_stats` is set in both cases. */
+int node_stats_read(struct connection *connection, uint32_t deadline_ms,
+                    struct node_stats *ret_stats);
+
+/* Returns true if the counters of `after` continue those of `before`. A restart resets them. */
+static inline bool node_stats_continue(const struct node_stats *before,
+                                       const struct node_stats *after)
+{
+    return before->complete && after->complete && before->nodes == after->nodes &&
+           before->cpu_us <= after->cpu_us && before->reads <= after->reads &&
+           before->compaction_read_bytes <= after->compaction_read_bytes;
+}
+
+#endif

@@ -1,0 +1,276 @@
+/* load_text.c: the heading is worded from the options, and everything else from the JSON report, so
+ * the text and the JSON cannot disagree. A figure that the report lacks is left out. */
+#include "bench/load/load_text.h"
+
+#include <math.h>
+#include <stdio.h>
+
+#include <base/units.h>
+
+#include "bench/load/workload.h"
+#include "bench/util/mode.h"
+
+/* A formatted figure. It is returned by value, so that one printf() can take several. */
+struct text {
+    char s[64];
+};
+
+static struct text count(double value)
+{
+    struct text text;
+    format_thousands(text.s, value);
+    return text;
+}
+
+/* Formats at least three significant digits, or "-" for NAN. */
+static struct text figure(double value)
+{
+    struct text text = {"-"};
+    if (value >= 100)
+        return count(value);
+    if (!isnan(value))
+        snprintf(text.s, sizeof text.s, "%.*f", value >= 10 ? 1 : value >= 1 ? 2 : 3, value);
+    return text;
+}
+
+static struct text milliseconds(double us)
+{
+    return figure(us / 1e3);
+}
+
+static struct text duration(double seconds)
+{
+    struct text text;
+    bool minutes = seconds >= 60 && fmod(seconds, 60) == 0;
+    snprintf(text.s, sizeof text.s, "%g %s", minutes ? seconds / 60 : seconds,
+             minutes ? "min" : "s");
+    return text;
+}
+
+/* Formats "1 client" or "2 clients". */
+static struct text several(uint64_t number, const char *noun)
+{
+    struct text text;
+    snprintf(text.s, sizeof text.s, "%.31s %s%s", count((double)number).s, noun,
+             number == 1 ? "" : "s");
+    return text;
+}
+
+/* --- The heading ------------------------------------------------------------------------------ */
+
+static struct text operations(const struct load_options *o)
+{
+    struct text text = {"gets by key"};
+    if (o->command == LOAD_MIXED)
+        snprintf(text.s, sizeof text.s, "YCSB workload %c", o->mix->letter);
+    else if (o->command == LOAD_APPEND)
+        return (struct text){"durable appends under generated keys"};
+    else if (o->command == LOAD_PUT)
+        snprintf(text.s, sizeof text.s, "durable %sputs %s", o->conditional ? "conditional " : "",
+                 o->records > 0 ? "that overwrite keys" : "of new keys");
+    return text;
+}
+
+static void heading_mix(struct report *report, const struct ycsb_mix *mix)
+{
+    const struct {
+        unsigned percent;
+        const char *name;
+    } parts[] = {{mix->read, "reads"},
+                 {mix->scan, "scans"},
+                 {mix->update, "updates"},
+                 {mix->insert, "inserts"},
+                 {mix->modify, "read-modify-writes"}};
+    char text[160] = "";
+    for (size_t i = 0, at = 0; i < sizeof parts / sizeof parts[0]; i++)
+        if (parts[i].percent > 0)
+            at += (size_t)snprintf(text + at, sizeof text - at, "%s%u %% %s", at > 0 ? ", " : "",
+                                   parts[i].percent, parts[i].name);
+    report_line(report, "Mix", "%s", text);
+}
+
+static void heading_load(struct report *report, const struct load_options *o)
+{
+    const struct text clients = several(o->clients, "client"), batch = several(o->batch, "record");
+    if (o->target.name != NULL)
+        report_line(report, "Load", "scheduled calls of %s, from %s", batch.s, clients.s);
+    else if (o->percent > 0)
+        report_line(report, "Load", "%g %% of the capacity in calls of %s, from %s", o->percent,
+                    batch.s, clients.s);
+    else if (o->rate > 0)
+        report_line(report, "Load", "%s records/s in calls of %s, from %s", count(o->rate).s,
+                    batch.s, clients.s);
+    else
+        report_line(report, "Load", "%s of %s in flight, from %s%s", several(o->inflight, "call").s,
+                    batch.s, o->clients > 1 ? "each of " : "", clients.s);
+    if (o->connect > 0)
+        report_line(report, "Crowd", "bursts of %s", several(o->connect, "new client").s);
+}
+
+static void heading_records(struct report *report, const struct load_options *o)
+{
+    char min[UNITS_TEXT_SIZE], max[UNITS_TEXT_SIZE];
+    bool range = o->value_min < o->value_max;
+    report_line(report, "Values", "%s%s%s, %s", units_format_size(o->value_min, min),
+                range ? " to " : "", range ? units_format_size(o->value_max, max) : "",
+                o->incompressible ? "random bytes" : "compressible JSON");
+    if (o->records > 0)
+        report_line(report, "Keys", "%s, with a %s distribution", count((double)o->records).s,
+                    key_choice_names[o->distribution]);
+}
+
+void load_text_heading(struct report *report, const struct load_options *o)
+{
+    if (o->target.name != NULL)
+        report_heading(report, "Searching for the highest rate of %s with %s below %g ms",
+                       operations(o).s, o->target.name, o->target.limit_us / 1e3);
+    else
+        report_heading(report, "Measuring the rate and the latency of %s", operations(o).s);
+    report_cluster(report, o->cluster, o->local);
+    if (o->command == LOAD_MIXED)
+        heading_mix(report, o->mix);
+    heading_load(report, o);
+    heading_records(report, o);
+    report_line(report, "Length", "%s%s, after %s of warm-up", duration(o->seconds).s,
+                o->target.name != NULL ? " per trial" : "", duration(o->warmup).s);
+    mode_report(report, o->mode);
+    security_report(report, &o->security);
+    putchar('\n');
+}
+
+/* --- Progress --------------------------------------------------------------------------------- */
+
+#define POINT_FORMAT "%8s %11s %9s %9s %9s %7s %11s\n"
+#define TRIAL_FORMAT "%6s %11s %11s %9s  %s%s\n"
+
+void load_text_point_titles(void)
+{
+    printf(POINT_FORMAT, "time s", "records/s", "p50 ms", "p99 ms", "max ms", "errors",
+           "node cores");
+}
+
+void load_text_point(const json_t *point)
+{
+    struct text time;
+    snprintf(time.s, sizeof time.s, "%.1f", member_number(point, "time"));
+    printf(POINT_FORMAT, time.s, count(member_number(point, "rate")).s,
+           milliseconds(member_number(point, "p50")).s, milliseconds(member_number(point, "p99")).s,
+           milliseconds(member_number(point, "max")).s, count(member_number(point, "errors")).s,
+           figure(member_number(point, "nodes_cores")).s);
+}
+
+void load_text_trial_titles(const struct latency_target *target)
+{
+    struct text latency;
+    snprintf(latency.s, sizeof latency.s, "%s ms", target->name);
+    printf(TRIAL_FORMAT, "trial", "offered/s", "achieved/s", latency.s, "result", "");
+}
+
+void load_text_trial(size_t number, const json_t *trial)
+{
+    const char *failure = json_string_value(json_object_get(trial, "failure"));
+    printf(TRIAL_FORMAT, count((double)number).s, count(member_number(trial, "offered")).s,
+           count(member_number(trial, "rate")).s, milliseconds(member_number(trial, "latency")).s,
+           failure != NULL ? "missed: " : "met", failure != NULL ? failure : "");
+}
+
+/* --- The summary ------------------------------------------------------------------------------ */
+
+/* Returns the value of a row, or NAN if there is none. */
+static double row(const struct report *report, const char *name)
+{
+    return report_ratio_or_value(report, name);
+}
+
+static double operation_row(const struct report *report, size_t op, const char *name)
+{
+    char full[32];
+    snprintf(full, sizeof full, "%s.%s", work_op_names[op], name);
+    return row(report, full);
+}
+
+static void summary_search(struct report *r, const struct latency_target *target)
+{
+    if (row(r, "rate.found") > 0)
+        report_line(r, "Result", "%s records/s is the highest rate with %s below %g ms",
+                    count(row(r, "rate.found")).s, target->name, target->limit_us / 1e3);
+    else
+        report_line(r, "Result", "NO RATE keeps %s below %g ms, not even %s records/s",
+                    target->name, target->limit_us / 1e3, count(row(r, "rate.intended")).s);
+    report_line(r, "", "The figures below are from the last trial at that rate.");
+}
+
+static void summary_speed(struct report *r, const struct load_options *o)
+{
+    double median = row(r, "interval.p99.median"), worst = row(r, "interval.p99.worst");
+    report_line(r, "Rate", "%s records/s, %s MB/s", count(row(r, "rate")).s,
+                figure(row(r, "bandwidth")).s);
+    if (row(r, "capacity") > 0)
+        report_line(r, "Capacity", "%s records/s without a limit", count(row(r, "capacity")).s);
+    if (row(r, "never_started") > 0)
+        report_line(r, "Overload", "%s never started; %s records/s is too high",
+                    several((uint64_t)row(r, "never_started"), "call").s,
+                    count(row(r, "rate.intended")).s);
+    else if (row(r, "delayed") > 0)
+        report_line(r, "Overload", "calls had to wait because %s were already in flight",
+                    count((double)o->inflight).s);
+    report_line(r, "Latency", "p50 %s ms, p99 %s ms, p99.9 %s ms, max %s ms per call",
+                milliseconds(row(r, "p50")).s, milliseconds(row(r, "p99")).s,
+                milliseconds(row(r, "p999")).s, milliseconds(row(r, "max")).s);
+    for (size_t op = 0; op < OPS; op++)
+        if (operation_row(r, op, "rate") > 0)
+            report_line(r, "", "%s: %s records/s, p50 %s ms, p99 %s ms", work_op_names[op],
+                        count(operation_row(r, op, "rate")).s,
+                        milliseconds(operation_row(r, op, "p50")).s,
+                        milliseconds(operation_row(r, op, "p99")).s);
+    if (median > 0)
+        report_line(r, "Stability", "the worst p99 of %s is %s ms, %.1f times the median",
+                    duration(o->interval).s, milliseconds(worst).s, worst / median);
+    if (o->connect > 0)
+        report_line(r, "Crowd", "%s new clients/s were served, and %s failed",
+                    count(row(r, "connect.rate")).s, count(row(r, "connect.failed")).s);
+}
+
+static void summary_costs(struct report *r, const struct load_options *o)
+{
+    const struct text client = figure(row(r, "cpu.client"));
+    if (isnan(row(r, "cpu.nodes"))) {
+        report_line(r, "CPU", "%s µs per record in the clients; not every node reported its own",
+                    client.s);
+        return;
+    }
+    report_line(r, "CPU", "%s µs per record in all nodes%s, %s µs in the clients",
+                figure(row(r, "cpu.nodes")).s, o->cluster != NULL ? " (with other load)" : "",
+                client.s);
+    report_line(r, "Memory", "%s MB resident in all nodes", count(row(r, "memory.rss")).s);
+    if (row(r, "disk.per_record") > 0)
+        report_line(r, "Disk", "%s bytes per stored copy; compaction freed %s",
+                    count(row(r, "disk.per_record")).s,
+                    several((uint64_t)row(r, "compaction.segments"), "segment").s);
+    if (!isnan(row(r, "cache.misses")))
+        report_line(r, "Cache", "%.0f %% of the reads went to the disk", row(r, "cache.misses"));
+}
+
+static void summary_checks(struct report *r)
+{
+    if (row(r, "errors") + row(r, "missing") + row(r, "wrong") > 0)
+        report_line(r, "Checks", "FAILED: %s records failed, %s were missing and %s differed",
+                    count(row(r, "errors")).s, count(row(r, "missing")).s,
+                    count(row(r, "wrong")).s);
+    else if (row(r, "read_back") > 0)
+        report_line(r, "Checks", "no errors; the last %s writes were read back and compared",
+                    count(row(r, "read_back")).s);
+    else
+        report_line(r, "Checks", "no errors; every value that was read was compared");
+}
+
+void load_text_summary(struct report *report, const struct load_options *options)
+{
+    putchar('\n');
+    report_heading(report, "Summary");
+    if (!isnan(row(report, "rate.found")))
+        summary_search(report, &options->target);
+    summary_speed(report, options);
+    summary_costs(report, options);
+    summary_checks(report);
+}

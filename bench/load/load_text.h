@@ -1,0 +1,19 @@
+/* load_text.h: what a load benchmark prints for a person: the heading, a line per interval or per
+ * trial, and the summary. */
+#ifndef KHO_BENCH_LOAD_LOAD_TEXT_H
+#define KHO_BENCH_LOAD_LOAD_TEXT_H
+
+#include "bench/load/load_options.h"
+#include "bench/util/report.h"
+
+void load_text_heading(struct report *report, const struct load_options *options);
+/* Print the titles of the columns, and one point of the time series (timeline.h). */
+void load_text_point_titles(void);
+void load_text_point(const json_t *point);
+/* Print the titles of the columns, and one element of the report's "trials". */
+void load_text_trial_titles(const struct latency_target *target);
+void load_text_trial(size_t number, const json_t *trial);
+/* Summarises the rows of the report. */
+void load_text_summary(struct report *report, const struct load_options *options);
+
+#endif
