@@ -278,8 +278,10 @@ static void test_every_statistic(void **state)
         bool counts = strstr(kho_stat_description(names[i]), "since start") != NULL;
         const char *from_ms = counts ? "_seconds_total{node=\"\",zone=\"\"} 7000\n"
                                      : "_seconds{node=\"\",zone=\"\"} 7000\n";
+        const char *from_us = counts ? "_seconds_total{node=\"\",zone=\"\"} 7\n"
+                                     : "_seconds{node=\"\",zone=\"\"} 7\n";
         assert_contains(text, strcmp(unit, "_ms") == 0   ? from_ms
-                              : strcmp(unit, "_us") == 0 ? "_seconds{node=\"\",zone=\"\"} 7\n"
+                              : strcmp(unit, "_us") == 0 ? from_us
                                                          : "} 7000000\n");
         assert_int_equal(strstr(text, "_total counter\n") != NULL, counts);
         free(text);
