@@ -7,7 +7,8 @@ kho_sources(KHO_NODE_CORE server rpc audit store base)
 list(APPEND KHO_NODE_CORE ${CMAKE_CURRENT_SOURCE_DIR}/shard.c)
 
 add_library(kho_node_core STATIC ${KHO_NODE_CORE})
-target_link_libraries(kho_node_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
+target_link_libraries(kho_node_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::ZSTD
+  PkgConfig::XXHASH)
 
 add_library(kho_node_driver STATIC ${KHO_NODE_DRIVER})
 target_link_libraries(kho_node_driver PRIVATE kho_flags
@@ -20,8 +21,9 @@ if(KHO_NODE_WHOLE)
   add_library(kho_node_whole STATIC ${KHO_NODE_CORE} ${KHO_NODE_DRIVER})
   set_target_properties(kho_node_whole PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
   target_compile_options(kho_node_whole PRIVATE -fno-semantic-interposition)
-  target_link_libraries(kho_node_whole PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH
-    kho_security PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON Threads::Threads)
+  target_link_libraries(kho_node_whole PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::ZSTD
+    PkgConfig::XXHASH kho_security PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON
+    Threads::Threads)
 else()
   add_library(kho_node_whole ALIAS kho_node_driver)
 endif()

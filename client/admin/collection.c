@@ -25,7 +25,8 @@
 
 enum {
     SETTINGS_OF_CAS = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY,
-    SETTINGS_ALL = SETTINGS_OF_CAS | KHO_SET_QUOTA | KHO_SET_AUDIT | KHO_SET_HOLD
+    SETTINGS_ALL =
+        SETTINGS_OF_CAS | KHO_SET_QUOTA | KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION
 };
 
 struct collection {
@@ -184,11 +185,14 @@ static int collection_edit_set(struct client *client, struct map_update *change,
         collection->unaudited = wanted->settings.unaudited;
     if ((wanted->which & KHO_SET_HOLD) != 0)
         collection->held = wanted->settings.held;
+    if ((wanted->which & KHO_SET_COMPRESSION) != 0)
+        collection->zstd = wanted->settings.zstd;
     bool changed = collection->retention_s != before.retention_s ||
                    collection->keep_deletes_s != before.keep_deletes_s ||
                    collection->expiry != before.expiry ||
                    collection->quota_bytes != before.quota_bytes ||
-                   collection->unaudited != before.unaudited || collection->held != before.held;
+                   collection->unaudited != before.unaudited || collection->held != before.held ||
+                   collection->zstd != before.zstd;
     return changed ? 0 : -EALREADY;
 }
 
@@ -291,7 +295,7 @@ int client_collection_check(const struct kho_collection_info *settings)
     if (settings->separator < -1 || settings->separator > 255 ||
         settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->mode > KHO_MODE_CAS ||
         (unsigned)settings->expiry > 1 || (unsigned)settings->unaudited > 1 ||
-        (unsigned)settings->held > 1 || settings->reserved_32 != 0 ||
+        (unsigned)settings->held > 1 || (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
         !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
         return -EINVAL;
     return 0;
@@ -307,6 +311,7 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .quota_bytes = settings->quota_bytes,
         .unaudited = settings->unaudited != 0,
         .held = settings->held != 0,
+        .zstd = settings->compression == KHO_COMPRESSION_ZSTD,
         .retention_s = settings->retention_s,
         .keep_deletes_s = settings->keep_deletes_s,
         .expiry = (uint8_t)settings->expiry};

@@ -305,6 +305,7 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
                                   .quota_bytes = settings->quota_bytes,
                                   .unaudited = settings->unaudited,
                                   .held = settings->held,
+                                  .compression = (int)settings->compression,
                                   .deadline_ms = deadline_ms};
     return call(client, request, false, NULL);
 }

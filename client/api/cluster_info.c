@@ -37,7 +37,8 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .expiry = c.expiry,
             .quota_bytes = c.quota_bytes,
             .unaudited = c.unaudited,
-            .held = c.held};
+            .held = c.held,
+            .compression = c.zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
     }
     struct map_node authority;
     map_node(map, map->authority, &authority);

@@ -92,29 +92,33 @@ int map_draft_create(struct client *client, struct map_update *update,
     return rc;
 }
 
-/* Returns true if only nodes with KHO_FEATURE_PRIVACY can read the map. */
-static bool map_needs_privacy(const struct map *map)
+/* Returns the features that a node needs to read the map. */
+static uint32_t features_needed(const struct map *map)
 {
-    return (kho_load16(map->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
+    bool privacy = (kho_load16(map->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
+    return (map->has_cas ? KHO_FEATURE_CAS : 0) | (privacy ? KHO_FEATURE_PRIVACY : 0) |
+           (map->has_zstd ? KHO_FEATURE_ZSTD : 0);
 }
 
 bool map_draft_node_can_read(const struct client *client, const struct wire_hello_node *hello)
 {
-    uint32_t needed = (client->map.has_cas ? KHO_FEATURE_CAS : 0) |
-                      (map_needs_privacy(&client->map) ? KHO_FEATURE_PRIVACY : 0);
+    uint32_t needed = features_needed(&client->map);
     return (hello->features & needed) == needed;
 }
 
-/* If the draft is the first map that needs KHO_FEATURE_PRIVACY, checks that its nodes have that
- * feature. A node that is down cannot be checked, and must not prevent a legal hold or the
- * readmission of another node. If it is too old, it serves nothing until it is upgraded. */
+/* If the draft is the first map that needs KHO_FEATURE_PRIVACY or KHO_FEATURE_ZSTD, checks that its
+ * nodes have that feature. A node that is down cannot be checked, and must not prevent a legal hold
+ * or the readmission of another node. If it is too old, it serves nothing until it is upgraded. */
 static int draft_check_nodes(struct client *client, const struct map_parts *parts,
                              struct kho_now now)
 {
-    bool needed = parts->security.auditor_count + parts->security.lost_count > 0;
+    bool has_lists = parts->security.auditor_count + parts->security.lost_count > 0;
+    uint32_t needed = has_lists ? KHO_FEATURE_PRIVACY : 0;
     for (uint32_t i = 0; i < parts->collection_count; i++)
-        needed |= parts->collections[i].held;
-    if (!needed || map_needs_privacy(&client->map))
+        needed |= (parts->collections[i].held ? KHO_FEATURE_PRIVACY : 0) |
+                  (parts->collections[i].zstd ? KHO_FEATURE_ZSTD : 0);
+    needed &= ~features_needed(&client->map);
+    if (needed == 0)
         return 0;
     int status = 0;
     for (uint32_t i = 0; i < parts->node_count; i++) {
@@ -124,7 +128,7 @@ static int draft_check_nodes(struct client *client, const struct map_parts *part
         const struct session *session = routing_session(client, (uint32_t)index, 0, now);
         if (session == NULL)
             return -ENOMEM;
-        if (session->state == SESSION_UP && (session->hello.features & KHO_FEATURE_PRIVACY) == 0)
+        if (session->state == SESSION_UP && (session->hello.features & needed) != needed)
             return -EOPNOTSUPP;
         if (!session->hello_known && session->error == 0 &&
             !session_unavailable(client, session, now))

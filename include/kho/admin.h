@@ -523,7 +523,8 @@ enum kho_collection_setting {
     KHO_SET_EXPIRY = 4,       /* expiry */
     KHO_SET_QUOTA = 8,        /* quota_bytes */
     KHO_SET_AUDIT = 16,       /* unaudited */
-    KHO_SET_HOLD = 32         /* held */
+    KHO_SET_HOLD = 32,        /* held */
+    KHO_SET_COMPRESSION = 64  /* compression */
 };
 
 /* Changes settings of the collection settings->name. `which` combines the enum
@@ -532,7 +533,7 @@ enum kho_collection_setting {
  *
  * It can fail like kho_collection_rename. It ends with KHO_EMODE if it names the retention, the
  * expiry or keep_deletes_s of a collection whose mode is not cas, and with -EOPNOTSUPP if a node is
- * too old for a legal hold. */
+ * too old for a legal hold or for zstd. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

@@ -326,6 +326,13 @@ enum kho_mode {
     KHO_MODE_CAS = 2       /* every write takes a ballot (R8) */
 };
 
+/* How the nodes compress a collection's small records when they compact them in the background. New
+ * writes are always compressed with LZ4. */
+enum kho_compression {
+    KHO_COMPRESSION_LZ4 = 0, /* the fastest reads from disk */
+    KHO_COMPRESSION_ZSTD = 1 /* less disk space, for more CPU time (node/doc/sizing.md) */
+};
+
 struct kho_collection_info {
     const char *name;
     uint32_t id;
@@ -338,10 +345,11 @@ struct kho_collection_info {
     uint32_t retention_s;    /* records expire this long after they were written; 0 for never */
     uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
     int expiry;              /* 1 if items may set expires_s */
-    uint32_t reserved_32;
+    /* This and the following members apply in both modes. */
+    enum kho_compression compression;
     /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
      * uncompressed and once, however many replicas it has. Tombstones have a second allowance
-     * (client/doc/access.md). It applies in both modes; 0 means no quota. */
+     * (client/doc/access.md). 0 means no quota. */
     uint64_t quota_bytes;
     /* 1 if accesses to the records are left out of the audit log. Only a secured cluster has that
      * log. */

@@ -60,7 +60,7 @@ enum kho_operation {
      * early. */
     KHO_OP_CONNECT = 9,
     /* kho_collection_create_with: `collection`, `separator`, `replicas`, `mode`, `expiry`,
-     * `retention_s`, `keep_deletes_s`, `quota_bytes`, `unaudited` and `held`. */
+     * `retention_s`, `keep_deletes_s`, `quota_bytes`, `unaudited`, `held` and `compression`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -101,13 +101,14 @@ struct kho_request {
     const char *separator;                     /* points to the separator byte; NULL for none */
     const struct kho_feed_cursor *feed_cursor; /* NULL is the start */
     int mode;                                  /* enum kho_mode */
-    int expiry; /* this and the next five are as in struct kho_collection_info */
+    int expiry; /* this and the next six are as in struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
     int unaudited;
     int held;
-    uint64_t reserved[1]; /* must be zero */
+    int compression;
+    uint32_t reserved_32; /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

@@ -20,6 +20,7 @@
  *                        7 if the map is signed, because an older node would enforce nothing
  *                        8 with flags bit 6, because an older node would ignore legal holds and
  *                          could not find the lists of auditors and lost data directories
+ *                        9 with flags bit 7, because an older program would drop that setting
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -42,6 +43,7 @@
  *                        bit 5: the map is signed
  *                        bit 6: a collection is under a legal hold, or the map lists an auditor or
  *                          a lost data directory
+ *                        bit 7: a collection is compressed with zstd
  *    72   4 feature_level  1
  *    76   4 length       of the whole map
  *    80   8 changed_ms   the wall time of this change. It never decreases in a signed map
@@ -89,7 +91,8 @@
  *    92   1 expiry       1 if records may have an expiry time of their own, else 0
  *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0
  *    94   1 held         1 if it is under a legal hold (R14), else 0
- *    95   1 reserved
+ *    95   1 zstd         with flags bit 7: 1 if compaction compresses its records with zstd, and 0
+ *                        if with LZ4. Otherwise it is reserved
  *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
  *   104  24 agency       the owner, NUL-padded, may be empty
  *
@@ -120,7 +123,7 @@
 #include <proto/version.h>
 
 #define KHO_MAP_MAGIC            0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT           8u
+#define KHO_MAP_FORMAT           9u
 #define KHO_MAP_FLAG_REBALANCING 1u
 #define KHO_MAP_FLAG_ETCD        2u
 #define KHO_MAP_FLAG_WATERMARK   4u
@@ -128,6 +131,7 @@
 #define KHO_MAP_FLAG_CAS         16u
 #define KHO_MAP_FLAG_SIGNED      32u
 #define KHO_MAP_FLAG_PRIVACY     64u /* has a legal hold, an auditor or a lost data directory */
+#define KHO_MAP_FLAG_ZSTD        128u
 #define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER           128u
 #define KHO_MAP_NODE             192u
@@ -172,7 +176,7 @@ struct map_collection {
     uint64_t since;
     char agency[25];
     uint64_t quota_bytes;
-    bool unaudited, held;
+    bool unaudited, held, zstd;
     /* These are 0 unless the mode is cas. */
     uint32_t retention_s, keep_deletes_s, loss_epoch;
     uint8_t expiry;
@@ -194,7 +198,8 @@ struct map {
     uint64_t change_id;
     uint64_t watermark;
     uint32_t term;
-    bool has_cas; /* some collection has the mode cas */
+    bool has_cas;  /* some collection has the mode cas */
+    bool has_zstd; /* some collection is compressed with zstd */
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
     uint32_t previous_count;
@@ -341,6 +346,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0;
     ret->held = p[94] != 0;
+    ret->zstd = m->has_zstd && p[95] != 0;
     bool cas = ret->mode == MAP_MODE_CAS;
     ret->retention_s = cas ? kho_load32(p + 80) : 0;
     ret->keep_deletes_s = cas ? kho_load32(p + 84) : 0;
@@ -374,6 +380,12 @@ static inline int map_collection_by_name(const struct map *m, const char *name)
             return (int)i;
     }
     return -1;
+}
+/* Returns true if the map has a collection with this id, and it is compressed with zstd. */
+static inline bool map_collection_is_zstd(const struct map *m, uint32_t id)
+{
+    int index = m->has_zstd ? map_collection_by_id(m, id) : -1;
+    return index >= 0 && m->collections[(size_t)index * KHO_MAP_COLLECTION + 95] != 0;
 }
 /* Returns the key scheme of the collection with this id. If the map lacks it, the scheme is that of
  * a collection without a separator. */
@@ -484,7 +496,8 @@ static inline bool map_allows_cas(const struct map *m, uint32_t replicas)
 static inline int map_check_collections(const struct map *m)
 {
     uint32_t id_before = 0;
-    bool has_cas = false, privacy = m->security.auditor_count + m->security.lost_count > 0;
+    bool has_cas = false, has_zstd = false;
+    bool privacy = m->security.auditor_count + m->security.lost_count > 0;
     for (uint32_t i = 0; i < m->collection_count; i++) {
         struct map_collection c;
         map_collection(m, i, &c);
@@ -496,11 +509,13 @@ static inline int map_check_collections(const struct map *m)
             (!map_allows_cas(m, c.replicas) || c.expiry > 1 || c.loss_epoch > m->epoch))
             return KHO_EMAP;
         has_cas |= c.mode == MAP_MODE_CAS;
+        has_zstd |= c.zstd;
         privacy |= c.held;
         id_before = c.id;
     }
     bool privacy_flag = (kho_load16(m->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
-    return has_cas == m->has_cas && privacy == privacy_flag ? 0 : KHO_EMAP;
+    return has_cas == m->has_cas && has_zstd == m->has_zstd && privacy == privacy_flag ? 0
+                                                                                       : KHO_EMAP;
 }
 static inline int map_check_previous(const struct map *m)
 {
@@ -530,6 +545,8 @@ static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, u
 }
 static inline uint16_t map_least_reader(uint16_t flags)
 {
+    if ((flags & KHO_MAP_FLAG_ZSTD) != 0)
+        return 9;
     if ((flags & KHO_MAP_FLAG_PRIVACY) != 0)
         return 8;
     if ((flags & KHO_MAP_FLAG_SIGNED) != 0)
@@ -594,6 +611,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .watermark = kho_load64(bytes + 116),
         .term = kho_load32(bytes + 124),
         .has_cas = (kho_load16(bytes + 70) & KHO_MAP_FLAG_CAS) != 0,
+        .has_zstd = (kho_load16(bytes + 70) & KHO_MAP_FLAG_ZSTD) != 0,
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
     bool long_hosts = (kho_load16(bytes + 70) & KHO_MAP_FLAG_LONG_HOSTS) != 0;
@@ -608,7 +626,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
         (kho_load16(bytes + 70) &
-         ~(KHO_MAP_FLAG_CAS | KHO_MAP_FLAG_SIGNED | KHO_MAP_FLAG_PRIVACY)) !=
+         ~(KHO_MAP_FLAG_CAS | KHO_MAP_FLAG_SIGNED | KHO_MAP_FLAG_PRIVACY | KHO_MAP_FLAG_ZSTD)) !=
             map_flags(m.previous_count, m.etcd_since, m.watermark, long_hosts) ||
         m.watermark > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
@@ -693,6 +711,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     for (uint32_t i = 0; i < parts->collection_count; i++) {
         flags |= parts->collections[i].mode == MAP_MODE_CAS ? KHO_MAP_FLAG_CAS : 0;
         flags |= parts->collections[i].held ? KHO_MAP_FLAG_PRIVACY : 0;
+        flags |= parts->collections[i].zstd ? KHO_MAP_FLAG_ZSTD : 0;
     }
     if (parts->security.auditor_count + parts->security.lost_count > 0)
         flags |= KHO_MAP_FLAG_PRIVACY;
@@ -752,6 +771,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store64(p + 72, c->since);
         p[93] = c->unaudited;
         p[94] = c->held;
+        p[95] = c->zstd;
         kho_store64(p + 96, c->quota_bytes);
         map_put_text(p + 104, c->agency, 24);
         if (c->mode != MAP_MODE_CAS)

@@ -404,10 +404,11 @@
 #define KHO_FEATURE_CAS        1024u /* reads map format 6, and serves cas collections */
 #define KHO_FEATURE_SECURITY   2048u /* reads map format 7, and serves PRINCIPALS */
 #define KHO_FEATURE_PRIVACY    4096u /* reads map format 8, and serves AUDIT and ERASE */
+#define KHO_FEATURE_ZSTD       8192u /* reads map format 9 */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
      KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK |     \
-     KHO_FEATURE_CAS | KHO_FEATURE_SECURITY | KHO_FEATURE_PRIVACY)
+     KHO_FEATURE_CAS | KHO_FEATURE_SECURITY | KHO_FEATURE_PRIVACY | KHO_FEATURE_ZSTD)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -578,7 +579,8 @@ enum wire_marker_kind {
     X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
     X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")                   \
     X(cpu_us, "CPU time of the node's process since start, including io_uring's workers")          \
-    X(resident_bytes, "resident memory of the node's process")
+    X(resident_bytes, "resident memory of the node's process")                                     \
+    X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

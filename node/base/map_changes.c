@@ -113,6 +113,9 @@ static void collections_compare(struct changes *changes)
             continue;
         }
         map_collection(changes->before, (uint32_t)index, &old);
+        if (old.zstd != collection.zstd)
+            add(changes, "compression of '%s' set to %s", collection.name,
+                collection.zstd ? "zstd" : "lz4");
         if (strcmp(old.name, collection.name) != 0)
             add(changes, "collection '%s' renamed to '%s'", old.name, collection.name);
         if (old.retention_s != collection.retention_s || old.expiry != collection.expiry ||

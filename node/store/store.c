@@ -66,7 +66,10 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
     state_atomic_file_init(shared, &store->manifest_file, FILE_MANIFEST, STORE_FILE_MANIFEST);
-    int error = footer_builder_init(&shared->pending_footer, env, options->footer_entries);
+    shared->zstd = zstd_decoder_create(env);
+    int error = shared->zstd != NULL ? 0 : -ENOMEM;
+    if (error == 0)
+        error = footer_builder_init(&shared->pending_footer, env, options->footer_entries);
     if (error == 0)
         error = recovery_init(&store->recovery, shared);
     if (error == 0)
@@ -120,6 +123,7 @@ void store_destroy(struct store *store)
     index_destroy(shared->index);
     state_map_release(shared, &shared->map);
     footer_builder_fini(&shared->pending_footer);
+    zstd_decoder_destroy(shared->zstd, env);
     manifest_fini(&shared->manifest);
     env_release(env, store->close_ops, store->close_count * sizeof *store->close_ops);
     env_wipe(store, sizeof *store);
@@ -319,6 +323,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
                     "%u damaged ranges were found in the log; run 'kho repair' to restore their "
                     "records from the other replicas",
                     store->recovery.replay.new_losses);
+        state_handle_compression(shared, &shared->map);
         state_handle_new_partitions(shared, &shared->map);
         state_handle_readmission(shared, &shared->map, now, &error);
         if (error == 0)

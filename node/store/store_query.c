@@ -3,6 +3,7 @@
  *
  * A partition that may have lost versions has a damage marker and responds "unknown" (R2). If only
  * values were lost, or the shard is only suspect (R3), it responds from the index. */
+#include "node/store/maintenance/victim.h"
 #include "node/store/read/block_fetch.h"
 #include "node/store/store_internal.h"
 
@@ -283,13 +284,14 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_epoch] += shared->epoch;
     stats[STAT_recovery_ms] += store->recovery_ms;
     uint64_t dead, sealed;
-    compaction_dead_bytes(&store->compaction, &dead, &sealed);
+    victim_dead_bytes(shared, &dead, &sealed);
     stats[STAT_sealed_bytes] += sealed;
     stats[STAT_dead_bytes] += dead;
     stats[STAT_compacted_segments] += store->compaction.segments;
     stats[STAT_compaction_read_bytes] += store->compaction.bytes_in;
     stats[STAT_compaction_copied_bytes] += store->compaction.bytes_out;
-    stats[STAT_unclustered_bytes] += compaction_unclustered_bytes(&store->compaction);
+    stats[STAT_unclustered_bytes] += victim_unclustered_bytes(shared);
+    stats[STAT_loose_bytes] += victim_loose_bytes(shared);
     stats[STAT_zeroed_bytes] += store->prealloc.zeroed_bytes;
     stats[STAT_recycled_segments] += store->prealloc.recycled_segments;
     stats[STAT_footer_bytes] += store->log.footer_bytes_written;

@@ -41,7 +41,7 @@ endforeach()
 target_link_libraries(kho-failures PRIVATE kho_flags kho_static_failing kho_node_driver_failing
   kho_node_core_failing kho_client_core_failing kho_security
   kho_cli_formats_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING PkgConfig::INIH
-  PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
+  PkgConfig::LZ4 PkgConfig::ZSTD PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
 
 # The stride limits the run time; the default, --stride 1, tries every N. failure.sites makes every
 # allocation site fail. It runs in the release build, where processes start faster.

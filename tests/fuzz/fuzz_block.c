@@ -1,7 +1,8 @@
-/* fuzz_block.c: checks that any block body unpacks to records or to an error, and that a compressed
- * value gives the same result whole and chunk by chunk.
+/* fuzz_block.c: checks that any block body unpacks to records or to an error, that zstd restores
+ * any raw body, and that a compressed value gives the same result whole and chunk by chunk.
  *
  * Input: the raw length (4 bytes), the codec (1 byte), then the stored body. */
+#include "tests/fuzz/lib/codecs.h"
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/value_codec.h>
@@ -57,6 +58,19 @@ static void records(const struct block_header *header, const uint8_t *raw)
     KHO_ASSERT(count <= header->raw_len / (KHO_RECORD_HEADER + 1));
 }
 
+/* Asserts that zstd restores a raw body exactly, even if its records or their hashes are invalid.
+ */
+static void check_zstd(struct block_header header, const uint8_t *raw)
+{
+    static uint8_t packed[BLOCK_RAW_MAX], back[BLOCK_RAW_MAX];
+    if (header.raw_len > BLOCK_RAW_MAX)
+        return;
+    header.stored_len =
+        block_pack(fuzz_zstd()->encoder, raw, header.raw_len, packed, &header.codec);
+    KHO_ASSERT(block_unpack(fuzz_zstd()->decoder, &header, packed, back) == 0);
+    KHO_ASSERT(memcmp(back, raw, header.raw_len) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     uint8_t encoded[BLOCK_HEADER];
@@ -81,8 +95,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     uint8_t *body = fuzz_copy(bytes + FIXED, header.stored_len), *raw = malloc(header.raw_len);
     KHO_ASSERT(raw != NULL);
     KHO_ASSERT(block_body_matches(&header, body));
-    if (block_unpack(&header, body, raw) == 0)
+    if (block_unpack(fuzz_zstd()->decoder, &header, body, raw) == 0) {
         records(&header, raw);
+        check_zstd(header, raw);
+    }
     free(raw);
     free(body);
     return 0;
@@ -92,8 +108,10 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     static uint8_t raw[BLOCK_RAW_MAX], value[3000], packed[3000];
     uint32_t raw_len = 0;
-    if (n > 3 || max < sizeof raw + FIXED)
+    if (n > 5 || max < sizeof raw + FIXED)
         return 0;
+    struct zstd_encoder *zstd = n > 3 ? fuzz_zstd()->encoder : NULL;
+    n %= 4;
     for (uint32_t i = 0; i < sizeof value; i++)
         value[i] = (uint8_t)(i / 64 % 3 + 'a');
     for (uint32_t i = 0; i < (n < 2 ? 8 : 1); i++) {
@@ -119,7 +137,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         raw_len += (uint32_t)record_encode(&record, raw + raw_len);
     }
     uint8_t codec;
-    uint32_t stored = block_pack(raw, raw_len, to + FIXED, &codec);
+    uint32_t stored = block_pack(zstd, raw, raw_len, to + FIXED, &codec);
     kho_store32(to, raw_len);
     to[4] = codec;
     return FIXED + stored;

@@ -1,6 +1,7 @@
 /* fuzz_commit.c: decodes commits and blocks as a corrupt disk could return them. Each input is
  * tried unchanged, and with the header checksums recomputed so that the code after those checks is
  * reached. */
+#include "tests/fuzz/lib/codecs.h"
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <base/hash.h>
@@ -25,7 +26,7 @@ static void walk_records(const uint8_t *body, const struct block_header *block)
     uint32_t at = 0;
     if (raw == NULL)
         return;
-    if (block_unpack(block, body, raw) == 0)
+    if (block_unpack(fuzz_zstd()->decoder, block, body, raw) == 0)
         while (block_next(raw, block->raw_len, &at, &record) > 0)
             g_sink += record.key[record.key_len - 1];
     free(raw);
@@ -94,7 +95,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                                  .raw_len = raw_len,
                                  .records = records};
     uint8_t *body = to + COMMIT_HEADER + BLOCK_HEADER;
-    block.stored_len = block_pack(raw, raw_len, body, &block.codec);
+    block.stored_len = block_pack(NULL, raw, raw_len, body, &block.codec);
     block.body_hash = hash128(body, block.stored_len);
     block_header_encode(&block, &g_identity, to + COMMIT_HEADER);
     struct commit_header header = {

@@ -9,6 +9,7 @@ function(mutation_library name core)
 endfunction()
 
 mutation_library(kho_mutation_node kho_node_core)
+target_link_libraries(kho_mutation_node PUBLIC PkgConfig::ZSTD)
 mutation_library(kho_mutation_client kho_client_core)
 mutation_library(kho_mutation_sim kho_sim_lib)
 target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_client)

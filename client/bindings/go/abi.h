@@ -31,6 +31,8 @@ enum {
     ABI_MODE_DEFAULT = 0,
     ABI_MODE_REGISTER = 1,
     ABI_MODE_CAS = 2,
+    ABI_COMPRESSION_LZ4 = 0,
+    ABI_COMPRESSION_ZSTD = 1,
     ABI_FEED_FROM_START = 0,
     ABI_FEED_FROM_NOW = 1,
 
@@ -131,7 +133,7 @@ struct abi_collection_info {
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     int expiry;
-    uint32_t reserved_32;
+    int compression;
     uint64_t quota_bytes;
     int unaudited;
     int held;
@@ -172,7 +174,8 @@ struct abi_request {
     uint64_t quota_bytes;
     int unaudited;
     int held;
-    uint64_t reserved[1];
+    int compression;
+    uint32_t reserved_32;
 };
 
 struct abi_completion {

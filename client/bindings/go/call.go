@@ -143,6 +143,7 @@ func (c *call) complete(from *C.struct_abi_completion) {
 				QuotaBytes:  uint64(info.quota_bytes),
 				Unaudited:   info.unaudited != 0,
 				Held:        info.held != 0,
+				Compression: Compression(info.compression),
 			}
 			if info.separator >= 0 {
 				collection.Separator = string([]byte{byte(info.separator)})

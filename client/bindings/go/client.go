@@ -125,6 +125,15 @@ func (c *Client) Flush(ctx context.Context) error {
 	return c.do(ctx, &call{op: opFlush})
 }
 
+// Compression says how the nodes compress a collection's small records in the background.
+type Compression int32
+
+// The values are those of enum kho_compression.
+const (
+	CompressionLZ4  Compression = iota // the default, with the fastest reads from disk
+	CompressionZstd                    // less disk space, for more CPU time
+)
+
 // A Collection is a named set of records.
 type Collection struct {
 	Name string // 1 to 64 of a-z 0-9 . _ -
@@ -141,6 +150,8 @@ type Collection struct {
 	// Held is a legal hold: new keys can be added, but replacing or deleting a record fails with
 	// [ErrHeld], and no record expires.
 	Held bool
+	// Compression can be changed later with 'kho collection set'.
+	Compression Compression
 
 	// These need ModeCAS. The periods are rounded up to seconds.
 	Expiry      bool          // whether an Item may set Expires

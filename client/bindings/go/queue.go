@@ -385,6 +385,7 @@ func setSettings(request *C.struct_shim_request, from *Collection) {
 	request.retention_s = C.uint32_t((from.Retention + time.Second - 1) / time.Second)
 	request.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
 	request.quota_bytes = C.uint64_t(from.QuotaBytes)
+	request.compression = C.int(from.Compression)
 	if from.Expiry {
 		request.expiry = 1
 	}

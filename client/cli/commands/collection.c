@@ -32,6 +32,9 @@ static bool majority_responded(struct kho *client)
 
 static const char *const mode_names[] = {[KHO_MODE_REGISTER] = "register", [KHO_MODE_CAS] = "cas"};
 
+static const char *const compression_names[] = {
+    [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd"};
+
 /* Each of the parsers returns false after printing an error. */
 static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
 {
@@ -45,6 +48,21 @@ static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
         return false;
     }
     return true;
+}
+
+static bool parse_compression(const struct args *args, enum kho_compression *ret_compression)
+{
+    const char *text = args_text(args, "compression");
+    if (text == NULL)
+        return true;
+    for (enum kho_compression c = KHO_COMPRESSION_LZ4; c <= KHO_COMPRESSION_ZSTD; c++) {
+        if (strcmp(text, compression_names[c]) == 0) {
+            *ret_compression = c;
+            return true;
+        }
+    }
+    report_message("--compression takes 'lz4' or 'zstd', not '%s'", text);
+    return false;
 }
 
 /* Stores 1 if the option has the value `set_by`, and 0 if it has the other one or is absent. */
@@ -67,12 +85,14 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
     const char *retention = args_text(args, "retention");
     if (!parse_switch(args, "expiry", "on", &settings->expiry) ||
         !parse_switch(args, "audit", "off", &settings->unaudited) ||
-        !parse_switch(args, "hold", "on", &settings->held))
+        !parse_switch(args, "hold", "on", &settings->held) ||
+        !parse_compression(args, &settings->compression))
         return false;
     *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
                  (args_flag(args, "expiry") ? KHO_SET_EXPIRY : 0) |
                  (args_flag(args, "audit") ? KHO_SET_AUDIT : 0) |
                  (args_flag(args, "hold") ? KHO_SET_HOLD : 0) |
+                 (args_flag(args, "compression") ? KHO_SET_COMPRESSION : 0) |
                  (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0) |
                  (args_flag(args, "quota") ? KHO_SET_QUOTA : 0);
     bool keeps_records = retention != NULL && strcmp(retention, "off") == 0;
@@ -118,7 +138,14 @@ static bool map_has_mode(struct kho *client, const char *name, enum kho_mode mod
     return false;
 }
 
-#define HOLD_UNSUPPORTED "a node runs a release that lacks legal holds; upgrade all nodes"
+/* Returns the explanation of -EOPNOTSUPP for settings with zstd or a legal hold. A node that lacks
+ * legal holds also lacks zstd. */
+static const char *unsupported_text(const struct kho_collection_info *settings)
+{
+    return settings->compression == KHO_COMPRESSION_ZSTD
+               ? "a node runs a release that lacks zstd; upgrade all nodes"
+               : "a node runs a release that lacks legal holds; upgrade all nodes";
+}
 
 static void report_create_error(int rc, const struct kho_collection_info *settings, bool has_cas)
 {
@@ -127,8 +154,8 @@ static void report_create_error(int rc, const struct kho_collection_info *settin
         report_error(
             rc, "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
             name, settings->replicas);
-    else if (rc == -EOPNOTSUPP && settings->held)
-        report_error(rc, "%s: " HOLD_UNSUPPORTED, name);
+    else if (rc == -EOPNOTSUPP && (settings->held || settings->compression == KHO_COMPRESSION_ZSTD))
+        report_error(rc, "%s: %s", name, unsupported_text(settings));
     else if (rc == -EOPNOTSUPP)
         report_error(rc,
                      "%s: a node runs a release that lacks the mode cas; upgrade all nodes, or add "
@@ -200,8 +227,8 @@ static int set_run(const struct args *args)
     if (which != KHO_SET_AUDIT && refuse_reserved_collection(settings.name))
         return EXIT_USAGE;
     if (which == 0) {
-        report_message("nothing to set; give --quota, --audit, --hold, --retention, --expiry or "
-                       "--keep-deletes");
+        report_message("nothing to set; give --quota, --audit, --hold, --compression, --retention, "
+                       "--expiry or --keep-deletes");
         return EXIT_USAGE;
     }
     struct connection *connection = connection_open_admin(args, &code);
@@ -218,7 +245,7 @@ static int set_run(const struct args *args)
     connection_close(connection);
     if (rc != 0)
         return report_error(rc, "%s: %s", settings.name,
-                            rc == -EOPNOTSUPP ? HOLD_UNSUPPORTED : cli_strerror(rc));
+                            rc == -EOPNOTSUPP ? unsupported_text(&settings) : cli_strerror(rc));
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return EXIT_OK;
@@ -446,6 +473,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
                                                : json_integer((json_int_t)info->quota_bytes));
     json_object_set_new(json, "audit", json_boolean(!info->unaudited));
     json_object_set_new(json, "hold", json_boolean(info->held));
+    json_object_set_new(json, "compression", json_string(compression_names[info->compression]));
     return json;
 }
 
@@ -461,10 +489,10 @@ static void table_add_settings(struct table *table, const struct kho_collection_
     table_add(table, !cas ? "-" : period_text(keep_deletes_s(info), &text));
 }
 
-/* The last three columns appear only if some collection differs from the default. Without them, the
+/* The last four columns appear only if some collection differs from the default. Without them, the
  * table fits into 80 characters. */
 struct optional_columns {
-    bool quota, audit, hold;
+    bool quota, audit, hold, compression;
 };
 
 static struct optional_columns collection_table_init(struct table *table,
@@ -480,6 +508,7 @@ static struct optional_columns collection_table_init(struct table *table,
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited && !collection_is_reserved(one->name);
         shown.hold |= one->held != 0;
+        shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
     }
     if (shown.quota)
         titles[count++] = ">QUOTA";
@@ -487,6 +516,8 @@ static struct optional_columns collection_table_init(struct table *table,
         titles[count++] = "AUDIT";
     if (shown.hold)
         titles[count++] = "HOLD";
+    if (shown.compression)
+        titles[count++] = "COMPRESSION";
     table_init(table, titles, count);
     return shown;
 }
@@ -509,6 +540,8 @@ static void table_add_collection(struct table *table, const struct kho_collectio
         table_add(table, info->unaudited ? "off" : "on");
     if (shown.hold)
         table_add(table, info->held ? "on" : "off");
+    if (shown.compression)
+        table_add(table, compression_names[info->compression]);
 }
 
 static void print_collections(const struct kho_cluster_info *info, bool json)
@@ -568,6 +601,9 @@ static const struct option_spec create_options[] = {
     {"hold", "on|off",
      "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
      "expires, and the collection cannot be dropped."},
+    {"compression", "lz4|zstd",
+     "How small records are compressed in the background (default: lz4). With zstd they take less "
+     "disk space, and reading them from the disk takes more CPU time."},
     {"if-missing", NULL, "Succeed if the collection already exists."},
     {NULL, NULL, NULL},
 };
@@ -600,6 +636,9 @@ static const struct option_spec set_options[] = {
     {"hold", "on|off",
      "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
      "expires, and the collection cannot be dropped."},
+    {"compression", "lz4|zstd",
+     "How small records are compressed in the background (default: lz4). With zstd they take less "
+     "disk space, and reading them from the disk takes more CPU time."},
     {"retention", "TIME",
      "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
     {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
@@ -616,8 +655,11 @@ const struct command command_collection_set = {
     .details = "Settings that are not given keep their values; 'kho collection ls' shows them. "
                "--retention, --expiry and --keep-deletes need the mode cas. A "
                "retention also applies to the records that already exist. The repair daemon "
-               "deletes expired records once per hour. A year has 365.25 days.",
+               "deletes expired records once per hour. A year has 365.25 days.\n\n"
+               "After a change of --compression, each node rewrites its small records once, while "
+               "its load is low. Older releases cannot use a cluster with zstd.",
     .examples = "kho collection set permits --retention 5y\n"
+                "kho collection set permits --compression zstd\n"
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"
                 "kho collection set notes --quota 20G\n"
                 "kho collection set permits --hold on",

@@ -105,7 +105,7 @@ static int check_fields(const uint8_t *from, const struct block_header *h)
         return KHO_EMALFORMED;
     if (h->raw_len > BLOCK_RAW_MAX && (h->records > 1 || h->codec != KHO_CODEC_NONE))
         return KHO_EMALFORMED;
-    if (h->codec > KHO_CODEC_LZ4 || (h->codec == KHO_CODEC_NONE && h->stored_len != h->raw_len))
+    if (h->codec > BLOCK_CODEC_ZSTD || (h->codec == KHO_CODEC_NONE && h->stored_len != h->raw_len))
         return KHO_EMALFORMED;
     if (h->offset % BLOCK_ALIGN != 0 || !reserved_fields_zero(from, h->encrypted))
         return KHO_EMALFORMED;
@@ -160,14 +160,17 @@ static bool worth_compressing(const uint8_t *raw, uint32_t raw_len)
     return compressed_bytes <= raw_len - raw_len / 5;
 }
 
-uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *ret_codec)
+uint32_t block_pack(struct zstd_encoder *zstd, const uint8_t *raw, uint32_t raw_len, uint8_t *to,
+                    uint8_t *ret_codec)
 {
     KHO_ASSERT(raw_len > KHO_RECORD_HEADER);
     if (raw_len <= BLOCK_RAW_MAX && worth_compressing(raw, raw_len)) {
         /* A saving of less than an eighth is not worth decompressing on every read. */
-        uint32_t n = compress_block(raw, raw_len, to, raw_len - raw_len / 8);
+        uint32_t capacity = raw_len - raw_len / 8;
+        uint32_t n = zstd != NULL ? zstd_encode(zstd, raw, raw_len, to, capacity)
+                                  : compress_block(raw, raw_len, to, capacity);
         if (n > 0) {
-            *ret_codec = KHO_CODEC_LZ4;
+            *ret_codec = zstd != NULL ? BLOCK_CODEC_ZSTD : KHO_CODEC_LZ4;
             return n;
         }
     }
@@ -191,12 +194,15 @@ bool block_open(const struct block_header *header, const struct identity *identi
     return unit_decrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
 }
 
-int block_unpack(const struct block_header *header, const uint8_t *body, uint8_t *to)
+int block_unpack(struct zstd_decoder *zstd, const struct block_header *header, const uint8_t *body,
+                 uint8_t *to)
 {
     if (header->codec == KHO_CODEC_NONE) {
         memcpy(to, body, header->raw_len);
         return 0;
     }
+    if (header->codec == BLOCK_CODEC_ZSTD)
+        return zstd_decode(zstd, body, header->stored_len, to, header->raw_len);
     int n = LZ4_decompress_safe((const char *)body, (char *)to, (int)header->stored_len,
                                 (int)header->raw_len);
     return n >= 0 && (uint32_t)n == header->raw_len ? 0 : KHO_EMALFORMED;

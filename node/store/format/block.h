@@ -2,10 +2,10 @@
  *
  * A block is a header of 192 bytes and a body, at an offset that is a multiple of 64. The body is a
  * sequence of records in the encoding of proto/record.h, without padding. It holds either small
- * records (at most 16 KiB raw), which are compressed together with LZ4 if that saves space, or one
- * larger record, which is stored as it is. "Raw" means before block compression: a value that its
- * writer compressed stays compressed in the raw body. Encryption follows compression, and does not
- * change the length.
+ * records (at most 16 KiB raw), which are compressed together with LZ4 or zstd if that saves space,
+ * or one larger record, which is stored as it is. "Raw" means before block compression: a value
+ * that its writer compressed stays compressed in the raw body. Encryption follows compression, and
+ * does not change the length.
  *
  * Header (192 bytes)
  *    off len field
@@ -20,10 +20,11 @@
  *     56   8 segment      id
  *     64   8 offset       of this header in the segment
  *     72   4 raw_len      of the uncompressed body, 49 to BLOCK_BODY_MAX; at most 16 KiB if
- *                         records > 1 or the codec is LZ4
+ *                         records > 1 or the codec is not none
  *     76   4 stored_len   of the body as stored; raw_len if the codec is none, else less
  *     80   4 records      at least 1, at most one per 49 bytes of raw_len
- *     84   1 codec        0 none, 1 LZ4 (block format)
+ *     84   1 codec        0 none, 1 LZ4 (block format), 2 zstd (block_zstd.h). The manifest keeps
+ *                         older readers away from a directory that may have the last of these
  *     85   1 flags        reserved, 0
  *     86   2 reserved, 0
  *     88   8 reserved, 0
@@ -42,6 +43,7 @@
 #include <base/base.h>
 #include <proto/record.h>
 
+#include "node/store/format/block_zstd.h"
 #include "node/store/format/encryption.h"
 
 enum {
@@ -49,7 +51,8 @@ enum {
     BLOCK_ALIGN = 64,
     BLOCK_RAW_MAX = KHO_BLOCK_RAW_MAX, /* raw size limit of a packed block */
     BLOCK_BODY_MAX = KHO_RECORD_MAX,
-    BLOCK_FORMAT = 1
+    BLOCK_FORMAT = 1,
+    BLOCK_CODEC_ZSTD = KHO_CODEC_LZ4 + 1 /* only for blocks on disk, and never on the wire */
 };
 #define BLOCK_MAGIC 0x426F686Bu /* "khoB" */
 
@@ -101,13 +104,17 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
 
 /* Packs `raw_len` bytes of records into `to`, which has space for `raw_len` bytes, and returns the
  * stored length. The records are compressed if that saves at least an eighth, unless they exceed
- * BLOCK_RAW_MAX or consist mostly of values that their writer has already compressed. */
-uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *ret_codec);
+ * BLOCK_RAW_MAX or consist mostly of values that their writer has already compressed. The codec is
+ * LZ4 if `zstd` is NULL. */
+uint32_t block_pack(struct zstd_encoder *zstd, const uint8_t *raw, uint32_t raw_len, uint8_t *to,
+                    uint8_t *ret_codec);
 /* Returns true if the block at `block` is intact; its body can then be used. An encrypted body is
  * decrypted in place, so a block can be opened only once, and is destroyed if it is not intact. */
 bool block_open(const struct block_header *header, const struct identity *identity, uint8_t *block);
-/* Unpacks the body of an opened block into `to` (raw_len bytes). Returns 0 or KHO_EMALFORMED. */
-int block_unpack(const struct block_header *header, const uint8_t *body, uint8_t *to);
+/* Unpacks the body of an opened block into `to` (raw_len bytes). Returns 0, KHO_EMALFORMED or
+ * KHO_ECHECKSUM. */
+int block_unpack(struct zstd_decoder *zstd, const struct block_header *header, const uint8_t *body,
+                 uint8_t *to);
 /* Compares a body as it is on disk with its hash. This does not check an encrypted body's tag. */
 bool block_body_matches(const struct block_header *header, const uint8_t *body);
 /* Like record_decode(), for a record read from disk: it also passes the version counter through

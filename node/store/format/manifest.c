@@ -21,7 +21,7 @@ enum {
     AT_PROTECTED_FROM = 184,
     AT_REWRITE_BELOW = 192,
     AT_ERASURE = 200,
-    AT_CHECKPOINT_SUM = 40
+    AT_ENCRYPTED = 248
 };
 
 static uint32_t bitmap_bytes(uint32_t partitions)
@@ -480,6 +480,8 @@ static uint32_t count_watermarks(const struct manifest *manifest)
 /* Returns the oldest format that can hold the manifest. */
 static uint16_t format_needed(const struct manifest *m)
 {
+    if (m->has_zstd)
+        return MANIFEST_FORMAT_ZSTD;
     if (manifest_encrypts(m))
         return MANIFEST_FORMAT_ENCRYPTED;
     if (m->rewrite_below != 0 || m->erasure.generation != 0)
@@ -492,9 +494,9 @@ static size_t header_bytes(uint16_t format)
     return format >= 5 ? MANIFEST_HEADER_5 : MANIFEST_HEADER;
 }
 
-static uint64_t envelope_bytes(uint16_t format, uint32_t segments)
+static uint64_t envelope_bytes(const struct manifest *m)
 {
-    return format == MANIFEST_FORMAT_ENCRYPTED ? manifest_keys_length(segments) : 0;
+    return manifest_encrypts(m) ? manifest_keys_length(m->listed) : 0;
 }
 
 /* Returns the part of the file that the envelope at `envelope` authenticates. */
@@ -506,7 +508,7 @@ static struct crypto_bytes authenticated_part(const uint8_t *file, const uint8_t
 size_t manifest_length(const struct manifest *manifest)
 {
     uint16_t format = format_needed(manifest);
-    return header_bytes(format) + envelope_bytes(format, manifest->listed) +
+    return header_bytes(format) + envelope_bytes(manifest) +
            (size_t)manifest->listed * MANIFEST_SEGMENT +
            (size_t)manifest->markers.count * marker_bytes(manifest->partitions) +
            (size_t)manifest->damages.count * MANIFEST_DAMAGE +
@@ -542,6 +544,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         kho_store64(p + 8, s->size);
         kho_store32(p + 16, s->alignment);
         p[20] = s->sealed;
+        p[22] = (uint8_t)(kho_min(s->loose_bytes, s->size) * 100 / s->size);
         if (s->sealed) {
             p[21] = copied_percent(s);
             kho_store64(p + 24, s->end);
@@ -646,41 +649,14 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + AT_PROTECTED_FROM, m->protected_from);
     if (format >= 5)
         encode_erasure(m, to);
+    if (format >= MANIFEST_FORMAT_ZSTD)
+        to[AT_ENCRYPTED] = manifest_encrypts(m);
     uint8_t *end = encode_lists(m, to + header_bytes(format));
-    KHO_ASSERT((size_t)(end - to) + envelope_bytes(format, m->listed) == length);
+    KHO_ASSERT((size_t)(end - to) + envelope_bytes(m) == length);
     if (manifest_encrypts(m))
         manifest_keys_encode(m, authenticated_part(to, end), end);
     struct kho_id checksum = manifest_checksum(to, length);
     memcpy(to + 16, checksum.bytes, 16);
-}
-
-size_t manifest_checkpoint_offset(const struct manifest *manifest)
-{
-    return kho_round_up(manifest_length(manifest), MANIFEST_CHECKPOINT);
-}
-
-void manifest_checkpoint_encode(const struct manifest *m, uint8_t *to)
-{
-    memset(to, 0, MANIFEST_CHECKPOINT);
-    kho_store32(to, CHECKPOINT_MAGIC);
-    kho_store32(to + 4, m->identity.shard);
-    memcpy(to + 8, m->identity.incarnation.bytes, 16);
-    kho_store64(to + 24, m->checkpoint.durable);
-    kho_store64(to + 32, m->checkpoint.footers);
-    kho_store64(to + AT_CHECKPOINT_SUM, XXH3_64bits(to, AT_CHECKPOINT_SUM));
-}
-
-/* Returns false if the bytes are not a checkpoint of this shard. */
-static bool decode_checkpoint(struct manifest *m, const uint8_t *from)
-{
-    struct checkpoint checkpoint = {kho_load64(from + 24), kho_load64(from + 32)};
-    if (kho_load32(from) != CHECKPOINT_MAGIC || kho_load32(from + 4) != m->identity.shard ||
-        memcmp(from + 8, m->identity.incarnation.bytes, 16) != 0 ||
-        kho_load64(from + AT_CHECKPOINT_SUM) != XXH3_64bits(from, AT_CHECKPOINT_SUM) ||
-        checkpoint.durable > MONOTONIC_MAX || checkpoint.footers > checkpoint.durable)
-        return false;
-    m->checkpoint = checkpoint;
-    return true;
 }
 
 static bool footer_valid(const struct segment *s)
@@ -711,6 +687,7 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .file = -1,
         };
         s.copied_bytes = (s.stored * kho_min((*p)[21], 100) + 99) / 100;
+        s.loose_bytes = (s.size * kho_min((*p)[22], 100) + 99) / 100;
         memcpy(s.last_checksum.bytes, *p + 48, 16);
         if (s.id <= previous_id || s.id >= manifest->next_segment || (*p)[20] > 1 ||
             s.stored > UINT32_MAX || s.size > SEGMENT_BYTES_MAX || s.size < SEGMENT_UNIT ||
@@ -810,11 +787,15 @@ static int file_check(const uint8_t *from, size_t available)
     struct kho_id checksum = manifest_checksum(from, length);
     if (memcmp(checksum.bytes, from + 16, 16) != 0)
         return KHO_ECHECKSUM;
-    if (kho_load16(from + 6) > MANIFEST_FORMAT)
+    uint16_t format = kho_load16(from + 6);
+    if (format > MANIFEST_FORMAT)
         return KHO_EVERSION;
-    uint64_t envelope = envelope_bytes(kho_load16(from + 6), kho_load32(from + 116));
-    if (envelope == 0)
+    if (length < header_bytes(format))
+        return KHO_EMALFORMED;
+    if (format < MANIFEST_FORMAT_ENCRYPTED ||
+        (format >= MANIFEST_FORMAT_ZSTD && from[AT_ENCRYPTED] == 0))
         return 0;
+    uint64_t envelope = manifest_keys_length(kho_load32(from + 116));
     return MANIFEST_HEADER_5 + envelope <= length ? (int)(length - envelope) : KHO_EMALFORMED;
 }
 
@@ -845,6 +826,7 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
     m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
+    m->has_zstd = kho_load16(from + 6) >= MANIFEST_FORMAT_ZSTD;
     memcpy(m->secret.bytes, from + AT_SECRET, 16);
     m->protected_from = kho_load64(from + AT_PROTECTED_FROM);
     size_t header = header_bytes(kho_load16(from + 6));
@@ -886,7 +868,7 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     if (kho_load16(from + 4) >= 2 || envelope > 0) {
         size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
         m->checkpoint_damaged =
-            at + MANIFEST_CHECKPOINT > available || !decode_checkpoint(m, from + at);
+            at + MANIFEST_CHECKPOINT > available || !manifest_checkpoint_decode(m, from + at);
         m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
     }
     return (m->protected_from == 0) == kho_id_is_zero(&m->secret) ? 0 : KHO_EMALFORMED;

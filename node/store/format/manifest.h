@@ -3,19 +3,20 @@
  * file that is replaced atomically (atomic_file.h).
  *
  * The file "manifest" consists of a header; lists of segments, damage markers, damaged ranges,
- * watermarks and reclaimed segments; in format 6, an envelope with the keys of the segments
- * (manifest_keys.h); zeros up to a multiple of 4,096; the checkpoint; and zeros up to the disk's
- * alignment.
+ * watermarks and reclaimed segments; if the shard is encrypted, an envelope with the keys of the
+ * segments (manifest_keys.h); zeros up to a multiple of 4,096; the checkpoint; and zeros up to the
+ * disk's alignment.
  *
  * Header (192 bytes, or 256 from format 5 on)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       6 if the shard is encrypted, else 5 if `rewrite_below` or `erasures` is
- *                         set, else 4 if there is a secret, else 3 if there is a promise mark,
- *                         else 2; format 1 has no checkpoint
+ *      4   2 format       7 if a map has ever had a collection with zstd, else 6 if the shard is
+ *                         encrypted, else 5 if `rewrite_below` or `erasures` is set, else 4 if
+ *                         there is a secret, else 3 if there is a promise mark, else 2; format 1
+ *                         has no checkpoint
  *      6   2 least_reader the format if that is at least 3, else 1. An older reader would forget
- *                         the promises and the erasures, and would take records with a lineage, or
- *                         protected segments, for corruption
+ *                         the promises and the erasures, and would take records with a lineage,
+ *                         protected segments or zstd blocks for corruption
  *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
  *                         seeded with the XXH3-64 of the first 16 bytes
@@ -41,7 +42,7 @@
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8). It is 0
  *                         until a map has a cas collection, and never again afterwards
  *    168  16 secret       random; zero until the shard has run with a certificate, and then never
- *                         changed. In format 6 it is in the envelope instead
+ *                         changed. If there is an envelope, it is there instead
  *    184   8 protected_from  the id of the first protected segment, at most `next_segment`; 0 if
  *                         there is no secret
  *    192   8 rewrite_below  all segments below this id are being replaced, or have been
@@ -54,7 +55,8 @@
  *    232   8 running_ms   wall time of the first boundary that this rewrite covers; 0 once it has
  *                         ended
  *    240   8 waiting_ms   wall time of the first boundary that it does not cover, or 0
- *    248   8 reserved
+ *    248   1 encrypted    in format 7: 1 if there is an envelope, else 0. Otherwise it is reserved
+ *    249   7 reserved
  *
  * The headers in a protected segment hold the secret in place of the incarnation. Readers search
  * for headers after damage, and a stream starts at an offset that the client chooses. They then
@@ -71,7 +73,9 @@
  *     16   4 alignment
  *     20   1 sealed       1 if nothing more will be written; the next fields are then valid
  *     21   1 copied       percentage of `stored` that compaction wrote; 0 to 100
- *     22   2 reserved
+ *     22   1 loose        percentage of `size` that is loose (usage.h); 0 to 100. It is also valid
+ *                         if the segment is not sealed, but may then be too low
+ *     23   1 reserved
  *     24   8 end          offset at which the commits end
  *     32   8 last         the last sequence that this segment accounts for, including commits
  *                         lost or dropped at its end, and reclaimed segments between it and the
@@ -140,8 +144,9 @@ struct shard_env;
 enum {
     MANIFEST_HEADER = 192,
     MANIFEST_HEADER_5 = 256, /* from format 5 on */
-    MANIFEST_FORMAT = 6,
+    MANIFEST_FORMAT = 7,
     MANIFEST_FORMAT_ENCRYPTED = 6,
+    MANIFEST_FORMAT_ZSTD = 7,
     MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
@@ -178,6 +183,7 @@ struct segment {
         footer_bytes;
     uint64_t stored, logical_bytes; /* totals of everything written to it (usage.h) */
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
+    uint64_t loose_bytes;  /* what packing its records again is expected to save (usage.h) */
     uint64_t checked_ms;
     struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
@@ -199,6 +205,8 @@ struct segment {
     bool purge_unchecked;
     /* The segment holds an older version of a key whose tombstone is old enough to purge. */
     bool has_shadowed;
+    /* Compaction wants to pack its records, so the log must leave it although it is not full. */
+    bool seal_early;
     uint8_t state;         /* enum segment_state */
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
     int32_t file;
@@ -287,6 +295,7 @@ struct manifest {
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
+    bool has_zstd; /* the log may have zstd blocks; this is never reset */
     struct kho_id secret;
     uint64_t protected_from;
     uint64_t encrypted_from; /* 0 if the shard is not encrypted (manifest_keys.h) */
@@ -371,6 +380,8 @@ void manifest_encode(const struct manifest *manifest, uint8_t *to);
 size_t manifest_checkpoint_offset(const struct manifest *manifest);
 /* Writes MANIFEST_CHECKPOINT bytes. */
 void manifest_checkpoint_encode(const struct manifest *manifest, uint8_t *to);
+/* Returns false if the MANIFEST_CHECKPOINT bytes are not a checkpoint of this shard. */
+bool manifest_checkpoint_decode(struct manifest *manifest, const uint8_t *from);
 /* Decodes a file into a freshly initialised manifest. Returns 0, KHO_EMALFORMED, KHO_ECHECKSUM,
  * KHO_EVERSION, KHO_EWRONGKEY (`key_id` is then set) or -ENOMEM; call manifest_fini() in any case.
  * The caller must check the identity and shard count. A damaged or missing checkpoint is not an

@@ -186,7 +186,7 @@ static void close_open_block(struct log *log)
         return;
     KHO_ASSERT(c->used + block_span(log->raw_used) <= c->buffer_bytes);
     uint32_t stored =
-        block_pack(log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEADER, &codec);
+        block_pack(NULL, log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEADER, &codec);
     block_add(log, log->raw_collection, log->raw_used, stored, log->raw_records, codec);
     log->raw_used = 0;
     log->raw_records = 0;
@@ -323,8 +323,8 @@ bool log_accepts_copies(const struct log *log)
            queue_empty(&log->ready);
 }
 
-int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t raw_len,
-             const struct log_copy *copies, uint32_t count, struct kho_now now,
+int log_copy(struct log *log, struct zstd_encoder *zstd, uint32_t collection, const uint8_t *raw,
+             uint32_t raw_len, const struct log_copy *copies, uint32_t count, struct kho_now now,
              uint64_t *ret_sequence)
 {
     uint8_t codec;
@@ -337,7 +337,7 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
     if (commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(raw_len)) != 0)
         return KHO_EFULL;
     close_open_block(log);
-    uint32_t stored = block_pack(raw, raw_len, c->buffer + c->used + BLOCK_HEADER, &codec);
+    uint32_t stored = block_pack(zstd, raw, raw_len, c->buffer + c->used + BLOCK_HEADER, &codec);
     for (uint32_t i = 0; i < count; i++) {
         const struct log_copy *copy = &copies[i];
         c->entries[c->entry_count++] = (struct pending_record){.collection = collection,
@@ -352,6 +352,8 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
         c->logical_bytes += usage_logical_size(copy->value_bytes);
     }
     block_add(log, collection, raw_len, stored, count, codec);
+    c->blocks[c->block_count - 1].copy = true;
+    c->blocks[c->block_count - 1].zstd = zstd != NULL;
     c->copied_bytes += (uint32_t)block_span(stored);
     *ret_sequence = c->sequence;
     return 0;
@@ -451,6 +453,22 @@ static bool must_leave_current(const struct log *log)
            (log_rewrite_waits(log) && log->position > segment_start(current->alignment));
 }
 
+/* Returns the loose bytes (usage.h) of a commit whose length is known. */
+static uint32_t commit_loose_bytes(const struct log *log, const struct commit *c)
+{
+    const struct map *map = &log->shared->map;
+    uint32_t loose = 0, client_bodies = 0;
+    for (uint32_t i = 0; i < c->block_count; i++) {
+        const struct commit_block *b = &c->blocks[i];
+        bool wants_zstd =
+            b->collection == 0 ? map->has_zstd : map_collection_is_zstd(map, b->collection);
+        if (b->raw_len <= BLOCK_RAW_MAX && b->zstd != wants_zstd)
+            loose += b->stored_len / 4;
+        client_bodies += b->copy ? 0 : b->stored_len;
+    }
+    return client_bodies > 0 ? loose + c->length - c->copied_bytes - client_bodies : loose;
+}
+
 /* Chooses the segment and offset of a commit, and first writes a footer if one is required. Returns
  * false if no segment has space, or if that footer cannot be written yet. */
 static bool choose_location(struct log *log, struct commit *c)
@@ -481,6 +499,7 @@ static bool choose_location(struct log *log, struct commit *c)
     segment->stored += c->used - COMMIT_HEADER;
     segment->logical_bytes += c->logical_bytes;
     segment->copied_bytes += c->copied_bytes;
+    segment->loose_bytes += commit_loose_bytes(log, c);
     segment->last_sequence = c->sequence;
     return true;
 }

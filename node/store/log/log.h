@@ -55,6 +55,8 @@ struct commit_block {
     uint32_t offset; /* of the block's header within the commit */
     uint32_t collection, raw_len, stored_len, records;
     uint8_t codec;
+    bool copy;          /* compaction wrote it */
+    bool zstd;          /* it was packed for zstd, even if it did not compress */
     struct kho_id hash; /* of the body; unused if the shard encrypts */
 };
 
@@ -165,9 +167,9 @@ bool log_accepts_copies(const struct log *log);
  * their records in `raw_len` bytes: either small records or one large record. Copies have the
  * highest priority for disk space (R4): if no further segment can be created, the last one is
  * reserved for them. Returns the same codes as log_check_capacity(), or KHO_EFULL if there is
- * currently no memory for a large record. */
-int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t raw_len,
-             const struct log_copy *copies, uint32_t count, struct kho_now now,
+ * currently no memory for a large record. `zstd` is passed to block_pack(). */
+int log_copy(struct log *log, struct zstd_encoder *zstd, uint32_t collection, const uint8_t *raw,
+             uint32_t raw_len, const struct log_copy *copies, uint32_t count, struct kho_now now,
              uint64_t *ret_sequence);
 /* Closes the filling commit, so that later records go into a new one, for example when the epoch
  * changes. */
@@ -178,12 +180,15 @@ void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
 /* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
  * abandoned do not count. */
 bool log_idle(const struct log *log);
-/* Returns true if a rewrite waits for the log to leave its current segment (rewrite.h). */
+/* Returns true if the log must leave its current segment, so that it can be rewritten (rewrite.h)
+ * or packed. */
 static inline bool log_rewrite_waits(const struct log *log)
 {
     const struct manifest *manifest = &log->shared->manifest;
-    return log->current != LOG_NO_SEGMENT &&
-           manifest_must_rewrite(manifest, manifest_segment(manifest, log->current));
+    if (log->current == LOG_NO_SEGMENT)
+        return false;
+    const struct segment *current = manifest_segment(manifest, log->current);
+    return manifest_must_rewrite(manifest, current) || current->seal_early;
 }
 /* Returns true if the log is idle and needs an empty commit: either records were written since the
  * last one, or the log should move on to the next segment so that the current one can be

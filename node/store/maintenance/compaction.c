@@ -1,12 +1,12 @@
-/* compaction.c: chooses a segment, copies its live records and has it reclaimed (see compaction.h).
+/* compaction.c: copies the live records of a segment, and has it reclaimed (see compaction.h).
  *
  * Copying can be interrupted at any record by a lack of commit slots, memory or disk space. It
  * later resumes at the same record. */
 #include "node/store/maintenance/compaction.h"
 
+#include "node/store/maintenance/victim.h"
 #include "node/store/read/liveness.h"
 #include "node/store/state/damage.h"
-#include "node/store/state/usage.h"
 
 enum phase { PHASE_IDLE, PHASE_COPY, PHASE_FLUSH, PHASE_WAIT_DURABLE, PHASE_FINISH };
 
@@ -15,22 +15,24 @@ static const uint64_t RETRY_NS = 10000000ull;
 static const uint64_t BURST_NS = 10000000ull;
 static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
 static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a victim is postponed */
+/* A loose segment is sealed early once clients have been idle this long. The interval bounds the
+ * cost, which is a new segment and a second copy of the records that were packed already. */
+static const uint64_t SEAL_IDLE_NS = 30000000000ull;
+static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
 enum {
-    LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
-    URGENT_PERCENT = 15,         /* urgent at this many percentage points above the threshold */
-    BUSY_RECORDS_PER_S = 5000,   /* above this client load, reclustering pauses */
-    IDLE_RECORDS_PER_S = 100,    /* below this client load, compaction runs at the full rate */
-    RECLUSTER_SLOWDOWN = 4,      /* divides the recluster rate while clients are active */
-    SLOWED_FACTOR = 16,          /* the slowed rate is at least compact_rate divided by this */
-    DEADLINE_FACTOR = 4,         /* an erasure's deadline multiplies compact_rate by at most this */
+    BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
+    IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
+    RECLUSTER_SLOWDOWN = 4,    /* divides the recluster rate while clients are active */
+    SLOWED_FACTOR = 16,        /* the slowed rate is at least compact_rate divided by this */
+    DEADLINE_FACTOR = 4,       /* an erasure's deadline multiplies compact_rate by at most this */
     /* While slowed, the rate is this multiple of the rate that would free space just as fast as
      * clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
-    SMALL_RECORD_BYTES =
-        2048, /* a segment whose mean stored record size is below this is reclustered */
-    FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */
+    /* zstd takes ten times as long as LZ4, so a step packs only this many blocks with it. */
+    ZSTD_BLOCKS_IDLE = 7,
+    ZSTD_BLOCKS_ACTIVE = 2
 };
 
 #define OUT_COPIES_BYTES (COMPACT_COPIES_PER_BLOCK * sizeof(struct log_copy))
@@ -50,6 +52,8 @@ static void memory_release(struct compaction *compaction)
 {
     env_release(compaction->shared->env, compaction->memory, MEMORY_BYTES);
     compaction->memory = NULL;
+    zstd_encoder_destroy(compaction->zstd, compaction->shared->env);
+    compaction->zstd = NULL;
     recluster_fini(&compaction->recluster);
 }
 
@@ -81,205 +85,20 @@ static bool memory_allocate(struct compaction *compaction)
     return true;
 }
 
+/* Returns the zstd encoder, or NULL if there is no memory for it. */
+static struct zstd_encoder *encoder_get(struct compaction *compaction)
+{
+    if (compaction->zstd == NULL)
+        compaction->zstd = zstd_encoder_create(compaction->shared->env);
+    return compaction->zstd;
+}
+
 uint64_t compaction_memory(void)
 {
     return MEMORY_BYTES + READ_WINDOW_BYTES;
 }
 
 /* --- Choosing a victim ------------------------------------------------------------------------ */
-
-void compaction_dead_bytes(const struct compaction *compaction, uint64_t *ret_dead,
-                           uint64_t *ret_total)
-{
-    const struct manifest *manifest = &compaction->shared->manifest;
-    const struct segment *s;
-    *ret_dead = *ret_total = 0;
-    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(manifest, i);
-        if (!s->sealed)
-            continue;
-        *ret_dead += usage_dead_bytes(s);
-        *ret_total += s->size;
-    }
-}
-
-static bool mostly_written_by_compaction(const struct segment *s)
-{
-    return s->copied_bytes >= s->stored / 2;
-}
-
-/* Returns the size from which the gain of compacting a segment is computed, normally the file size.
- * If compaction filled the segment, the unused space at its end does not count: the next commit did
- * not fit there, and a rewrite would leave a similar gap. */
-static uint64_t shrinkable_bytes(const struct segment *s)
-{
-    bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
-    return mostly_written_by_compaction(s) && filled ? s->end : s->size;
-}
-
-/* Returns the bytes that compacting a segment would free. If compaction wrote most of the segment,
- * most of its dead bytes may be footers. Those are not counted, because new copies would need
- * footers too. If they were counted, small records would be rewritten endlessly, and on a nearly
- * full disk all records would be. */
-static uint64_t reclaimable_bytes(const struct segment *s)
-{
-    if (!mostly_written_by_compaction(s))
-        return usage_dead_bytes(s);
-    uint64_t rewritten_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
-    return shrinkable_bytes(s) - kho_min(rewritten_bytes, shrinkable_bytes(s));
-}
-
-/* Returns true if a segment must be kept although the index does not point to its records. Data
- * that was unreadable at startup may be intact, for example after a brief disk outage or an
- * unfinished file copy, and may be the only copy. The segment is therefore kept until repair has
- * cleared the damage markers, unless disk space is low. */
-static bool held_for_repair(const struct store_state *shared, const struct segment *segment)
-{
-    return segment->partly_unread && shared->manifest.unknown_markers > 0 &&
-           !state_disk_low(shared);
-}
-
-/* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
- * damage is read first, because the affected blocks may be intact after all. */
-static bool certainly_empty(const struct store_state *shared, const struct segment *s)
-{
-    bool readable = s->open && !s->foreign;
-    return s->live_records == 0 && !(readable && manifest_has_damage(&shared->manifest, s->id));
-}
-
-/* Returns the percentage of dead bytes in the segments that can be compacted now. If postponed or
- * held segments counted, their dead bytes would keep compaction running on other segments that have
- * few dead bytes. */
-static double dead_percent(const struct compaction *compaction, struct kho_now now)
-{
-    const struct manifest *manifest = &compaction->shared->manifest;
-    const struct segment *s;
-    uint64_t dead = 0, total = 0;
-    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(manifest, i);
-        if (!s->sealed || now.mono_ns < s->retry_ns || held_for_repair(compaction->shared, s))
-            continue;
-        dead += reclaimable_bytes(s);
-        total += shrinkable_bytes(s);
-    }
-    return total > 0 ? (double)dead * 100 / (double)total : 0;
-}
-
-/* Returns true if disk space is low, or the dead percentage is far above the threshold. */
-static bool is_urgent(const struct compaction *compaction, struct kho_now now)
-{
-    const struct store_state *shared = compaction->shared;
-    return state_disk_low(shared) ||
-           dead_percent(compaction, now) >= shared->options.compact_dead_percent + URGENT_PERCENT;
-}
-
-/* Returns a sealed segment without live records, or MANIFEST_NO_SLOT. Freeing it needs no disk
- * space for copies. One that need not be read is preferred. */
-static uint32_t choose_empty(const struct compaction *compaction, struct kho_now now)
-{
-    const struct store_state *shared = compaction->shared;
-    const struct segment *s;
-    uint32_t found = MANIFEST_NO_SLOT;
-    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(&shared->manifest, i);
-        if (!s->sealed || s->uncompactable || held_for_repair(shared, s) || s->live_records > 0)
-            continue;
-        if (certainly_empty(shared, s))
-            return i;
-        if (found == MANIFEST_NO_SLOT && now.mono_ns >= s->retry_ns)
-            found = i;
-    }
-    return found;
-}
-
-/* Returns the next victim that frees space, or MANIFEST_NO_SLOT if none is due. Empty segments come
- * first, then those that must be compacted, then the one with the most dead bytes. */
-static uint32_t choose_victim(const struct compaction *compaction, struct kho_now now)
-{
-    const struct store_state *shared = compaction->shared;
-    const struct manifest *manifest = &shared->manifest;
-    const struct segment *s;
-    if (shared->options.compact_rate == 0)
-        return MANIFEST_NO_SLOT;
-    uint32_t best = choose_empty(compaction, now);
-    uint64_t best_dead = 0;
-    if (best != MANIFEST_NO_SLOT)
-        return best;
-    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(manifest, i);
-        if (!s->sealed || s->uncompactable || held_for_repair(shared, s))
-            continue;
-        if (now.mono_ns < s->retry_ns)
-            continue;
-        if (segment_must_compact(s) && s->open)
-            return i;
-        if (s->open && reclaimable_bytes(s) > best_dead) {
-            best = i;
-            best_dead = reclaimable_bytes(s);
-        }
-    }
-    if (best == MANIFEST_NO_SLOT)
-        return best;
-    if (dead_percent(compaction, now) >= shared->options.compact_dead_percent)
-        return best;
-    uint64_t min_dead_bytes = manifest_segment(manifest, best)->size / 100 * LOW_SPACE_DEAD_PERCENT;
-    return state_disk_low(shared) && best_dead >= min_dead_bytes ? best : MANIFEST_NO_SLOT;
-}
-
-/* Returns the oldest segment that a rewrite covers and that can be compacted now, or
- * MANIFEST_NO_SLOT. Copying a segment without dead bytes could use up the last free space. */
-static uint32_t choose_for_rewrite(const struct compaction *compaction, struct kho_now now)
-{
-    const struct store_state *shared = compaction->shared;
-    const struct segment *s;
-    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(&shared->manifest, i);
-        if (!manifest_must_rewrite(&shared->manifest, s))
-            break;
-        if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
-            now.mono_ns >= s->retry_ns && (s->live_records == 0 || !state_disk_low(shared)))
-            return i;
-    }
-    return MANIFEST_NO_SLOT;
-}
-
-/* Returns true if a segment holds small records that are mostly still in write order. */
-static bool is_unclustered(const struct segment *s)
-{
-    return s->sealed && !s->uncompactable && s->open && s->live_records > 0 &&
-           !mostly_written_by_compaction(s) &&
-           usage_live_bytes(s) / s->live_records < SMALL_RECORD_BYTES;
-}
-
-uint64_t compaction_unclustered_bytes(const struct compaction *compaction)
-{
-    const struct manifest *manifest = &compaction->shared->manifest;
-    const struct segment *s;
-    uint64_t bytes = 0;
-    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(manifest, i);
-        bytes += is_unclustered(s) ? usage_live_bytes(s) : 0;
-    }
-    return bytes;
-}
-
-/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none, clients are busy
- * or disk space is low. */
-static uint32_t choose_unclustered(const struct compaction *compaction, struct kho_now now)
-{
-    const struct manifest *manifest = &compaction->shared->manifest;
-    if (compaction->clients_busy || state_disk_low(compaction->shared) ||
-        compaction->shared->options.recluster_rate == 0 ||
-        compaction->shared->options.compact_rate == 0)
-        return MANIFEST_NO_SLOT;
-    uint32_t i = manifest->oldest;
-    while (i != MANIFEST_NO_SLOT &&
-           (!is_unclustered(manifest_segment(manifest, i)) ||
-            held_for_repair(compaction->shared, manifest_segment(manifest, i)) ||
-            now.mono_ns < manifest_segment(manifest, i)->retry_ns))
-        i = manifest_segment(manifest, i)->newer;
-    return i;
-}
 
 /* Measures the client load since the last sample. */
 static void sample_load(struct compaction *compaction, struct kho_now now)
@@ -290,6 +109,8 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     double rate = (double)(requested - compaction->sampled_records) / seconds;
     compaction->clients_busy = rate > BUSY_RECORDS_PER_S;
     compaction->clients_idle = rate < IDLE_RECORDS_PER_S;
+    if (!compaction->clients_idle || compaction->sampled_ns == 0)
+        compaction->seal_ns = kho_max(compaction->seal_ns, now.mono_ns + SEAL_IDLE_NS);
     compaction->write_rate =
         (uint64_t)((double)(compaction->log->bytes_accepted - compaction->sampled_write_bytes) /
                    seconds);
@@ -302,12 +123,12 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
  * MANIFEST_NO_SLOT if only reclustering remains. */
 static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now)
 {
-    uint32_t for_space = choose_victim(compaction, now);
-    uint32_t for_rewrite = choose_for_rewrite(compaction, now);
+    uint32_t for_space = victim_choose_for_space(compaction->shared, now);
+    uint32_t for_rewrite = victim_choose_for_rewrite(compaction->shared, now);
     bool frees_space = for_space != MANIFEST_NO_SLOT;
     compaction->rewriting = !frees_space && for_rewrite != MANIFEST_NO_SLOT;
     compaction->reclustering = !frees_space && !compaction->rewriting;
-    compaction->urgent = frees_space && is_urgent(compaction, now);
+    compaction->urgent = frees_space && victim_is_urgent(compaction->shared, now);
     bool rewrite_is_next = compaction->rewrite_next && for_rewrite != MANIFEST_NO_SLOT &&
                            !state_disk_low(compaction->shared);
     return frees_space && !rewrite_is_next ? for_space : for_rewrite;
@@ -319,13 +140,42 @@ static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now
 static void update_purpose(struct compaction *compaction, struct kho_now now)
 {
     if (compaction->phase != PHASE_IDLE && (compaction->reclustering || compaction->rewriting)) {
-        bool frees_space = choose_victim(compaction, now) != MANIFEST_NO_SLOT;
-        compaction->reclustering = compaction->reclustering && !frees_space &&
-                                   choose_for_rewrite(compaction, now) == MANIFEST_NO_SLOT;
+        bool frees_space = victim_choose_for_space(compaction->shared, now) != MANIFEST_NO_SLOT;
+        compaction->reclustering =
+            compaction->reclustering && !frees_space &&
+            victim_choose_for_rewrite(compaction->shared, now) == MANIFEST_NO_SLOT;
         compaction->rewriting = !frees_space && !compaction->reclustering;
     }
-    compaction->urgent =
-        !compaction->reclustering && !compaction->rewriting && is_urgent(compaction, now);
+    compaction->urgent = !compaction->reclustering && !compaction->rewriting &&
+                         victim_is_urgent(compaction->shared, now);
+}
+
+/* Returns the next segment to recluster, or MANIFEST_NO_SLOT. If only the current segment is left,
+ * this function may ask the log to leave it. */
+static uint32_t choose_for_reclustering(struct compaction *compaction, struct kho_now now)
+{
+    const struct store_state *shared = compaction->shared;
+    if (compaction->clients_busy || state_disk_low(shared) || shared->options.recluster_rate == 0 ||
+        shared->options.compact_rate == 0)
+        return MANIFEST_NO_SLOT;
+    uint32_t victim = victim_choose_for_reclustering(shared, now);
+    if (victim != MANIFEST_NO_SLOT || now.mono_ns < compaction->seal_ns ||
+        compaction->log->current == LOG_NO_SEGMENT)
+        return victim;
+    struct segment *current = manifest_segment(&shared->manifest, compaction->log->current);
+    if (victim_is_loose(current)) {
+        current->seal_early = true;
+        compaction->seal_ns = now.mono_ns + SEAL_INTERVAL_NS;
+    }
+    return MANIFEST_NO_SLOT;
+}
+
+/* Reclustering is pointless without the buffer that sorts records by partition. Without an encoder
+ * that the map calls for, its copies would be loose again. */
+static bool can_recluster(struct compaction *compaction)
+{
+    return compaction->recluster.memory != NULL &&
+           (!compaction->shared->map.has_zstd || encoder_get(compaction) != NULL);
 }
 
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
@@ -333,21 +183,21 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     KHO_ASSERT(compaction->phase == PHASE_IDLE);
     uint32_t victim = choose_purpose(compaction, now);
     if (compaction->reclustering)
-        victim = choose_unclustered(compaction, now);
+        victim = choose_for_reclustering(compaction, now);
     compaction->choose_ns = now.mono_ns + CHECK_NS;
     compaction->newest_at_choice = compaction->shared->manifest.newest;
     bool begins =
         victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_allocate(compaction));
-    /* Reclustering is pointless without the buffer that sorts records by partition. */
-    if (!begins || (compaction->reclustering && compaction->recluster.memory == NULL)) {
+    if (!begins || (compaction->reclustering && !can_recluster(compaction))) {
         if (compaction->memory != NULL)
             memory_release(compaction);
         return;
     }
     KHO_ASSERT(compaction->memory != NULL);
     compaction->victim = victim;
-    compaction->rewrite_next = victim != choose_for_rewrite(compaction, now);
+    compaction->rewrite_next = victim != victim_choose_for_rewrite(compaction->shared, now);
     compaction->recheck = false;
+    compaction->victim_has_zstd = false;
     compaction->out_of_space = false;
     manifest_segment(&compaction->shared->manifest, victim)->retry_ns = 0;
     compaction->shared->running_compaction = ++compaction->started_count;
@@ -355,8 +205,8 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     compaction->sequence = 0;
     compaction->no_memory_since_ns = 0;
     compaction->phase = PHASE_FINISH;
-    if (certainly_empty(compaction->shared,
-                        manifest_segment(&compaction->shared->manifest, victim)))
+    if (victim_certainly_empty(compaction->shared,
+                               manifest_segment(&compaction->shared->manifest, victim)))
         return;
     block_iter_open(&compaction->block_iter, victim);
     compaction->phase = PHASE_COPY;
@@ -377,6 +227,17 @@ static void wait_for_memory(struct compaction *compaction, struct kho_now now)
         compaction->no_memory_since_ns = now.mono_ns;
 }
 
+/* Returns true if a collection's copies are packed with zstd now. There are two exceptions to its
+ * setting, and both leave the copies loose. If disk space is low, records must not grow. If
+ * compaction cannot keep up with the clients, it needs the speed of LZ4. */
+static bool packs_with_zstd(const struct compaction *compaction, uint32_t collection)
+{
+    bool wanted = map_collection_is_zstd(&compaction->shared->map, collection);
+    if (state_disk_low(compaction->shared))
+        return wanted || compaction->victim_has_zstd;
+    return wanted && !(compaction->urgent && compaction->clients_busy);
+}
+
 /* Appends a block of copies to the log. Returns false if the caller must retry later. */
 static bool submit_block(struct compaction *compaction, uint32_t collection, const uint8_t *raw,
                          uint32_t raw_len, const struct log_copy *copies, uint32_t count,
@@ -384,7 +245,10 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
 {
     if (!may_copy(compaction))
         return false;
-    int error = log_copy(compaction->log, collection, raw, raw_len, copies, count, now,
+    bool wants_zstd = raw_len <= BLOCK_RAW_MAX && packs_with_zstd(compaction, collection);
+    struct zstd_encoder *zstd = wants_zstd ? encoder_get(compaction) : NULL;
+    compaction->zstd_blocks += zstd != NULL;
+    int error = log_copy(compaction->log, zstd, collection, raw, raw_len, copies, count, now,
                          &compaction->sequence);
     compaction->out_of_space = error == KHO_ENOSPACE;
     if (error == 0)
@@ -517,8 +381,9 @@ static bool copy_block(struct compaction *compaction, const struct block_iter_it
     uint32_t count;
     if (!block->intact)
         return true;
+    compaction->victim_has_zstd |= header->codec == BLOCK_CODEC_ZSTD;
     if (header->codec != KHO_CODEC_NONE) {
-        if (block_unpack(header, block->body, compaction->scratch) != 0)
+        if (block_unpack(compaction->shared->zstd, header, block->body, compaction->scratch) != 0)
             return true;
         raw = compaction->scratch;
     }
@@ -594,14 +459,16 @@ static uint64_t slice_bytes(const struct compaction *compaction)
 }
 
 /* Returns true if this step has copied enough: COMPACT_SLICE bytes, or the smaller quota of
- * slice_bytes() if the commit is then not mostly padding. Padding counts as dead space, and would
- * cause the copies to be compacted again. */
+ * slice_bytes() or of zstd blocks if the commit is then not mostly padding. Padding counts as dead
+ * space, and would cause the copies to be compacted again. */
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;
-    if (packed >= COMPACT_SLICE)
+    if (packed >= COMPACT_SLICE || compaction->zstd_blocks >= ZSTD_BLOCKS_IDLE)
         return true;
-    return packed >= slice_bytes(compaction) && commit != NULL &&
+    bool quota_used = packed >= slice_bytes(compaction) ||
+                      (!compaction->clients_idle && compaction->zstd_blocks >= ZSTD_BLOCKS_ACTIVE);
+    return quota_used && commit != NULL &&
            commit->used >= COMMIT_SECTORS * compaction->shared->options.alignment;
 }
 
@@ -667,7 +534,7 @@ void compaction_restart(struct compaction *compaction)
 static void postpone(struct compaction *compaction, uint64_t until_ns)
 {
     struct segment *segment = manifest_segment(&compaction->shared->manifest, compaction->victim);
-    segment->retry_ns = certainly_empty(compaction->shared, segment) ? 0 : until_ns;
+    segment->retry_ns = victim_certainly_empty(compaction->shared, segment) ? 0 : until_ns;
     discard_buffered(compaction);
     block_iter_close(&compaction->block_iter);
     compaction->phase = PHASE_WAIT_DURABLE;
@@ -695,7 +562,7 @@ static bool should_yield(const struct compaction *compaction, struct kho_now now
     bool copies = compaction->phase == PHASE_COPY || compaction->phase == PHASE_FLUSH;
     if (!copies || !compaction->out_of_space || compaction->block_iter.read_in_flight)
         return false;
-    uint32_t other = choose_empty(compaction, now);
+    uint32_t other = victim_choose_empty(compaction->shared, now);
     return other != MANIFEST_NO_SLOT && other != compaction->victim;
 }
 
@@ -712,6 +579,8 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
             break;
         block_iter_advance(&compaction->block_iter, &block, &budget);
         compaction->no_memory_since_ns = 0;
+        if (packed_enough(compaction, 0)) /* without a recluster buffer, this loop packs too */
+            break;
     }
     uint64_t passed = compaction->block_iter.bytes_traversed - before;
     compaction->bytes_in += passed;
@@ -851,6 +720,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
         begin_compaction(compaction, now);
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
+    compaction->zstd_blocks = 0;
     if (compaction->phase == PHASE_COPY && due)
         copy_slice(compaction, now);
     if (compaction->phase == PHASE_FLUSH && due)

@@ -2,17 +2,20 @@
  *
  * Compaction starts when the percentage of dead bytes in sealed segments reaches
  * options.compact_dead_percent, or when disk space is low. It reads the segment with the most dead
- * bytes, the victim, block by block. A record is copied if the index points to it, or if the index
- * has its version but has lost the value. Copies are sorted by partition (recluster.h), packed into
- * full blocks of one collection each, and written with the normal commits (log_copy()). When such a
- * commit is applied, each index entry that still points to the old location is updated. The victim
- * is then reclaimed (reclaim.h).
+ * bytes, the victim (victim.h), block by block. A record is copied if the index points to it, or if
+ * the index has its version but has lost the value. Copies are sorted by partition (recluster.h),
+ * packed into full blocks of one collection each, and written with the normal commits (log_copy()).
+ * When such a commit is applied, each index entry that still points to the old location is updated.
+ * The victim is then reclaimed (reclaim.h).
  *
  *      idle -> copy -> flush buffered records -> wait until durable -> finish -> idle
  *
  * Reclustering: if there is no space to free and client load is low, segments of small records that
  * are still in write order are copied once. Listing, repair and rebalancing then get many records
- * of a partition from each block that they read.
+ * of a partition from each block that they read. Loose segments (usage.h) are copied in the same
+ * way, which packs records that were written one at a time, and applies each collection's
+ * compression. If the current segment is loose and clients are idle, it is sealed early for that,
+ * at most once per hour. A very loose segment counts as space to free.
  *
  * Rewriting: the segments that a rewrite covers (rewrite.h) are compacted oldest first, however few
  * dead bytes they have, and even if options.compact_rate is 0. They alternate with the victims that
@@ -84,11 +87,14 @@ struct compaction {
     bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */
+    bool victim_has_zstd;        /* a block that was read from the victim had that codec */
+    uint32_t zstd_blocks;        /* blocks that this step has packed with zstd */
     uint32_t victim;             /* slot of the segment being compacted */
     uint32_t resume_offset;      /* offset of the first uncopied record in the current block */
     uint64_t sequence;           /* sequence of the last commit that carries copies */
     uint64_t choose_ns;          /* when to choose the next victim */
     uint32_t newest_at_choice;   /* the newest segment at the last choice */
+    uint64_t seal_ns;            /* from when the current segment may be sealed early */
     uint64_t next_ns;            /* when the next slice may be processed */
     uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
@@ -101,8 +107,9 @@ struct compaction {
     /* If set, the rate becomes 0 when the current victim is finished (compaction_set_rates()). */
     bool disable_compaction, disable_reclustering;
     struct recluster recluster;
-    uint8_t *memory;  /* backs `outputs` and `scratch`; NULL while there is no work */
-    uint8_t *scratch; /* holds one decompressed block */
+    uint8_t *memory;           /* backs `outputs` and `scratch`; NULL while there is no work */
+    uint8_t *scratch;          /* holds one decompressed block */
+    struct zstd_encoder *zstd; /* created when it is needed, and freed with `memory` */
     struct compaction_output outputs[COMPACT_OUTPUTS];
     uint64_t started_count;                 /* compactions begun since startup */
     uint64_t segments, bytes_in, bytes_out; /* totals since startup */
@@ -132,10 +139,5 @@ void compaction_restart(struct compaction *compaction);
 void compaction_drop_dead_copies(struct compaction *compaction);
 /* Handles the completion of a read of the block iterator. */
 void compaction_completed(struct compaction *compaction, struct op *op);
-/* Stores the dead bytes and the total size of the sealed segments. */
-void compaction_dead_bytes(const struct compaction *compaction, uint64_t *ret_dead,
-                           uint64_t *ret_total);
-/* Returns the bytes of small live records that have not been reclustered yet. */
-uint64_t compaction_unclustered_bytes(const struct compaction *compaction);
 
 #endif

@@ -42,7 +42,7 @@ void purge_check_block(struct store_state *shared, uint32_t slot, const struct b
     uint64_t cutoff = purge_check_cutoff(shared, now);
     uint32_t offset = 0;
     if (header->codec != KHO_CODEC_NONE) {
-        if (block_unpack(header, body, unpacked) != 0)
+        if (block_unpack(shared->zstd, header, body, unpacked) != 0)
             return;
         raw = unpacked;
     }

@@ -482,7 +482,7 @@ static void resolve_packed(struct reader *reader, struct queue *reads, uint64_t 
     }
     struct block_lookup *lookup = block_lookup_init(block != NULL ? block->data : page->memory,
                                                     header->records, header->raw_len);
-    int error = block_unpack(header, body, block_lookup_raw(lookup));
+    int error = block_unpack(reader->shared->zstd, header, body, block_lookup_raw(lookup));
     if (error != 0) {
         damage_found(reader, location, error, now);
         reads_fail(reader, reads, error, true);

@@ -265,7 +265,7 @@ static bool process_block(struct stream *stream, const struct block_iter_item *b
         return true;
     *ret_cost = header->records;
     if (header->codec != KHO_CODEC_NONE) {
-        if (block_unpack(header, block->body, unpack_buffer(stream)) != 0)
+        if (block_unpack(stream->shared->zstd, header, block->body, unpack_buffer(stream)) != 0)
             return false;
         raw = unpack_buffer(stream);
     }

@@ -451,7 +451,7 @@ static int block_load(struct replay *replay, const struct commit_header *commit,
         footer_builder_add_stored_bytes(&replay->shared->pending_footer,
                                         (uint32_t)block_span(block->stored_len));
     if (block->codec != KHO_CODEC_NONE) {
-        if (block_unpack(block, body, replay->scratch) != 0)
+        if (block_unpack(replay->shared->zstd, block, body, replay->scratch) != 0)
             return record_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
         raw = replay->scratch;
     }

@@ -2,6 +2,8 @@
  * shard-wide damage markers, and makes the shard read-only after a failure (R4). */
 #include "node/store/state/state.h"
 
+#include "node/store/state/usage.h"
+
 /* --- The map ---------------------------------------------------------------------------------- */
 
 int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t length,
@@ -144,6 +146,30 @@ void state_handle_cas(struct store_state *shared, const struct map *map)
         return;
     shared->manifest.promise_mark = MANIFEST_MARK_MIN;
     shared->manifest_dirty = true;
+}
+
+static bool compression_changes(const struct map *before, const struct map *after)
+{
+    for (uint32_t i = 0; i < before->collection_count; i++) {
+        struct map_collection old;
+        map_collection(before, i, &old);
+        if (map_collection_by_id(after, old.id) >= 0 &&
+            map_collection_is_zstd(after, old.id) != old.zstd)
+            return true;
+    }
+    return false;
+}
+
+void state_handle_compression(struct store_state *shared, const struct map *map)
+{
+    if (map->has_zstd && !shared->manifest.has_zstd) {
+        shared->manifest.has_zstd = true;
+        shared->manifest_dirty = true;
+    }
+    if (compression_changes(&shared->map, map)) {
+        usage_mark_all_loose(&shared->manifest);
+        shared->manifest_dirty = true;
+    }
 }
 
 void state_handle_new_partitions(struct store_state *shared, const struct map *map)

@@ -65,10 +65,11 @@ struct store_state {
     /* Some partition's own purge watermark is above the map's, which normally is the highest.
      * Writes are then checked against both. */
     bool watermark_above_map;
-    struct index *index;  /* created with the first map */
-    struct recent recent; /* the latest writes to cas collections, for the feed */
-    bool no_space;        /* the disk had no space for the next segment */
-    bool no_space_logged; /* that was logged; reset when a segment is created */
+    struct index *index;       /* created with the first map */
+    struct recent recent;      /* the latest writes to cas collections, for the feed */
+    struct zstd_decoder *zstd; /* for block_unpack() */
+    bool no_space;             /* the disk had no space for the next segment */
+    bool no_space_logged;      /* that was logged; reset when a segment is created */
     /* When a new key was last refused for lack of memory; 0 if not recently. */
     uint64_t memory_full_ns;
     uint64_t damaged_values;
@@ -147,6 +148,10 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
 /* If the map has a cas collection, gives the manifest a promise mark unless it has one. Older
  * programs then refuse the directory, whose log they could no longer read (manifest.h). */
 void state_handle_cas(struct store_state *shared, const struct map *map);
+/* If the map has a collection with zstd, notes that in the manifest, so that older programs refuse
+ * the directory. If it changes the compression of a collection of the current map, marks all
+ * segments as loose (usage.h), because it is not known which of them hold that collection. */
+void state_handle_compression(struct store_state *shared, const struct map *map);
 /* Raises the erasure generation if the map gives this shard a partition that the generation does
  * not cover yet. The manifest must be durable before the shard serves that map (R14). */
 void state_handle_new_partitions(struct store_state *shared, const struct map *map);

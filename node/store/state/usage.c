@@ -47,6 +47,16 @@ void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partit
     index_scan(shared->index, collection, partition, drop_entry, shared);
 }
 
+void usage_mark_all_loose(struct manifest *manifest)
+{
+    struct segment *s;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        if (s->stored > 0)
+            s->loose_bytes = kho_max(s->loose_bytes, s->size * LOOSE_PERCENT / 100 + 1);
+    }
+}
+
 uint64_t usage_live_bytes(const struct segment *segment)
 {
     if (segment->live_records == 0)

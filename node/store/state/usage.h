@@ -9,6 +9,11 @@
  * compressed equally well. If they do not, the estimate can be too high or too low. Padding, commit
  * headers and the unused end of a sealed segment count as dead from the start.
  *
+ * A segment's *loose* bytes estimate what packing its records again would save, even if all of them
+ * are live. They are the headers and the padding of clients' commits, which exceed a record that
+ * was written alone, and a quarter of each block that does not have its collection's compression.
+ * Compaction's own headers and padding are not loose, so it does not repeat its work.
+ *
  * The live counts change whenever the index does: when a record is applied, relocated or dropped,
  * or loses its value. The totals of a sealed segment are stored in the manifest. The live counts
  * are recomputed at startup. */
@@ -17,6 +22,9 @@
 
 #include "node/store/format/location.h"
 #include "node/store/state/state.h"
+
+/* A segment is worth packing again if at least this percentage of it is loose. */
+enum { LOOSE_PERCENT = 5 };
 
 static inline uint64_t usage_logical_size(uint32_t value_bytes)
 {
@@ -56,6 +64,8 @@ void usage_recount(struct store_state *shared);
 /* Subtracts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL) from the live
  * counts of their segments. Call this before dropping them from the index. */
 void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
+/* Makes every segment that has records just loose enough to be packed again. */
+void usage_mark_all_loose(struct manifest *manifest);
 /* Estimates the stored bytes of a segment's live records. */
 uint64_t usage_live_bytes(const struct segment *segment);
 /* Estimates the disk space that compacting the segment would free. */

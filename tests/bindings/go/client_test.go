@@ -202,6 +202,17 @@ func TestCollectionReportsItsQuota(t *testing.T) {
 	}
 }
 
+func TestCollectionReportsCompression(t *testing.T) {
+	client, name := setUp(t)
+	cold := kho.Collection{Name: name + ".z", Compression: kho.CompressionZstd}
+	expect(t, client.CreateCollection(background, cold), nil)
+	for _, c := range must(client.Collections(background)) {
+		if (c.Compression == kho.CompressionZstd) != (c.Name == cold.Name) {
+			t.Fatalf("the settings are %+v", c)
+		}
+	}
+}
+
 func TestCollectionReportsAuditAndHold(t *testing.T) {
 	client, name := setUp(t)
 	expect(t, client.CreateCollection(background, kho.Collection{Name: name + ".u", Unaudited: true}), nil)

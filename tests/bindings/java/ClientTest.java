@@ -309,11 +309,14 @@ final class ClientTest {
 
     private static void auditAndHold() {
         client.createCollection(COLLECTION + ".u", CollectionSettings.DEFAULT.withAudit(false));
-        client.createCollection(COLLECTION + ".h", CollectionSettings.DEFAULT.withHold(true));
+        client.createCollection(COLLECTION + ".h", CollectionSettings.DEFAULT.withHold(true)
+                .withCompression(CollectionSettings.Compression.ZSTD));
         CollectionSettings unaudited = client.collections().get(COLLECTION + ".u");
         CollectionSettings held = client.collections().get(COLLECTION + ".h");
         check(!unaudited.isAudited() && !unaudited.isHeld(), "auditing is off: " + unaudited);
         check(held.isAudited() && held.isHeld(), "the hold is on: " + held);
+        check(unaudited.compression() == CollectionSettings.Compression.LZ4
+                && held.compression() == CollectionSettings.Compression.ZSTD, "the compression is reported");
     }
 
     private static void iterators() {

@@ -333,6 +333,13 @@ class ClientTest(Checks, unittest.TestCase):
         found = {c.name: (c.audit, c.hold) for c in self.client.collections()}
         self.assertEqual((found["unaudited"], found["held"]), ((False, False), (True, True)))
 
+    def test_a_collection_reports_its_compression(self):
+        self.client.create_collection("cold", compression="zstd")
+        found = {c.name: c.compression for c in self.client.collections()}
+        self.assertEqual((found["cold"], found[CAS]), ("zstd", "lz4"))
+        with self.assertRaises(ValueError):
+            self.client.create_collection("colder", compression="gzip")
+
     def test_a_collection_reports_its_quota(self):
         self.client.create_collection("limited", quota_bytes=20 << 30)
         quotas = {c.name: c.quota_bytes for c in self.client.collections()}

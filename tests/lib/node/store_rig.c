@@ -187,6 +187,7 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
          .mode = MAP_MODE_CAS,
          .separator = KHO_NO_SEPARATOR,
          .since = 1}};
+    collections[0].zstd = rig->zstd;
     uint16_t table[RIG_PARTITIONS] = {0};
     uint32_t sinces[RIG_PARTITIONS];
     for (int i = 0; i < RIG_PARTITIONS; i++)

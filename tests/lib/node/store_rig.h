@@ -30,6 +30,7 @@ struct rig {
      * since this epoch. */
     uint32_t odd_since;
     bool one_collection; /* If set, those maps contain only the first collection. */
+    bool zstd;           /* If set, the first collection of those maps is compressed with zstd. */
     /* If set, those maps also contain the collection RIG_CAS, of mode cas. The origin of each of
      * its records is the record's version, and the parent is `parent`. */
     bool cas;

@@ -64,6 +64,7 @@ struct cluster_options {
      * be combined with filler collections. */
     bool has_persons;
     bool events_unaudited;
+    bool zstd; /* all collections of the first map, except fillers, are compressed with zstd */
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
     uint32_t clients_max; /* per shard, as in shard_options */

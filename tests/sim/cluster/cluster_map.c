@@ -93,6 +93,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         collections[i].separator =
             cluster_has_separator(o, i + 1) ? CLUSTER_SEPARATOR : KHO_NO_SEPARATOR;
         collections[i].unaudited = i == 1 && o->events_unaudited;
+        collections[i].zstd = o->zstd && (i < CLUSTER_COLLECTIONS || o->has_persons);
         collections[i].since = cluster_first_epoch(o);
     }
     struct map_parts parts = {.cluster = cluster->id,

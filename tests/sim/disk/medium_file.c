@@ -96,7 +96,8 @@ const uint8_t *medium_manifest_segment(const uint8_t *manifest, uint32_t index)
 
 bool medium_manifest_is_encrypted(const uint8_t *manifest)
 {
-    return kho_load16(manifest + M_LEAST_READER) >= 6;
+    uint16_t format = kho_load16(manifest + M_LEAST_READER);
+    return format == 6 || (format > 6 && manifest[M_ENCRYPTED] != 0);
 }
 
 uint8_t *medium_manifest_open(const uint8_t *manifest, const struct keyring *keyring)

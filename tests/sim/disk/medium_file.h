@@ -11,6 +11,7 @@
 /* Offsets in the manifest (M_), in its entry for a segment (S_) and in its envelope (E_). */
 enum {
     M_LEAST_READER = 6,
+    M_ENCRYPTED = 248,
     M_LENGTH = 8,
     M_CHECKSUM = 16,
     M_CLUSTER = 32,

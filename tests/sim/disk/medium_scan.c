@@ -5,6 +5,7 @@
 #include "tests/lib/fake_cipher.h"
 #include <base/hash.h>
 #include <lz4.h>
+#include <zstd.h>
 
 /* --- Formats ---------------------------------------------------------------------------------- */
 
@@ -52,6 +53,8 @@ enum {
     C_CHECKSUM = 176,
 
     CODEC_LZ4 = 1,
+    CODEC_ZSTD = 2,
+    Z_FRAME = 16, /* in the body of a zstd block, after the hash of the raw body */
     FLAG_TOMBSTONE = 1,
     FLAG_LINEAGE = 2,
     VALUE_BYTES_MAX = 16 << 20
@@ -214,6 +217,27 @@ static bool block_decrypt(uint8_t *header, const struct cipher_key *key)
     return fake_decrypt(NULL, &text, header + B_TAG) == 0;
 }
 
+/* Decompresses a zstd block, and restores the content hashes that it has masked. */
+static bool zstd_body_unpack(const uint8_t *body, uint32_t stored_len, uint8_t *raw,
+                             uint32_t raw_len)
+{
+    if (stored_len <= Z_FRAME ||
+        ZSTD_decompress(raw, raw_len, body + Z_FRAME, stored_len - Z_FRAME) != raw_len)
+        return false;
+    for (size_t at = 0; at + R_HEADER <= raw_len;) {
+        uint8_t *record = raw + at, hash[16];
+        uint32_t value_len = kho_load32(record + R_STORED);
+        at += (size_t)R_HEADER + kho_load16(record + R_KEY_LEN) + value_len +
+              ((record[R_FLAGS] & FLAG_LINEAGE) != 0 ? L_SIZE : 0);
+        if (at > raw_len || record[R_CODEC] != 0 || (record[R_FLAGS] & FLAG_TOMBSTONE) != 0)
+            continue;
+        medium_hash(raw + at - value_len, value_len, 0, hash);
+        for (size_t i = 0; i < sizeof hash; i++)
+            record[R_HASH + i] ^= hash[i];
+    }
+    return medium_hash_matches(raw, raw_len, 0, body);
+}
+
 /* Scans a block with a valid header, of which `left` bytes are available. `key` is NULL unless
  * it is encrypted. Returns the number of bytes to skip. */
 static size_t block_scan(struct medium_scan *scan, uint8_t *header, size_t left,
@@ -230,13 +254,15 @@ static size_t block_scan(struct medium_scan *scan, uint8_t *header, size_t left,
     if (key != NULL && !block_decrypt(header, key)) {
         note_inconsistency(scan, "an intact block cannot be decrypted",
                            kho_load64(header + B_SEGMENT), kho_load64(header + B_OFFSET));
-    } else if (header[B_CODEC] != CODEC_LZ4) {
+    } else if (header[B_CODEC] == 0) {
         body_scan(scan, header, body, raw_len);
     } else {
         uint8_t *raw = malloc((size_t)raw_len + 1);
         KHO_ASSERT(raw != NULL);
-        if (LZ4_decompress_safe((const char *)body, (char *)raw, (int)stored_len, (int)raw_len) ==
-            (int)raw_len)
+        if (header[B_CODEC] == CODEC_ZSTD
+                ? zstd_body_unpack(body, stored_len, raw, raw_len)
+                : LZ4_decompress_safe((const char *)body, (char *)raw, (int)stored_len,
+                                      (int)raw_len) == (int)raw_len)
             body_scan(scan, header, raw, raw_len);
         else
             note_inconsistency(scan, "an intact block cannot be decompressed",

@@ -344,6 +344,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     plan_from_seed(sim, w->limits.mode, &w->plan, &options);
     security_plan(sim, w->limits.security, &w->plan, &options);
     privacy_plan(sim, w->limits.encryption, &w->plan, &options);
+    options.zstd = one_in(sim, "zstd", 4);
     faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
         sim_rng(sim, "calls", i, &w->rng[i]);

@@ -12,6 +12,8 @@ import struct
 from harness import check, fail
 
 _crypto, _lz4 = ctypes.CDLL("libcrypto.so.3"), ctypes.CDLL("liblz4.so.1")
+_zstd = ctypes.CDLL("libzstd.so.1")
+_zstd.ZSTD_decompress.argtypes = [ctypes.c_char_p, ctypes.c_size_t] * 2
 _crypto.EVP_CIPHER_CTX_new.restype = _crypto.EVP_aes_256_gcm.restype = ctypes.c_void_p
 _SET_TAG = 0x11
 _ZEROS = bytes(1 << 16)  # no encrypted block contains that many, so they are skipped
@@ -33,6 +35,13 @@ def _decrypt(key, nonce, associated, tag, text):
 def _decompress(packed, size):
     raw = ctypes.create_string_buffer(size)
     check(_lz4.LZ4_decompress_safe(packed, raw, len(packed), size) == size, "valid LZ4")
+    return raw.raw
+
+
+def _decompress_zstd(body, size):
+    """Returns the records of a zstd block. Their content hashes stay masked."""
+    raw = ctypes.create_string_buffer(size)
+    check(_zstd.ZSTD_decompress(raw, size, body[16:], len(body) - 16) == size, "valid zstd")
     return raw.raw
 
 
@@ -86,7 +95,9 @@ class Decoder:
         body = _decrypt(self.data_keys[shard, segment],
                         content[at + 144:at + 152] + struct.pack("<I", offset), content[at:at + 96],
                         content[at + 152:at + 168], content[at + 192:at + 192 + stored])
-        return _decompress(body, size) if body and codec else body
+        if not body or not codec:
+            return body
+        return _decompress_zstd(body, size) if codec == 2 else _decompress(body, size)
 
     def _contents(self, file):
         """Yields the bytes of a file, and then each value in its blocks."""

@@ -81,7 +81,7 @@ def after_rewrites():
 say("markers are written, compacted, overwritten and rebalanced")
 a, b, c = map(new_node, "abc")
 cluster = Members([a, b, c], "filler", prefix=("env", "KHO_CERTS=pki/admin/lan"), partitions=16)
-cluster.kho("collection", "create", "citizens", "--separator", "/")
+cluster.kho("collection", "create", "citizens", "--separator", "/", "--compression", "zstd")
 cluster.kho("grant", "add", "dpo", "citizens", "erase", "--purpose", "test", "--until", "1d")
 write(1)
 check(on_disk(*"abc") == markers(PEOPLE, (1,)), "the decoder finds the markers")

@@ -42,6 +42,13 @@ for command in ("put records k forged", "del records k", "expire records", "coll
 check(kho("expire", "--json").json()["collections"] == 0, "an expiry pass skips the collection")
 check(kho("get", "records", "k").out == b"evidence", "the record is unchanged")
 
+say("the compression can be set and listed")
+kho("collection", "set", "readings", "--compression", "gzip", expect=2)
+kho("collection", "set", "readings", "--compression", "zstd")
+check({row["name"]: row["compression"] for row in kho("collection", "ls", "--json").json()["collections"]}
+      == {"records": "lz4", "readings": "zstd"}, "the list has the setting")
+check("COMPRESSION" in kho("collection", "ls").text, "the table has a column for it")
+
 say("the old data directory of a readmitted node is lost until it is declared destroyed")
 old = cluster.status()["c"]["incarnation"]
 cluster.kill("c")

@@ -131,8 +131,24 @@ void admin_repair(struct workload *w)
     admin_call_check_started(admin_call, submit_repair(&admin_call->result, sim_client, NULL));
 }
 
+/* Gives "records" the compression that the newest map does not. */
+static void toggle_compression(struct workload *w, struct sim_client *sim_client)
+{
+    const struct map *map = workload_newest_map(w);
+    bool zstd = map == NULL || !map_collection_is_zstd(map, 1);
+    const struct kho_collection_info settings = {
+        .name = "records", .compression = zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
+    sim_trace(w->sim, "admin: client %u sets the compression to %s", sim_client->index,
+              zstd ? "zstd" : "lz4");
+    struct admin_action *admin_call = admin_call_make(w);
+    admin_call_check_started(admin_call,
+                             submit_collection_set(&admin_call->result, sim_client, &settings,
+                                                   KHO_SET_COMPRESSION, w->plan.deadline_ms));
+}
+
 /* Creates or drops a collection whose records are not in the history. A drop is preceded by some
- * puts, which may still be in flight when it takes effect. */
+ * puts, which may still be in flight when it takes effect. In a run with zstd, a change of the
+ * compression sometimes takes its place. */
 void admin_create_or_drop_collection(struct workload *w)
 {
     struct sim_client *sim_client = admin_pick_client(w);
@@ -140,6 +156,10 @@ void admin_create_or_drop_collection(struct workload *w)
     if (sim_client == NULL || w->admin_calls >= w->plan.admin_calls_max ||
         w->collection_changes == (w->cluster->etcd != NULL ? 96 : 24))
         return;
+    if (w->cluster->options.zstd && rng_below(&w->admin_rng, 3) == 0) {
+        toggle_compression(w, sim_client);
+        return;
+    }
     const struct kho_collection_info settings = {
         .name = name,
         .separator = -1,

@@ -37,7 +37,16 @@ from ._errors import (
     interrupted_results,
 )
 from ._sync import Client, Feed, Pages, connect
-from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
+from ._types import (
+    Collection,
+    Compression,
+    Data,
+    FeedPage,
+    Item,
+    Mode,
+    Record,
+    Version,
+)
 
 __all__ = [
     "AsyncClient",
@@ -47,6 +56,7 @@ __all__ = [
     "ChangedError",
     "Client",
     "Collection",
+    "Compression",
     "Data",
     "DeniedError",
     "Error",

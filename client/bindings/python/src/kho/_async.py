@@ -21,7 +21,16 @@ from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
-from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
+from ._types import (
+    Collection,
+    Compression,
+    Data,
+    FeedPage,
+    Item,
+    Mode,
+    Record,
+    Version,
+)
 
 T = TypeVar("T")
 
@@ -378,6 +387,7 @@ class AsyncClient:
         quota_bytes: int | None = None,
         audit: bool = True,
         hold: bool = False,
+        compression: Compression = "lz4",
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -394,6 +404,7 @@ class AsyncClient:
                 quota_bytes,
                 audit,
                 hold,
+                compression,
                 exist_ok,
                 timeout,
             )

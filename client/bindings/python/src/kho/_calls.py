@@ -33,6 +33,7 @@ from ._errors import (
 from ._native import CData, ffi, from_c_string, library, to_c_string
 from ._types import (
     Collection,
+    Compression,
     Data,
     Item,
     Mode,
@@ -64,6 +65,10 @@ _MODE_CODES: dict[Mode | None, int] = {
     None: native.MODE_DEFAULT,
     "register": native.MODE_REGISTER,
     "cas": native.MODE_CAS,
+}
+_COMPRESSION_CODES: dict[Compression, int] = {
+    "lz4": native.COMPRESSION_LZ4,
+    "zstd": native.COMPRESSION_ZSTD,
 }
 
 _tags = itertools.count(1)
@@ -359,6 +364,7 @@ class CreateCollection(Command):
         quota_bytes: int | None,
         audit: bool,
         hold: bool,
+        compression: Compression,
         exist_ok: bool,
         timeout: float | None,
     ) -> None:
@@ -378,6 +384,11 @@ class CreateCollection(Command):
         # Only False turns auditing off, so that None selects the default.
         self.request.unaudited = audit is False
         self.request.held = bool(hold)
+        if compression not in _COMPRESSION_CODES:
+            raise ValueError(
+                f"invalid compression {compression!r}: use lz4 or zstd"
+            )
+        self.request.compression = _COMPRESSION_CODES[compression]
         if separator is not None:
             self._separator = to_sized_bytes(separator, "a separator", 1)
             self.request.separator = ffi.from_buffer(self._separator)
@@ -403,6 +414,7 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 info.quota_bytes or None,
                 not info.unaudited,
                 bool(info.held),
+                "lz4" if info.compression == native.COMPRESSION_LZ4 else "zstd",
             )
             for info in completion.collections[0:completion.count]
         ]

@@ -61,7 +61,7 @@ struct kho_collection_info {
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     int expiry;
-    uint32_t reserved_32;
+    int compression;
     uint64_t quota_bytes;
     int unaudited;
     int held;
@@ -102,7 +102,8 @@ struct kho_request {
     uint64_t quota_bytes;
     int unaudited;
     int held;
-    uint64_t reserved[1];
+    int compression;
+    uint32_t reserved_32;
 };
 
 struct kho_completion {
@@ -185,6 +186,9 @@ IF_ABSENT = 2
 MODE_DEFAULT = 0
 MODE_REGISTER = 1
 MODE_CAS = 2
+
+COMPRESSION_LZ4 = 0
+COMPRESSION_ZSTD = 1
 
 FEED_FROM_START = 0
 FEED_FROM_NOW = 1

@@ -18,7 +18,16 @@ from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
-from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
+from ._types import (
+    Collection,
+    Compression,
+    Data,
+    FeedPage,
+    Item,
+    Mode,
+    Record,
+    Version,
+)
 
 T = TypeVar("T")
 
@@ -304,6 +313,7 @@ class Client:
         quota_bytes: int | None = None,
         audit: bool = True,
         hold: bool = False,
+        compression: Compression = "lz4",
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -328,6 +338,8 @@ class Client:
             audit: Whether a secured cluster logs each access to a record.
             hold: A legal hold. New keys can be added, but replacing or deleting
                 a record fails with EHELD, and no record expires.
+            compression: How the nodes compress small records in the
+                background. "zstd" takes less disk space and more CPU time.
             exist_ok: Accept an existing collection, whatever its settings,
                 instead of failing with ECOLLECTIONEXISTS.
         """
@@ -343,6 +355,7 @@ class Client:
                 quota_bytes,
                 audit,
                 hold,
+                compression,
                 exist_ok,
                 timeout,
             )

@@ -8,6 +8,7 @@ Data: TypeAlias = bytes | bytearray | memoryview | str
 
 # How a collection orders its writes. Conditions, expiry and feeds need "cas".
 Mode: TypeAlias = Literal["register", "cas"]
+Compression: TypeAlias = Literal["lz4", "zstd"]
 
 
 class Version(NamedTuple):
@@ -85,6 +86,7 @@ class Collection:
     quota_bytes: int | None
     audit: bool
     hold: bool
+    compression: Compression
 
 
 def to_bytes(data: Data, what: str) -> bytes:

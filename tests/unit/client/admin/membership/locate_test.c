@@ -178,6 +178,29 @@ static void test_old_nodes_and_hold(void **state)
     fake_destroy(cluster);
 }
 
+/* It also applies to zstd, even if the nodes know legal holds. */
+static void test_old_nodes_and_zstd(void **state)
+{
+    const struct kho_collection_info cold = {.name = "young",
+                                             .separator = -1,
+                                             .mode = KHO_MODE_REGISTER,
+                                             .compression = KHO_COMPRESSION_ZSTD};
+    struct fake_cluster *cluster = open_cluster();
+    (void)state;
+    for (uint32_t node = 0; node < 3; node++) {
+        cluster->features = KHO_FEATURE_PRIVACY | (node < 2 ? KHO_FEATURE_ZSTD : 0);
+        fake_disconnect(cluster, node);
+        fake_run(cluster, 1000, NULL);
+    }
+    assert_int_equal(create(cluster, cold), -EOPNOTSUPP);
+    cluster->features = KHO_FEATURE_PRIVACY | KHO_FEATURE_ZSTD;
+    fake_disconnect(cluster, 2);
+    assert_int_equal(create(cluster, cold), 0);
+    cluster->features = KHO_FEATURE_PRIVACY;
+    assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
+    fake_destroy(cluster);
+}
+
 /* While a node is too old for the mode cas, the default mode is register. */
 static void test_default_mode_with_old_nodes(void **state)
 {
@@ -225,6 +248,7 @@ int main(void)
         cmocka_unit_test(test_refused_moves),
         cmocka_unit_test(test_old_nodes),
         cmocka_unit_test(test_old_nodes_and_hold),
+        cmocka_unit_test(test_old_nodes_and_zstd),
         cmocka_unit_test(test_default_mode_with_old_nodes),
         cmocka_unit_test(test_no_memory),
     };

@@ -1,5 +1,6 @@
 /* block_test.c: tests the on-disk format of blocks: round trips, and detection of every changed
  * byte. */
+#include "node/base/env.h"
 #include "node/store/format/block.h"
 #include "tests/lib/unit.h"
 
@@ -38,7 +39,7 @@ static uint32_t block_make(uint8_t *to, bool random, struct block_header *ret_he
     struct block_header header = {
         .sequence = 9, .segment = 5, .offset = 4288, .collection = 1, .records = records};
     header.raw_len = raw_len;
-    header.stored_len = block_pack(raw, raw_len, to + BLOCK_HEADER, &header.codec);
+    header.stored_len = block_pack(NULL, raw, raw_len, to + BLOCK_HEADER, &header.codec);
     header.body_hash = hash128(to + BLOCK_HEADER, header.stored_len);
     block_header_encode(&header, &OURS, to);
     *ret_header = header;
@@ -61,7 +62,7 @@ static void round_trip(void **state)
         assert_int_equal(read.offset, 4288);
         assert_int_equal(read.records, written.records);
         assert_true(block_body_matches(&read, block + BLOCK_HEADER));
-        assert_int_equal(block_unpack(&read, block + BLOCK_HEADER, raw), 0);
+        assert_int_equal(block_unpack(NULL, &read, block + BLOCK_HEADER, raw), 0);
         struct record r;
         uint32_t offset = 0, count = 0;
         while (block_next(raw, read.raw_len, &offset, &r) == 1) {
@@ -100,7 +101,7 @@ static void compressed_values(void **state)
             small.value = text;
             raw_len += (uint32_t)record_encode(&small, raw + raw_len);
         }
-        uint32_t stored = block_pack(raw, raw_len, to, &codec);
+        uint32_t stored = block_pack(NULL, raw, raw_len, to, &codec);
         assert_int_equal(codec, plain < 3 ? KHO_CODEC_NONE : KHO_CODEC_LZ4);
         assert_int_equal(stored == raw_len, plain < 3);
     }
@@ -154,7 +155,7 @@ static void hostile(void **state)
     static const struct {
         uint32_t at, value;
     } bad[] = {{72, 0}, {72, 48},   {72, BLOCK_BODY_MAX + 1}, {76, 0}, {76, 20 << 10}, {80, 0},
-               {84, 2}, {64, 4289}, {72, 17 << 10},           {88, 1}, {112, 1},       {168, 1}};
+               {84, 3}, {64, 4289}, {72, 17 << 10},           {88, 1}, {112, 1},       {168, 1}};
     static uint8_t block[BLOCK_HEADER + BLOCK_RAW_MAX], copy[BLOCK_HEADER];
     struct block_header header;
     (void)state;
@@ -170,17 +171,52 @@ static void hostile(void **state)
     static uint8_t raw[BLOCK_RAW_MAX];
     block_make(block, false, &header);
     header.raw_len -= 1;
-    assert_int_equal(block_unpack(&header, block + BLOCK_HEADER, raw), KHO_EMALFORMED);
+    assert_int_equal(block_unpack(NULL, &header, block + BLOCK_HEADER, raw), KHO_EMALFORMED);
     header.raw_len += 1;
     header.stored_len -= 5;
-    assert_int_equal(block_unpack(&header, block + BLOCK_HEADER, raw), KHO_EMALFORMED);
+    assert_int_equal(block_unpack(NULL, &header, block + BLOCK_HEADER, raw), KHO_EMALFORMED);
+}
+
+/* A zstd block restores its records exactly, even one whose value does not match its hash. It is
+ * too small to hold the other hashes, and no change of its body yields different records. */
+static void zstd_blocks(void **state)
+{
+    static uint8_t raw[BLOCK_RAW_MAX], body[BLOCK_RAW_MAX], back[BLOCK_RAW_MAX];
+    struct shard_env env;
+    struct block_header header = {0};
+    (void)state;
+    env_init(&env, 1 << 20, 1);
+    struct zstd_encoder *encoder = zstd_encoder_create(&env);
+    struct zstd_decoder *decoder = zstd_decoder_create(&env);
+    header.raw_len = raw_fill(raw, sizeof raw, false, &header.records);
+    uint32_t size = header.raw_len / header.records;
+    for (uint8_t *record = raw; record < raw + header.raw_len; record += size) {
+        record[size - 1] = record[8];
+        memcpy(record + 32, content_hash(record + 51, size - 51).bytes, 16);
+    }
+    raw[size - 2] ^= 1;
+    header.stored_len = block_pack(encoder, raw, header.raw_len, body, &header.codec);
+    assert_int_equal(header.codec, BLOCK_CODEC_ZSTD);
+    assert_true(header.stored_len < 16 * header.records);
+    assert_int_equal(block_unpack(decoder, &header, body, back), 0);
+    assert_memory_equal(back, raw, header.raw_len);
+    for (uint32_t bit = 0; bit < 8 * header.stored_len; bit += 3) {
+        body[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        if (block_unpack(decoder, &header, body, back) == 0)
+            assert_memory_equal(back, raw, header.raw_len);
+        body[bit / 8] ^= (uint8_t)(1u << bit % 8);
+    }
+    zstd_encoder_destroy(encoder, &env);
+    zstd_decoder_destroy(decoder, &env);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(round_trip), cmocka_unit_test(compressed_values), cmocka_unit_test(flips),
-        cmocka_unit_test(foreign),    cmocka_unit_test(hostile),
+        cmocka_unit_test(round_trip), cmocka_unit_test(compressed_values),
+        cmocka_unit_test(flips),      cmocka_unit_test(foreign),
+        cmocka_unit_test(hostile),    cmocka_unit_test(zstd_blocks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -97,7 +97,7 @@ static uint32_t commit_list(const uint8_t *commit, const struct commit_header *h
         uint32_t at = 0;
         struct record r;
         assert_non_null(raw);
-        assert_int_equal(block_unpack(&block, body, raw), 0);
+        assert_int_equal(block_unpack(NULL, &block, body, raw), 0);
         while (block_next(raw, block.raw_len, &at, &r) == 1) {
             struct key_hash hash = key_hash(r.collection, r.key, r.key_len, 77);
             to[count++] = (struct footer_entry){

@@ -18,9 +18,17 @@ public final class CollectionSettings {
         CAS
     }
 
-    /** The default mode and number of replicas, audited, with no separator, expiry, quota or hold. */
+    /** How the nodes compress small records in the background, in the order of enum kho_compression. */
+    public enum Compression {
+        /** Has the fastest reads from disk. */
+        LZ4,
+        /** Takes less disk space and more CPU time. */
+        ZSTD
+    }
+
+    /** The default mode and number of replicas, LZ4, audited, with no separator, expiry, quota or hold. */
     public static final CollectionSettings DEFAULT =
-            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0, true, false);
+            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0, true, false, Compression.LZ4);
 
     private final int separator;
     private final int replicas;
@@ -31,9 +39,10 @@ public final class CollectionSettings {
     private final long quotaBytes;
     private final boolean audit;
     private final boolean hold;
+    private final Compression compression;
 
     CollectionSettings(int separator, int replicas, Mode mode, boolean expiry, long retentionS,
-            long keepDeletesS, long quotaBytes, boolean audit, boolean hold) {
+            long keepDeletesS, long quotaBytes, boolean audit, boolean hold, Compression compression) {
         this.separator = separator;
         this.replicas = replicas;
         this.mode = requireNonNull(mode, "the mode is null");
@@ -43,6 +52,7 @@ public final class CollectionSettings {
         this.quotaBytes = quotaBytes;
         this.audit = audit;
         this.hold = hold;
+        this.compression = requireNonNull(compression, "the compression is null");
     }
 
     /**
@@ -56,7 +66,8 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /**
@@ -69,7 +80,8 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /**
@@ -83,13 +95,15 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /** Returns settings in which a secured cluster logs each access to a record, or does not. */
     public CollectionSettings withAudit(boolean audit) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /**
@@ -98,19 +112,29 @@ public final class CollectionSettings {
      */
     public CollectionSettings withHold(boolean hold) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
+    }
+
+    /** Returns settings with this compression of cold data. */
+    public CollectionSettings withCompression(Compression compression) {
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /** Returns settings with this mode. The three settings below need {@link Mode#CAS}. */
     public CollectionSettings withMode(Mode mode) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /**
@@ -120,7 +144,8 @@ public final class CollectionSettings {
      */
     public CollectionSettings withRetention(Duration period) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, seconds(period), keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, seconds(period), keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     /**
@@ -130,7 +155,8 @@ public final class CollectionSettings {
      */
     public CollectionSettings withKeepDeletes(Duration period) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, seconds(period), quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, seconds(period), quotaBytes, audit, hold,
+                compression);
     }
 
     private static long seconds(Duration period) {
@@ -185,6 +211,11 @@ public final class CollectionSettings {
         return hold;
     }
 
+    /** Returns the compression of cold data. */
+    public Compression compression() {
+        return compression;
+    }
+
     @Override
     public boolean equals(Object other) {
         return other instanceof CollectionSettings that
@@ -196,13 +227,15 @@ public final class CollectionSettings {
                 && keepDeletesS == that.keepDeletesS
                 && quotaBytes == that.quotaBytes
                 && audit == that.audit
-                && hold == that.hold;
+                && hold == that.hold
+                && compression == that.compression;
     }
 
     @Override
     public int hashCode() {
         return Objects.hash(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                compression);
     }
 
     @Override
@@ -210,6 +243,6 @@ public final class CollectionSettings {
         return "CollectionSettings[separator=" + separator + ", replicas=" + replicas + ", mode=" + mode
                 + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
                 + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + ", audit=" + audit
-                + ", hold=" + hold + "]";
+                + ", hold=" + hold + ", compression=" + compression + "]";
     }
 }

@@ -120,7 +120,9 @@ record Completion(Request request, long struct) {
                     unsignedAt(info + CCollectionInfo.KEEP_DELETES_S),
                     CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
                     CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
-                    CMemory.getInt(info + CCollectionInfo.HELD) != 0));
+                    CMemory.getInt(info + CCollectionInfo.HELD) != 0,
+                    CollectionSettings.Compression.values()[
+                            CMemory.getInt(info + CCollectionInfo.COMPRESSION)]));
         }
         return Collections.unmodifiableMap(collections);
     }

@@ -132,6 +132,7 @@ final class Request {
         CMemory.putLong(struct + CRequest.QUOTA_BYTES, settings.quotaBytes());
         CMemory.putInt(struct + CRequest.UNAUDITED, settings.isAudited() ? 0 : 1);
         CMemory.putInt(struct + CRequest.HELD, settings.isHeld() ? 1 : 0);
+        CMemory.putInt(struct + CRequest.COMPRESSION, settings.compression().ordinal());
         settings.separator().ifPresent(
                 separator -> attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator}));
     }

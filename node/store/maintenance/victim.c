@@ -1,0 +1,217 @@
+/* victim.c: the rules by which compaction chooses a segment (victim.h).
+ *
+ * A segment is chosen to free space, because a rewrite covers it, or to sort and pack its small
+ * records. Each rule must stop applying to the copies, or they would be compacted endlessly. */
+#include "node/store/maintenance/victim.h"
+
+#include "node/store/state/usage.h"
+
+enum {
+    LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
+    URGENT_PERCENT = 15,         /* urgent at this many percentage points above the threshold */
+    /* A segment that is this loose is compacted even under load. Its records were mostly written
+     * one at a time, and take several times the space that they need. */
+    VERY_LOOSE_PERCENT = 33,
+    OPEN_LOOSE_DIVISOR = 64, /* an unsealed segment needs its size divided by this in loose bytes */
+    SMALL_RECORD_BYTES = 2048,   /* records are small if their mean stored size is below this */
+    FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */
+};
+
+void victim_dead_bytes(const struct store_state *shared, uint64_t *ret_dead, uint64_t *ret_total)
+{
+    const struct manifest *manifest = &shared->manifest;
+    const struct segment *s;
+    *ret_dead = *ret_total = 0;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        if (!s->sealed)
+            continue;
+        *ret_dead += usage_dead_bytes(s);
+        *ret_total += s->size;
+    }
+}
+
+static bool mostly_written_by_compaction(const struct segment *s)
+{
+    return s->copied_bytes >= s->stored / 2;
+}
+
+static bool has_small_records(const struct segment *s)
+{
+    return !s->uncompactable && s->open && s->live_records > 0 &&
+           usage_live_bytes(s) / s->live_records < SMALL_RECORD_BYTES;
+}
+
+bool victim_is_loose(const struct segment *s)
+{
+    uint64_t used = s->sealed ? s->end : s->written_end;
+    return has_small_records(s) && s->loose_bytes * 100 >= used * LOOSE_PERCENT &&
+           (s->sealed || s->loose_bytes >= s->size / OPEN_LOOSE_DIVISOR);
+}
+
+uint64_t victim_loose_bytes(const struct store_state *shared)
+{
+    const struct segment *s;
+    uint64_t bytes = 0;
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        bytes += victim_is_loose(s) ? usage_live_bytes(s) : 0;
+    }
+    return bytes;
+}
+
+/* Returns the size from which the gain of compacting a segment is computed, normally the file size.
+ * If compaction filled the segment, the unused space at its end does not count: the next commit did
+ * not fit there, and a rewrite would leave a similar gap. */
+static uint64_t shrinkable_bytes(const struct segment *s)
+{
+    bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
+    return mostly_written_by_compaction(s) && filled ? s->end : s->size;
+}
+
+/* Returns the bytes that compacting a segment would free. If compaction wrote most of the segment,
+ * most of its dead bytes may be footers. Those are not counted, because new copies would need
+ * footers too. If they were counted, small records would be rewritten endlessly, and on a nearly
+ * full disk all records would be. */
+static uint64_t reclaimable_bytes(const struct segment *s)
+{
+    if (!mostly_written_by_compaction(s))
+        return usage_dead_bytes(s);
+    uint64_t rewritten_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
+    return shrinkable_bytes(s) - kho_min(rewritten_bytes, shrinkable_bytes(s));
+}
+
+/* Returns true if a segment must be kept although the index does not point to its records. Data
+ * that was unreadable at startup may be intact, for example after a brief disk outage or an
+ * unfinished file copy, and may be the only copy. The segment is therefore kept until repair has
+ * cleared the damage markers, unless disk space is low. */
+static bool held_for_repair(const struct store_state *shared, const struct segment *segment)
+{
+    return segment->partly_unread && shared->manifest.unknown_markers > 0 &&
+           !state_disk_low(shared);
+}
+
+bool victim_certainly_empty(const struct store_state *shared, const struct segment *s)
+{
+    bool readable = s->open && !s->foreign;
+    return s->live_records == 0 && !(readable && manifest_has_damage(&shared->manifest, s->id));
+}
+
+/* Returns the percentage of dead bytes in the segments that can be compacted now. If postponed or
+ * held segments counted, their dead bytes would keep compaction running on other segments that have
+ * few dead bytes. */
+static double dead_percent(const struct store_state *shared, struct kho_now now)
+{
+    const struct manifest *manifest = &shared->manifest;
+    const struct segment *s;
+    uint64_t dead = 0, total = 0;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        if (!s->sealed || now.mono_ns < s->retry_ns || held_for_repair(shared, s))
+            continue;
+        dead += reclaimable_bytes(s);
+        total += shrinkable_bytes(s);
+    }
+    return total > 0 ? (double)dead * 100 / (double)total : 0;
+}
+
+bool victim_is_urgent(const struct store_state *shared, struct kho_now now)
+{
+    return state_disk_low(shared) ||
+           dead_percent(shared, now) >= shared->options.compact_dead_percent + URGENT_PERCENT;
+}
+
+uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now now)
+{
+    const struct segment *s;
+    uint32_t found = MANIFEST_NO_SLOT;
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        if (!s->sealed || s->uncompactable || held_for_repair(shared, s) || s->live_records > 0)
+            continue;
+        if (victim_certainly_empty(shared, s))
+            return i;
+        if (found == MANIFEST_NO_SLOT && now.mono_ns >= s->retry_ns)
+            found = i;
+    }
+    return found;
+}
+
+uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now)
+{
+    const struct manifest *manifest = &shared->manifest;
+    const struct segment *s;
+    if (shared->options.compact_rate == 0)
+        return MANIFEST_NO_SLOT;
+    uint32_t best = victim_choose_empty(shared, now);
+    uint32_t very_loose = MANIFEST_NO_SLOT;
+    uint64_t best_dead = 0;
+    if (best != MANIFEST_NO_SLOT)
+        return best;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        if (!s->sealed || s->uncompactable || held_for_repair(shared, s))
+            continue;
+        if (now.mono_ns < s->retry_ns)
+            continue;
+        if (segment_must_compact(s) && s->open)
+            return i;
+        if (has_small_records(s) && s->loose_bytes * 100 >= s->size * VERY_LOOSE_PERCENT)
+            very_loose = i;
+        if (s->open && reclaimable_bytes(s) > best_dead) {
+            best = i;
+            best_dead = reclaimable_bytes(s);
+        }
+    }
+    if (best == MANIFEST_NO_SLOT)
+        return very_loose;
+    if (dead_percent(shared, now) >= shared->options.compact_dead_percent)
+        return best;
+    uint64_t min_dead_bytes = manifest_segment(manifest, best)->size / 100 * LOW_SPACE_DEAD_PERCENT;
+    return state_disk_low(shared) && best_dead >= min_dead_bytes ? best : very_loose;
+}
+
+uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now)
+{
+    const struct segment *s;
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        if (!manifest_must_rewrite(&shared->manifest, s))
+            break;
+        if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
+            now.mono_ns >= s->retry_ns && (s->live_records == 0 || !state_disk_low(shared)))
+            return i;
+    }
+    return MANIFEST_NO_SLOT;
+}
+
+/* Returns true if a segment holds small records that are mostly still in write order. */
+static bool is_unclustered(const struct segment *s)
+{
+    return s->sealed && has_small_records(s) && !mostly_written_by_compaction(s);
+}
+
+uint64_t victim_unclustered_bytes(const struct store_state *shared)
+{
+    const struct manifest *manifest = &shared->manifest;
+    const struct segment *s;
+    uint64_t bytes = 0;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        bytes += is_unclustered(s) ? usage_live_bytes(s) : 0;
+    }
+    return bytes;
+}
+
+uint32_t victim_choose_for_reclustering(const struct store_state *shared, struct kho_now now)
+{
+    const struct manifest *manifest = &shared->manifest;
+    const struct segment *s;
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        if (s->sealed && (is_unclustered(s) || victim_is_loose(s)) && !held_for_repair(shared, s) &&
+            now.mono_ns >= s->retry_ns)
+            return i;
+    }
+    return MANIFEST_NO_SLOT;
+}

@@ -1,0 +1,34 @@
+/* victim.h: chooses the segment that compaction copies next (compaction.h), and sums up the work
+ * that is waiting. These functions only read the segment table. */
+#ifndef KHO_NODE_STORE_MAINTENANCE_VICTIM_H
+#define KHO_NODE_STORE_MAINTENANCE_VICTIM_H
+
+#include "node/store/state/state.h"
+
+/* Stores the dead bytes and the total size of the sealed segments. */
+void victim_dead_bytes(const struct store_state *shared, uint64_t *ret_dead, uint64_t *ret_total);
+/* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
+ * damage is read first, because the affected blocks may be intact after all. */
+bool victim_certainly_empty(const struct store_state *shared, const struct segment *s);
+/* Returns true if disk space is low, or the dead percentage is far above the threshold. */
+bool victim_is_urgent(const struct store_state *shared, struct kho_now now);
+/* Returns a sealed segment without live records, or MANIFEST_NO_SLOT. Freeing it needs no disk
+ * space for copies. One that need not be read is preferred. */
+uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now now);
+/* Returns the next victim that frees space, or MANIFEST_NO_SLOT if none is due. Empty segments come
+ * first, then those that must be compacted, then the one with the most dead bytes, then one that
+ * is very loose. */
+uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
+/* Returns the oldest segment that a rewrite covers and that can be compacted now, or
+ * MANIFEST_NO_SLOT. Copying a segment without dead bytes could use up the last free space. */
+uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
+/* Returns the bytes of small live records that have not been reclustered yet. */
+uint64_t victim_unclustered_bytes(const struct store_state *shared);
+/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none. */
+uint32_t victim_choose_for_reclustering(const struct store_state *shared, struct kho_now now);
+/* Returns true if packing the records of a segment again is worth the effort (usage.h). */
+bool victim_is_loose(const struct segment *s);
+/* Returns the bytes of live records in such segments, including the one that is being written. */
+uint64_t victim_loose_bytes(const struct store_state *shared);
+
+#endif

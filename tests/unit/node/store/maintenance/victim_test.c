@@ -1,0 +1,136 @@
+/* victim_test.c: tests that compaction packs loose segments, and applies the compression of each
+ * collection. */
+#include "tests/lib/node/overwrite_rig.h"
+
+enum { RECORDS = 6000, LEN = 60 };
+
+static void start(struct rig *rig)
+{
+    rig->options.alignment = 512;
+    rig->options.compact_rate = rig->options.recluster_rate = 1ull << 30;
+    rig_ready(rig);
+}
+
+static void write_records(struct rig *rig, uint32_t per_commit)
+{
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        struct rig_key key = rig_key(1, i);
+        assert_int_equal(rig_put(rig, &key, T0, i, LEN, false, NULL), 0);
+        if ((i + 1) % per_commit == 0)
+            rig_run(rig);
+    }
+}
+
+static void check_records(struct rig *rig)
+{
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        struct rig_key key = rig_key(1, i);
+        assert_int_equal(rig_check(rig, &key, T0, i, LEN), 0);
+    }
+}
+
+/* Leaves the store idle for two hours, checks that compaction has ended, and returns the size of
+ * the log. */
+static uint64_t settled_bytes(struct rig *rig)
+{
+    uint64_t copied = 0;
+    for (uint32_t hour = 0; hour < 2; hour++) {
+        copied = rig_stat(rig, STAT_compaction_copied_bytes);
+        for (uint32_t i = 0; i < 40; i++)
+            rig_pass(rig, 1000);
+        rig_pass(rig, 3600 * 1000);
+        settle(rig);
+    }
+    assert_int_equal(rig_stat(rig, STAT_compaction_copied_bytes), copied);
+    assert_int_equal(rig_stat(rig, STAT_loose_bytes) + rig_stat(rig, STAT_unclustered_bytes), 0);
+    return rig_stat(rig, STAT_segment_bytes);
+}
+
+/* Records that were written one at a time end up about as small as batched ones. */
+static void single_writes_are_packed(void **state)
+{
+    struct rig *rig = *state;
+    void *other;
+    setup(&other);
+    start(other);
+    write_records(other, 500);
+    uint64_t batched = settled_bytes(other);
+    teardown(&other);
+    start(rig);
+    write_records(rig, 1);
+    assert_true(rig_stat(rig, STAT_commit_bytes) > 4 * batched);
+    assert_in_range(settled_bytes(rig), 1, batched * 11 / 10);
+    check_records(rig);
+}
+
+/* Segments that are mostly headers and padding are compacted although reclustering does not run,
+ * as on a busy shard, and although too few of their bytes are dead. */
+static void very_loose_segments_do_not_wait(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.compact_dead_percent = 90;
+    start(rig);
+    compaction_set_rates(&rig->store->compaction, rig->options.compact_rate, 0);
+    write_records(rig, 1);
+    settle(rig);
+    assert_in_range(rig_stat(rig, STAT_segment_bytes), 1, rig_stat(rig, STAT_commit_bytes) / 2);
+}
+
+static void set_compression(struct rig *rig, uint64_t epoch, bool zstd)
+{
+    rig->zstd = zstd;
+    rig_map_build(rig, epoch, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+}
+
+static uint16_t least_reader(const struct rig *rig)
+{
+    const struct manifest *manifest = &rig->store->shared.manifest;
+    uint8_t *bytes = malloc(manifest_length(manifest));
+    assert_non_null(bytes);
+    manifest_encode(manifest, bytes);
+    uint16_t format = kho_load16(bytes + 6);
+    free(bytes);
+    return format;
+}
+
+/* A change of the setting applies to existing records, in both directions and across a crash. From
+ * then on, older programs refuse the directory. */
+static void compression_changes(void **state)
+{
+    struct rig *rig = *state;
+    start(rig);
+    write_records(rig, 500);
+    uint64_t lz4 = settled_bytes(rig);
+    assert_true(least_reader(rig) < MANIFEST_FORMAT_ZSTD);
+    set_compression(rig, 2, true);
+    rig_crash(rig);
+    assert_true(rig_stat(rig, STAT_loose_bytes) > 0);
+    uint64_t zstd = settled_bytes(rig);
+    assert_in_range(zstd, 1, lz4 - 16 * RECORDS);
+    rig_crash(rig);
+    check_records(rig);
+    set_compression(rig, 3, false);
+    assert_in_range(settled_bytes(rig), lz4 * 9 / 10, lz4 * 11 / 10);
+    rig_crash(rig);
+    check_records(rig);
+    assert_int_equal(least_reader(rig), MANIFEST_FORMAT_ZSTD);
+}
+
+static void compression_changes_if_encrypted(void **state)
+{
+    rig_encrypt(*state);
+    compression_changes(state);
+}
+
+int main(void)
+{
+#define VICTIM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        VICTIM_TEST(single_writes_are_packed),
+        VICTIM_TEST(very_loose_segments_do_not_wait),
+        VICTIM_TEST(compression_changes),
+        VICTIM_TEST(compression_changes_if_encrypted),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
