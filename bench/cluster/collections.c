@@ -175,6 +175,14 @@ static int grant(struct connection *connection, const char *service, const char 
                                                connection_done, connection));
 }
 
+static int set_zstd(struct connection *connection, const char *name)
+{
+    const struct kho_collection_info settings = {.name = name, .compression = KHO_COMPRESSION_ZSTD};
+    return connection_wait(connection,
+                           kho_collection_set(connection->client, &settings, KHO_SET_COMPRESSION,
+                                              CONNECTION_DEADLINE_MS, connection_done, connection));
+}
+
 static int create_all(struct collections *collections, struct connection *connection)
 {
     while (!collections->existing && collections->created < collections->count) {
@@ -185,6 +193,8 @@ static int create_all(struct collections *collections, struct connection *connec
          * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)
             collections->created++;
+        if (error == 0 && collections->zstd)
+            error = set_zstd(connection, name);
         if (error == 0 && collections->service != NULL)
             error = grant(connection, collections->service, name);
         if (error != 0)

@@ -30,6 +30,7 @@ struct collections {
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
     enum kho_mode mode;
+    bool zstd;  /* Otherwise compaction uses LZ4. */
     bool audit; /* Otherwise the load cannot fill the audit logs of a real cluster. */
     /* Set for --loaded. There is then only one collection, into which an earlier run has put
      * `records` records. It is neither created nor dropped. */

@@ -568,6 +568,7 @@ static int collection_prepare(struct bench *b)
                                          .count = 1,
                                          .mode = o->mode,
                                          .audit = o->security.audit,
+                                         .zstd = o->zstd,
                                          .existing = o->loaded};
     if (o->cluster != NULL) {
         b->collection.records = o->records;

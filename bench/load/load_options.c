@@ -48,6 +48,12 @@ static bool parse_distribution(const char *text, void *ret_distribution)
     return kind < KEY_CHOICE_KINDS;
 }
 
+static bool parse_compression(const char *text, void *ret_zstd)
+{
+    *(bool *)ret_zstd = strcmp(text, "zstd") == 0;
+    return *(bool *)ret_zstd || strcmp(text, "lz4") == 0;
+}
+
 static bool parse_mix(const char *text, void *ret_mix)
 {
     return (*(const struct ycsb_mix **)ret_mix = ycsb_find(text)) != NULL;
@@ -67,6 +73,8 @@ static const struct arg option_table[] = {
      .help = "Collection to create or, with --loaded, to reuse. The name must start with "
              "'" COLLECTIONS_PREFIX "'."},
     MODE_OPTION(AT(mode)),
+    {"compression", "NAME", ARG_CUSTOM, AT(zstd), .default_text = "lz4", .parse = parse_compression,
+     .help = "How compaction compresses the new collection: lz4 or zstd."},
     SECURE_OPTION(AT(security)),
     AUDIT_OPTION(AT(security)),
     ENCRYPT_OPTION(AT(security)),
