@@ -35,10 +35,7 @@ enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTE
 /* How long to wait for the nodes' statistics. A node of a running cluster may be down, and the
  * lines of progress must go on, so the wait within a window is shorter than that at its ends. */
 enum { LOCAL_STATS_MS = 30000, END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
-/* The closed loop that measures the capacity keeps this many records in flight, or more to have
- * this many calls. */
-enum { CAPACITY_RECORDS = 1024, CAPACITY_CALLS = 16, CAPACITY_SECONDS_MAX = 30 };
-enum { TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
+enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
 #define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
 #define RATE_MAX    1e9
 
@@ -366,7 +363,8 @@ static void preload_await(struct bench *b)
 static double capacity_measure(struct bench *b)
 {
     const struct load_options *o = b->options;
-    const size_t calls = kho_min(kho_max(CAPACITY_RECORDS / o->batch, CAPACITY_CALLS), o->inflight);
+    const size_t calls =
+        o->percent > 0 ? o->inflight : kho_min(load_capacity_calls(o->batch), o->inflight);
     const double seconds = fmin(o->seconds, CAPACITY_SECONDS_MAX);
     char text[32];
     printf("Measuring the capacity with %zu calls in flight, which takes %g s.\n", calls,

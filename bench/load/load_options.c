@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <base/base.h>
 #include <base/units.h>
 
 #include "bench/cluster/collections.h"
@@ -101,7 +102,8 @@ static const struct arg option_table[] = {
              "calls into larger network messages."},
     {"inflight", "N", ARG_COUNT, AT(inflight), 1, 65536,
      .help = "Calls in flight per client (8 by default, 64 for mixed). In an open loop this is an "
-             "upper limit, and the default is 65,536 divided by --batch."},
+             "upper limit, and the default is 65,536 divided by --batch. With --percent it is "
+             "1,024 divided by --batch, but at least 16."},
     {"rate", "R", ARG_REAL, AT(rate), 1, 1e9,
      .help = "Start calls on a schedule of R records per second in total (an open loop), instead "
              "of when earlier calls complete. Latency counts from the scheduled start of a call."},
@@ -198,6 +200,11 @@ const char *load_command_name(enum load_command command)
     return load_commands[command].name;
 }
 
+uint64_t load_capacity_calls(uint64_t batch)
+{
+    return kho_max(1024 / batch, 16);
+}
+
 static bool is_open_loop(const struct load_options *o)
 {
     return o->rate > 0 || o->percent > 0 || o->target.name != NULL;
@@ -221,7 +228,11 @@ static void options_fill_defaults(struct load_options *o)
         o->seconds = o->target.name != NULL ? 2 : 5;
     if (o->batch == 0)
         o->batch = mixed ? 1 : 256;
-    if (o->inflight == 0 && is_open_loop(o))
+    /* A capacity holds only for the limit with which it was measured. With many more calls in
+     * flight a client is slower, and may never recover from a backlog. */
+    if (o->inflight == 0 && o->percent > 0)
+        o->inflight = load_capacity_calls(o->batch);
+    else if (o->inflight == 0 && is_open_loop(o))
         o->inflight = 65536 / o->batch;
     else if (o->inflight == 0)
         o->inflight = mixed ? 64 : 8;

@@ -64,6 +64,10 @@ extern const struct args_command load_commands[LOAD_COMMANDS];
 /* Returns the command's name, such as "put". */
 const char *load_command_name(enum load_command command);
 
+/* Returns the calls in flight per client that saturate a cluster: 16, or more to have 1,024
+ * records. */
+uint64_t load_capacity_calls(uint64_t batch);
+
 /* Parses the options that follow the command. Returns 0, or -1 with a message in `why`. The strings
  * in the result are borrowed from `words` or from the environment. */
 int load_options_parse(enum load_command command, int count, char *const *words,

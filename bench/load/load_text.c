@@ -207,13 +207,9 @@ static void summary_speed(struct report *r, const struct load_options *o)
                 figure(row(r, "bandwidth")).s);
     if (row(r, "capacity") > 0)
         report_line(r, "Capacity", "%s records/s without a limit", count(row(r, "capacity")).s);
-    if (row(r, "never_started") > 0)
-        report_line(r, "Overload", "%s never started; %s records/s is too high",
-                    several((uint64_t)row(r, "never_started"), "call").s,
-                    count(row(r, "rate.intended")).s);
-    else if (row(r, "delayed") > 0)
-        report_line(r, "Overload", "calls had to wait because %s were already in flight",
-                    count((double)o->inflight).s);
+    if (row(r, "delayed") > 0)
+        report_line(r, "Backlog", "calls waited at the limit of %s in flight; %s never started",
+                    count((double)o->inflight).s, count(row(r, "never_started")).s);
     report_line(r, "Latency", "p50 %s ms, p99 %s ms, p99.9 %s ms, max %s ms per call",
                 milliseconds(row(r, "p50")).s, milliseconds(row(r, "p99")).s,
                 milliseconds(row(r, "p999")).s, milliseconds(row(r, "max")).s);

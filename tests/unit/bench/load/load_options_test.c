@@ -116,6 +116,8 @@ static void dependent(void **state)
     assert_int_equal(parse(LOAD_PUT, "--rate 1e5 --fixed --batch 16"), 0);
     assert_true(options.rate == 1e5 && options.fixed_intervals);
     assert_int_equal(options.inflight, 4096);
+    assert_int_equal(parse(LOAD_MIXED, "--percent 70"), 0);
+    assert_int_equal(options.inflight, 1024);
     assert_int_equal(parse(LOAD_PUT, "--find-rate p99<5ms --fixed --batch 16"), 0);
     assert_true(options.inflight == 4096 && options.seconds == 2);
     assert_int_equal(parse(LOAD_GET, "--cluster a:1 --loaded"), 0);
