@@ -624,18 +624,6 @@ void footer_begin(struct footer_cursor *cursor, const struct footer *footer)
     *cursor = (struct footer_cursor){.footer = footer};
 }
 
-/* Prefetches the end of the run in each column. The start is cached already, because the previous
- * run ended there. */
-static void run_prefetch(const struct footer_cursor *cursor)
-{
-    const struct footer *f = cursor->footer;
-    size_t last = (size_t)cursor->next_entry + cursor->left - 1;
-    kho_prefetch(f->columns[FINGERPRINT_HIGH] + 8 * last);
-    kho_prefetch(f->columns[FINGERPRINT_LOW] + last);
-    for (int k = FIXED_COLUMNS; k < FOOTER_COLUMNS; k++)
-        kho_prefetch(f->columns[k] + f->header.widths[k - FIXED_COLUMNS] * last);
-}
-
 bool footer_next_run(struct footer_cursor *cursor)
 {
     if (cursor->run == cursor->footer->header.runs)
@@ -645,7 +633,6 @@ bool footer_next_run(struct footer_cursor *cursor)
     cursor->collection = kho_load32(run);
     cursor->partition = kho_load16(run + 4);
     cursor->left = kho_load16(run + 6);
-    run_prefetch(cursor);
     return true;
 }
 
@@ -667,13 +654,4 @@ void footer_next_entry(struct footer_cursor *cursor, struct footer_entry *ret_en
         .location = (uint32_t)value_at(f, LOCATION, i) + f->header.location_base,
         .tombstone = size % 2 != 0,
     };
-}
-
-bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead,
-                 struct key_fingerprint *ret_fingerprint)
-{
-    if (ahead >= cursor->left)
-        return false;
-    *ret_fingerprint = fingerprint_at(cursor->footer, (size_t)cursor->next_entry + ahead);
-    return true;
 }

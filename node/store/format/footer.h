@@ -245,14 +245,10 @@ struct footer_cursor {
 };
 
 void footer_begin(struct footer_cursor *cursor, const struct footer *footer);
-/* Advances to the next run and prefetches it, skipping the rest of the current run. Returns false
+/* Advances to the next run, skipping the rest of the current run. Returns false
  * if there are no more runs. */
 bool footer_next_run(struct footer_cursor *cursor);
 /* Returns the next entry of the current run, which must have one left. */
 void footer_next_entry(struct footer_cursor *cursor, struct footer_entry *ret_entry);
-/* Returns the fingerprint of the entry that is `ahead` entries further on, for prefetching. Returns
- * false if the current run has no such entry. */
-bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead,
-                 struct key_fingerprint *ret_fingerprint);
 
 #endif

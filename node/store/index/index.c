@@ -594,14 +594,16 @@ static void load_replace(struct bulk_load *load, uint8_t *bucket, uint32_t i,
         (entry->location == LOCATION_UNKNOWN) - (old.location == LOCATION_UNKNOWN);
 }
 
-/* Returns the end of the run of entries that belong to the same bucket as the next entry. */
+/* Returns the end of the run of entries that belong to the same bucket as the next entry. A run
+ * that no bucket can hold is cut off after BUCKET_ENTRIES_MAX + 1 entries. */
 static uint32_t load_run_end(const struct bulk_load *load, const uint8_t *bucket)
 {
     struct key_fingerprint after;
     uint32_t end = load->next_entry + 1;
+    uint32_t limit = (uint32_t)kho_min(end + BUCKET_ENTRIES_MAX, load->count);
     if (!extendible_hash_after(bucket, load->entries[load->next_entry].fingerprint, &after))
-        return load->count;
-    while (end < load->count && key_fingerprint_compare(load->entries[end].fingerprint, after) < 0)
+        return limit;
+    while (end < limit && key_fingerprint_compare(load->entries[end].fingerprint, after) < 0)
         end++;
     return end;
 }
@@ -618,6 +620,8 @@ static int load_bucket(struct bulk_load *load)
     uint8_t hash_input[BUCKET_ENTRIES_MAX][DIGESTED_BYTES];
     uint32_t count = bucket_count(bucket), end = load_run_end(load, bucket), new_count = 0;
     uint32_t new_per_half[2] = {0}; /* new entries per half, if the bucket is split */
+    if (end - load->next_entry > BUCKET_ENTRIES_MAX)
+        return extendible_hash_split(allocator, load->tree, ref, new_per_half);
     for (uint32_t at = load->next_entry; at < end; at++) {
         const struct index_entry *entry = &load->entries[at];
         uint32_t i = bucket_find(bucket, entry->fingerprint);
@@ -626,12 +630,10 @@ static int load_bucket(struct bulk_load *load)
             continue;
         }
         new_per_half[fingerprint_bits(entry->fingerprint, bucket[BUCKET_DEPTH]) >> 7]++;
-        if (new_count < BUCKET_ENTRIES_MAX) {
-            digest_encode(entry, hash_input[new_count]);
-            new_entries[new_count++] = entry;
-        }
+        digest_encode(entry, hash_input[new_count]);
+        new_entries[new_count++] = entry;
     }
-    if (count + new_per_half[0] + new_per_half[1] > BUCKET_ENTRIES_MAX)
+    if (count + new_count > BUCKET_ENTRIES_MAX)
         return extendible_hash_split(allocator, load->tree, ref, new_per_half);
     int rc = bucket_reserve(allocator, &ref, count + new_count);
     if (rc != 0)
@@ -794,19 +796,21 @@ typedef bool (*scan_each)(void *arg, uint32_t collection, uint32_t partition,
 static void table_scan(struct index *index, uint32_t collection, uint32_t partition,
                        const struct table *table, scan_each each, void *arg)
 {
+    const struct slab_allocator *allocator = &index->allocator;
     struct key_fingerprint from = {0};
-    uint8_t *bucket;
-    do {
+    uint8_t *next = slab_object(allocator, extendible_hash_bucket(allocator, &table->tree, from));
+    for (uint8_t *bucket = NULL; bucket != next;) {
         struct index_entry entry;
-        bucket = slab_object(&index->allocator,
-                             extendible_hash_bucket(&index->allocator, &table->tree, from));
-        bucket_prefetch_whole(bucket);
+        bucket = next;
+        if (extendible_hash_after(bucket, from, &from))
+            next = slab_object(allocator, extendible_hash_bucket(allocator, &table->tree, from));
+        bucket_prefetch_whole(next);
         for (uint32_t i = 0; i < bucket_count(bucket); i++) {
             bucket_get(bucket, i, &entry);
             if (each(arg, collection, partition, &entry))
                 bucket_set_location(bucket, i, entry.location);
         }
-    } while (extendible_hash_after(bucket, from, &from));
+    }
 }
 
 void index_scan(struct index *index, uint32_t collection, uint32_t partition, scan_each each,

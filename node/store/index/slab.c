@@ -17,14 +17,8 @@
 #include <assert.h>
 
 enum {
-    OBJECT_SIZE_MIN = 8, /* a free object holds an owner and a free-list link */
-    SLAB_BYTES_MIN = 4096,
-    /* The size of a large slab is an odd number of cache lines. If slab headers were a whole number
-     * of pages apart, they would all map to one set of the CPU cache, and a set holds only eight
-     * lines. Among the odd sizes, this one wastes the least space after the last bucket. */
-    SLAB_BYTES = 981 * 64,
+    OBJECT_SIZE_MIN = 8,  /* a free object holds an owner and a free-list link */
     SLAB_HEADER = 48,     /* offset of the first object */
-    HEAP_OVERHEAD = 8,    /* what glibc adds to an allocation; not charged to the budget */
     USED_PER_FREE = 1024, /* one free object is allowed per this many in use, plus one slab */
     EVACUATION_CANDIDATES = 8,
     SLAB_IDS_INITIAL = 64,
@@ -32,7 +26,7 @@ enum {
 };
 static_assert(sizeof(struct slab) <= SLAB_HEADER, "objects begin after the header");
 static_assert(SLAB_HEADER % SLAB_UNIT == 0, "offsets are multiples of the unit");
-static_assert(SLAB_BYTES / SLAB_UNIT <= 1 << SLAB_OFFSET_BITS,
+static_assert(SLAB_LARGE_BYTES / SLAB_UNIT <= 1 << SLAB_OFFSET_BITS,
               "a reference can address the whole slab");
 
 #define SLABS_MAX (1u << (31 - SLAB_OFFSET_BITS))
@@ -72,7 +66,7 @@ void slab_init(struct slab_allocator *allocator, struct shard_env *env, const ui
     queue_init(&allocator->fragmented);
     for (uint32_t i = 0; i < pools; i++) {
         KHO_ASSERT(sizes[i] % SLAB_UNIT == 0 && sizes[i] >= OBJECT_SIZE_MIN);
-        KHO_ASSERT(sizes[i] <= SLAB_BYTES_MIN / 2);
+        KHO_ASSERT(sizes[i] <= SLAB_SMALL_BYTES / 2);
         allocator->pools[i].size = sizes[i];
         queue_init(&allocator->pools[i].partial);
         queue_init(&allocator->pools[i].link);
@@ -103,8 +97,8 @@ static slab_ref slab_object_ref(const struct slab *slab, uint32_t object)
  * the memory of released slabs. */
 static uint32_t next_slab_bytes(const struct slab_pool *pool)
 {
-    bool small_pool = (uint64_t)pool->capacity * pool->size < SLAB_BYTES;
-    return (small_pool ? SLAB_BYTES_MIN : SLAB_BYTES) - HEAP_OVERHEAD;
+    bool small_pool = (uint64_t)pool->capacity * pool->size <= SLAB_LARGE_BYTES;
+    return small_pool ? SLAB_SMALL_BYTES : SLAB_LARGE_BYTES;
 }
 
 /* Returns a free slab id, or SLABS_MAX if all are in use or the id table cannot grow. */

@@ -27,6 +27,14 @@ struct shard_env;
 typedef uint32_t slab_ref;
 
 enum { SLAB_UNIT = 4, SLAB_POOLS_MAX = 48, SLAB_OFFSET_BITS = 14 };
+enum {
+    SLAB_HEAP_OVERHEAD = 8, /* what glibc adds to an allocation; not charged to the budget */
+    SLAB_SMALL_BYTES = 4096 - SLAB_HEAP_OVERHEAD,
+    /* A large slab takes an odd number of cache lines. If slab headers were a whole number of pages
+     * apart, they would all map to one set of the CPU cache, and a set holds only eight lines.
+     * Among the odd sizes, this one wastes the least space after the last bucket. */
+    SLAB_LARGE_BYTES = 981 * 64 - SLAB_HEAP_OVERHEAD
+};
 /* The total size that references can always address. It is below 8 GiB because slabs are smaller
  * than 64 KiB, and the first ones much smaller. */
 #define SLAB_TOTAL_BYTES_MAX (UINT64_C(7) << 30)

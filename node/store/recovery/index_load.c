@@ -12,7 +12,8 @@ int index_load_init(struct index_load *loader, struct store_state *shared)
     *loader = (struct index_load){.shared = shared};
     loader->replica_since =
         env_allocate(shared->env, KHO_PARTITIONS_MAX * sizeof *loader->replica_since, 0);
-    return loader->replica_since != NULL ? 0 : -ENOMEM;
+    int error = load_queue_init(&loader->queue, shared);
+    return loader->replica_since != NULL ? error : -ENOMEM;
 }
 
 void index_load_fini(struct index_load *loader)
@@ -22,6 +23,7 @@ void index_load_fini(struct index_load *loader)
     struct shard_env *env = loader->shared->env;
     env_release(env, loader->replica_since, KHO_PARTITIONS_MAX * sizeof *loader->replica_since);
     env_release(env, loader->damages, loader->damage_capacity * sizeof *loader->damages);
+    load_queue_fini(&loader->queue);
     loader->shared = NULL;
 }
 
@@ -30,6 +32,7 @@ void index_load_start(struct index_load *loader)
     const struct store_state *shared = loader->shared;
     for (uint32_t p = 0; p < shared->map.partitions; p++)
         loader->replica_since[p] = state_replica_since(shared, &shared->map, p);
+    load_queue_start(&loader->queue);
 }
 
 /* Orders by offset. Among ranges with the same offset, the longest comes first. */
@@ -92,27 +95,13 @@ bool index_load_damaged_up_to(const struct index_load *loader, uint64_t end)
 int index_load_record(struct index_load *loader, uint32_t collection, uint32_t partition,
                       const struct index_entry *entry, uint64_t epoch)
 {
-    struct store_state *shared = loader->shared;
-    struct index_entry old;
-    loader->records++;
-    if (!index_load_accepts(loader, collection, partition, epoch) ||
+    /* Consecutive records mostly belong to one collection, so this avoids most map lookups. */
+    if (collection != loader->collection) {
+        loader->collection = collection;
+        loader->collection_exists = map_collection_by_id(&loader->shared->map, collection) >= 0;
+    }
+    if (!loader->collection_exists || epoch < loader->replica_since[partition] ||
         (KHO_MUTATION(deletes_not_restored) && entry->tombstone))
         return 0;
-    bool existed;
-    int put = index_put_if_newer(shared->index, collection, partition, entry, &existed, &old);
-    if (put != 1)
-        return put;
-    shared->damaged_values += entry->location == LOCATION_UNKNOWN;
-    shared->damaged_values -= existed && old.location == LOCATION_UNKNOWN;
-    return 0;
-}
-
-int index_load_table(struct index_load *loader, uint32_t collection, uint32_t partition,
-                     const struct index_entry *entries, uint32_t count)
-{
-    struct store_state *shared = loader->shared;
-    int64_t unknown;
-    int error = index_put_all(shared->index, collection, partition, entries, count, &unknown);
-    shared->damaged_values += (uint64_t)unknown;
-    return error;
+    return load_queue_add(&loader->queue, collection, partition, entry);
 }

@@ -9,7 +9,7 @@
 #ifndef KHO_NODE_STORE_RECOVERY_INDEX_LOAD_H
 #define KHO_NODE_STORE_RECOVERY_INDEX_LOAD_H
 
-#include "node/store/state/state.h"
+#include "node/store/recovery/load_queue.h"
 
 struct index_load {
     struct store_state *shared;
@@ -18,8 +18,8 @@ struct index_load {
     bool collection_exists;  /* the result of that lookup */
     struct index_load_damage *damages; /* known damage in the segment, sorted by offset */
     uint32_t damage_count, damage_capacity;
-    uint64_t records; /* number of records seen */
-    uint64_t epoch;   /* highest epoch under which any record was accepted */
+    struct load_queue queue; /* the records that have yet to enter the index */
+    uint64_t epoch;          /* highest epoch under which any record was accepted */
 };
 
 /* Returns 0 or -ENOMEM. Call index_load_fini() in either case. */
@@ -34,24 +34,9 @@ int index_load_segment(struct index_load *loader, const struct segment *segment)
 bool index_load_damaged(const struct index_load *loader, uint64_t offset);
 /* Returns true if the whole range from the start of the segment to `end` is known to be damaged. */
 bool index_load_damaged_up_to(const struct index_load *loader, uint64_t end);
-/* Inserts one record that was accepted under `epoch`. Its partition must exist in the map. Returns
- * 0 or KHO_EFULL. */
+/* Queues one record that was accepted under `epoch` for the index. Its partition must exist in the
+ * map. Returns 0 or KHO_EFULL. */
 int index_load_record(struct index_load *loader, uint32_t collection, uint32_t partition,
                       const struct index_entry *entry, uint64_t epoch);
-/* Returns true if a record accepted under `epoch` belongs in the index. Records arrive mostly
- * grouped by table, so caching the last collection avoids most map lookups. */
-static inline bool index_load_accepts(struct index_load *loader, uint32_t collection,
-                                      uint32_t partition, uint64_t epoch)
-{
-    if (collection != loader->collection) {
-        loader->collection = collection;
-        loader->collection_exists = map_collection_by_id(&loader->shared->map, collection) >= 0;
-    }
-    return loader->collection_exists && epoch >= loader->replica_since[partition];
-}
-/* Inserts records of one table. They must have passed index_load_accepts() and be sorted by
- * fingerprint. Returns 0 or KHO_EFULL. */
-int index_load_table(struct index_load *loader, uint32_t collection, uint32_t partition,
-                     const struct index_entry *entries, uint32_t count);
 
 #endif

@@ -9,6 +9,7 @@
  *                    reclaimed or hold only zeros. Keep any other, and record it as damage.
  *      sync unlinks  Sync the directory again if files were unlinked.
  *      replay        Read the log (replay.c).
+ *      index         Insert the records that the replay has queued into the index (load_queue.h).
  *
  * No segment is unlinked until the manifest's rename is durable, because the previous manifest may
  * still list it.
@@ -28,11 +29,12 @@ enum {
     PHASE_UNLISTED_SEGMENTS,
     PHASE_SYNC_UNLINKS,
     PHASE_REPLAY,
+    PHASE_INDEX,
     PHASE_DONE
 };
 /* The steps for one file within a phase. The phase functions are called repeatedly. Their parameter
  * `completed` is true if recovery->op has just completed, and false when the phase begins. */
-enum { STEP_OPEN, STEP_READ, STEP_CLOSE, STEP_UNLINK, STEP_SYNC };
+enum { STEP_OPEN, STEP_READ, STEP_CLOSE, STEP_UNLINK, STEP_SYNC, STEP_YIELD };
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
 #define MAP_REMEDY  "copy the newest 'map' file from another node of this cluster"
@@ -493,7 +495,18 @@ static int phase_replay(struct recovery *recovery, struct kho_now now)
     if (state == 0 && recovery->replay.index_load.epoch > recovery->shared->epoch)
         return fail_start(recovery, "the file 'map' is older than records in this data directory",
                           KHO_EEPOCHOLD, MAP_REMEDY);
-    return state != 0 ? state : phase_begin(recovery, PHASE_DONE);
+    return state != 0 ? state : phase_begin(recovery, PHASE_INDEX);
+}
+
+/* Building a large index takes many seconds, in which the driver must go on handling signals and
+ * reporting progress. Each part is therefore followed by a cheap op, whose result is ignored. */
+static int phase_index(struct recovery *recovery)
+{
+    int state = load_queue_flush(&recovery->replay.index_load.queue);
+    if (state < 0)
+        return fail_start(recovery, "building the index", state, "raise the node's memory limit");
+    return state > 0 ? start_step(recovery, OP_SPACE, (struct file_name){0}, -1, STEP_YIELD)
+                     : phase_begin(recovery, PHASE_DONE);
 }
 
 /* --- State machine ---------------------------------------------------------------------------- */
@@ -526,6 +539,9 @@ static int run_phases(struct recovery *recovery, bool completed, struct kho_now 
             break;
         case PHASE_REPLAY:
             state = phase_replay(recovery, now);
+            break;
+        case PHASE_INDEX:
+            state = phase_index(recovery);
             break;
         default:
             return 0;

@@ -129,7 +129,6 @@ static void footer_same(struct fixture *b, uint32_t count)
     struct footer footer;
     struct footer_cursor cursor;
     struct footer_entry e;
-    struct key_fingerprint fingerprint;
     uint32_t at = 0;
     const struct footer_entry **sorted = calloc(count + 1, sizeof *sorted);
     assert_non_null(sorted);
@@ -143,10 +142,6 @@ static void footer_same(struct fixture *b, uint32_t count)
     footer_begin(&cursor, &footer);
     while (footer_next_run(&cursor)) {
         assert_int_equal(cursor.partition, sorted[at]->partition);
-        assert_true(footer_peek(&cursor, cursor.left - 1, &fingerprint));
-        assert_int_equal(
-            key_fingerprint_compare(fingerprint, sorted[at + cursor.left - 1]->fingerprint), 0);
-        assert_false(footer_peek(&cursor, cursor.left, &fingerprint));
         while (cursor.left > 0) {
             footer_next_entry(&cursor, &e);
             entry_same(&e, sorted[at++]);

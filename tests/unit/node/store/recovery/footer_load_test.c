@@ -2,7 +2,7 @@
  * valid footer exists. */
 #include "node/store/format/footer.h"
 #include "node/store/format/location.h"
-#include "node/store/recovery/footer_merge.h"
+#include "node/store/recovery/entry_sort.h"
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_rig.h"
 #include "tests/lib/unit.h"
@@ -169,11 +169,11 @@ static void same_as_blocks(void **state)
     }
 }
 
-/* Recovery from footers, without reading any block, restores a table that exceeds the merge buffer
+/* Recovery from footers, without reading any block, restores a table that exceeds the sort buffer
  * and has many versions of one key. */
 static void one_large_table(void **state)
 {
-    enum { ENTRIES = 3 * FOOTER_MERGE_ENTRIES };
+    enum { ENTRIES = 3 * ENTRY_SORT_ENTRIES };
     struct rig *rig = *state;
     struct digests before, after;
     struct rig_key key = {.collection = 2};

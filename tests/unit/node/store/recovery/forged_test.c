@@ -360,7 +360,7 @@ static void never_initialised(void **state)
     struct footer_load footer_load = {0};
     struct index_load index_load = {0};
     struct readahead readahead = {0};
-    struct footer_merge footer_merge = {0};
+    struct entry_sort entry_sort = {0};
     struct prealloc prealloc = {0};
     struct log log = {0};
     struct recovery recovery = {0};
@@ -369,7 +369,7 @@ static void never_initialised(void **state)
     footer_load_fini(&footer_load);
     index_load_fini(&index_load);
     readahead_fini(&readahead);
-    footer_merge_fini(&footer_merge);
+    entry_sort_fini(&entry_sort);
     prealloc_fini(&prealloc);
     log_fini(&log);
     recovery_fini(&recovery);

@@ -1,35 +1,35 @@
-/* footer_merge.c: a bucket sort on the first fingerprint bits that differ, with about as many
+/* entry_sort.c: a bucket sort on the first fingerprint bits that differ, with about as many
  * buckets (groups) as entries. Each group is then sorted by insertion, or by qsort() if it is
  * large. */
-#include "node/store/recovery/footer_merge.h"
+#include "node/store/recovery/entry_sort.h"
 
 #include "node/base/env.h"
 
 #include <assert.h>
 #include <errno.h>
 
-enum { GROUPS_MAX = 1 << FOOTER_MERGE_BITS_MAX, INSERTION_SORT_MAX = 16 };
-static_assert(FOOTER_MERGE_ENTRIES <= UINT16_MAX, "group ends are stored in 16 bits");
+enum { GROUPS_MAX = 1 << ENTRY_SORT_BITS_MAX, INSERTION_SORT_MAX = 16 };
+static_assert(ENTRY_SORT_ENTRIES <= UINT16_MAX, "group ends are stored in 16 bits");
 
-int footer_merge_init(struct footer_merge *merge, struct shard_env *env)
+int entry_sort_init(struct entry_sort *sort, struct shard_env *env)
 {
-    *merge = (struct footer_merge){.env = env};
-    merge->entries = env_allocate(env, FOOTER_MERGE_ENTRIES * sizeof *merge->entries, 0);
-    merge->sorted = env_allocate(env, FOOTER_MERGE_ENTRIES * sizeof *merge->sorted, 0);
-    merge->ends = env_allocate(env, GROUPS_MAX * sizeof *merge->ends, 0);
-    bool ok = merge->entries != NULL && merge->sorted != NULL && merge->ends != NULL;
+    *sort = (struct entry_sort){.env = env};
+    sort->entries = env_allocate(env, ENTRY_SORT_ENTRIES * sizeof *sort->entries, 0);
+    sort->sorted = env_allocate(env, ENTRY_SORT_ENTRIES * sizeof *sort->sorted, 0);
+    sort->ends = env_allocate(env, GROUPS_MAX * sizeof *sort->ends, 0);
+    bool ok = sort->entries != NULL && sort->sorted != NULL && sort->ends != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
-void footer_merge_fini(struct footer_merge *merge)
+void entry_sort_fini(struct entry_sort *sort)
 {
-    struct shard_env *env = merge->env;
+    struct shard_env *env = sort->env;
     if (env == NULL)
         return;
-    env_release(env, merge->entries, FOOTER_MERGE_ENTRIES * sizeof *merge->entries);
-    env_release(env, merge->sorted, FOOTER_MERGE_ENTRIES * sizeof *merge->sorted);
-    env_release(env, merge->ends, GROUPS_MAX * sizeof *merge->ends);
-    merge->env = NULL;
+    env_release(env, sort->entries, ENTRY_SORT_ENTRIES * sizeof *sort->entries);
+    env_release(env, sort->sorted, ENTRY_SORT_ENTRIES * sizeof *sort->sorted);
+    env_release(env, sort->ends, GROUPS_MAX * sizeof *sort->ends);
+    sort->env = NULL;
 }
 
 /* --- Sorting ---------------------------------------------------------------------------------- */
@@ -38,7 +38,7 @@ void footer_merge_fini(struct footer_merge *merge)
 static uint32_t group_bits(uint32_t count)
 {
     uint32_t bits = 1;
-    while (bits < FOOTER_MERGE_BITS_MAX && 1u << bits < count)
+    while (bits < ENTRY_SORT_BITS_MAX && 1u << bits < count)
         bits++;
     return bits;
 }
@@ -51,20 +51,20 @@ static inline uint32_t group_of(const struct index_entry *entry, uint32_t prefix
 
 /* Distributes the entries into `sorted` by group, keeping their order within a group. Afterwards,
  * ends[group] is the end of that group in `sorted`. */
-static void groups_sort(struct footer_merge *merge, uint32_t prefix_bits, uint32_t bits)
+static void groups_sort(struct entry_sort *sort, uint32_t prefix_bits, uint32_t bits)
 {
-    uint16_t *ends = merge->ends;
+    uint16_t *ends = sort->ends;
     uint32_t at = 0;
     memset(ends, 0, (sizeof *ends) << bits);
-    for (uint32_t i = 0; i < merge->count; i++)
-        ends[group_of(&merge->entries[i], prefix_bits, bits)]++;
+    for (uint32_t i = 0; i < sort->count; i++)
+        ends[group_of(&sort->entries[i], prefix_bits, bits)]++;
     for (uint32_t group = 0; group < 1u << bits; group++) {
         uint32_t count = ends[group];
         ends[group] = (uint16_t)at;
         at += count;
     }
-    for (uint32_t i = 0; i < merge->count; i++)
-        merge->sorted[ends[group_of(&merge->entries[i], prefix_bits, bits)]++] = merge->entries[i];
+    for (uint32_t i = 0; i < sort->count; i++)
+        sort->sorted[ends[group_of(&sort->entries[i], prefix_bits, bits)]++] = sort->entries[i];
 }
 
 static void insertion_sort(struct index_entry *entries, uint32_t count)
@@ -102,21 +102,21 @@ static uint32_t remove_duplicate_keys(struct index_entry *entries, uint32_t coun
     return kept;
 }
 
-const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t prefix_bits,
-                                            uint32_t *ret_count)
+const struct index_entry *entry_sort_run(struct entry_sort *sort, uint32_t prefix_bits,
+                                         uint32_t *ret_count)
 {
-    uint32_t bits = group_bits(merge->count), from = 0;
+    uint32_t bits = group_bits(sort->count), from = 0;
     KHO_ASSERT(prefix_bits < 64);
-    groups_sort(merge, prefix_bits, bits);
+    groups_sort(sort, prefix_bits, bits);
     for (uint32_t group = 0; group < 1u << bits; group++) {
-        uint32_t end = merge->ends[group];
+        uint32_t end = sort->ends[group];
         if (end - from > INSERTION_SORT_MAX)
-            qsort(merge->sorted + from, end - from, sizeof *merge->sorted, fingerprint_order);
+            qsort(sort->sorted + from, end - from, sizeof *sort->sorted, fingerprint_order);
         from = end;
     }
     /* No entry moves out of its group. A single pass avoids a mispredicted branch per group. */
-    insertion_sort(merge->sorted, merge->count);
-    *ret_count = remove_duplicate_keys(merge->sorted, merge->count);
-    merge->count = 0;
-    return merge->sorted;
+    insertion_sort(sort->sorted, sort->count);
+    *ret_count = remove_duplicate_keys(sort->sorted, sort->count);
+    sort->count = 0;
+    return sort->sorted;
 }

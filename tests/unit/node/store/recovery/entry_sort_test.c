@@ -1,7 +1,7 @@
-/* footer_merge_test.c: tests that merged footer entries are sorted by fingerprint, with one entry
+/* entry_sort_test.c: tests that recovered entries are sorted by fingerprint, with one entry
  * per key. */
 #include "node/base/env.h"
-#include "node/store/recovery/footer_merge.h"
+#include "node/store/recovery/entry_sort.h"
 #include "tests/lib/unit.h"
 
 /* Returns the entry with the highest version for a fingerprint, by linear search. */
@@ -16,18 +16,18 @@ static const struct index_entry *best_of(const struct index_entry *entries, uint
     return best;
 }
 
-/* Merges `count` random entries and checks the result. All fingerprints have the same first
+/* Sorts `count` random entries and checks the result. All fingerprints have the same first
  * `shared` bits, and the following bits take `spread` different values. */
 static void run(uint64_t seed, uint32_t count, uint32_t shared, uint64_t spread)
 {
-    static struct index_entry copy[FOOTER_MERGE_ENTRIES];
+    static struct index_entry copy[ENTRY_SORT_ENTRIES];
     struct shard_env env;
     struct kho_random random;
-    struct footer_merge footer_merge;
+    struct entry_sort entry_sort;
     uint32_t kept, keys = 0;
     env_init(&env, UINT64_MAX, seed);
     kho_random_init(&random, seed);
-    assert_int_equal(footer_merge_init(&footer_merge, &env), 0);
+    assert_int_equal(entry_sort_init(&entry_sort, &env), 0);
     for (uint32_t i = 0; i < count; i++) {
         uint64_t draw = kho_random_next(&random);
         copy[i] = (struct index_entry){
@@ -38,9 +38,9 @@ static void run(uint64_t seed, uint32_t count, uint32_t shared, uint64_t spread)
         if (shared > 0)
             copy[i].fingerprint.high |= UINT64_C(0xB1DEB1DEB1DEB1DE) >> (64 - shared)
                                                                             << (64 - shared);
-        *footer_merge_next(&footer_merge) = copy[i];
+        *entry_sort_next(&entry_sort) = copy[i];
     }
-    const struct index_entry *sorted = footer_merge_sort(&footer_merge, shared, &kept);
+    const struct index_entry *sorted = entry_sort_run(&entry_sort, shared, &kept);
     for (uint32_t i = 0; i < kept; i++) {
         if (i > 0)
             assert_true(key_fingerprint_compare(sorted[i - 1].fingerprint, sorted[i].fingerprint) <
@@ -51,8 +51,8 @@ static void run(uint64_t seed, uint32_t count, uint32_t shared, uint64_t spread)
     for (uint32_t i = 0; i < count; i++)
         keys += best_of(copy, count, copy[i].fingerprint) == &copy[i];
     assert_int_equal(kept, keys);
-    assert_int_equal(footer_merge.count, 0);
-    footer_merge_fini(&footer_merge);
+    assert_int_equal(entry_sort.count, 0);
+    entry_sort_fini(&entry_sort);
     assert_int_equal(env.memory_bytes, 0);
 }
 
@@ -61,7 +61,7 @@ static void run(uint64_t seed, uint32_t count, uint32_t shared, uint64_t spread)
 static void test_sorted(void **state)
 {
     (void)state;
-    static const uint32_t counts[] = {1, 2, 3, 17, 300, FOOTER_MERGE_ENTRIES};
+    static const uint32_t counts[] = {1, 2, 3, 17, 300, ENTRY_SORT_ENTRIES};
     static const uint64_t spreads[] = {1ull << 50, 200, 3, 1};
     for (uint32_t n = 0; n < KHO_COUNT_OF(counts); n++)
         for (uint32_t i = 0; i < KHO_COUNT_OF(spreads); i++)
@@ -74,21 +74,21 @@ static void test_known_location_wins(void **state)
 {
     (void)state;
     struct shard_env env;
-    struct footer_merge footer_merge;
+    struct entry_sort entry_sort;
     uint32_t kept;
     env_init(&env, UINT64_MAX, 1);
-    assert_int_equal(footer_merge_init(&footer_merge, &env), 0);
+    assert_int_equal(entry_sort_init(&entry_sort, &env), 0);
     for (uint32_t at = 0; at < 3; at++) {
         for (uint32_t i = 0; i < 3; i++)
-            *footer_merge_next(&footer_merge) =
+            *entry_sort_next(&entry_sort) =
                 (struct index_entry){.fingerprint = {.high = 5},
                                      .version = {.counter = 7},
                                      .location = i == at ? 640 : LOCATION_UNKNOWN};
-        const struct index_entry *sorted = footer_merge_sort(&footer_merge, 0, &kept);
+        const struct index_entry *sorted = entry_sort_run(&entry_sort, 0, &kept);
         assert_int_equal(kept, 1);
         assert_int_equal(sorted->location, 640);
     }
-    footer_merge_fini(&footer_merge);
+    entry_sort_fini(&entry_sort);
 }
 
 int main(void)
