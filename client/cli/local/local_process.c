@@ -148,6 +148,7 @@ int local_signal(const struct local *local, const struct local_node *node, int s
 
 /* One process that is being started. */
 struct start {
+    size_t progress_lines; /* see log_shows_progress() */
     uv_process_t process;
     const struct local *local;
     const struct local_node *node;
@@ -187,6 +188,18 @@ static bool log_shows_serving(const struct start *start)
     read_log(start, start->log_start_offset, text, sizeof text);
     return strstr(text, is_etcd(start->node) ? "ready to serve client requests" : "serving on ") !=
            NULL;
+}
+
+/* Returns true if a node has logged the progress of its recovery since the last call. */
+static bool log_shows_progress(struct start *start)
+{
+    char text[64 << 10];
+    size_t before = start->progress_lines;
+    read_log(start, start->log_start_offset, text, sizeof text);
+    start->progress_lines = 0;
+    for (const char *at = text; (at = strstr(at, "recovering from the log")) != NULL; at++)
+        start->progress_lines++;
+    return start->progress_lines > before;
 }
 
 static int spawn(uv_loop_t *loop, struct start *start, char **argv, int log, unsigned flags)
@@ -352,7 +365,8 @@ static void report_log(const struct start *start)
     fprintf(stderr, "%s", text);
 }
 
-/* Waits until all processes serve requests, one of them exits, or the timeout expires. */
+/* Waits until all processes serve requests, one of them exits, or the timeout expires. A node
+ * with a large log reports its progress every few seconds, which restarts the timeout. */
 static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
 {
     double end = seconds_now() + READY_MS / 1000.0;
@@ -360,6 +374,8 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
         size_t serving = 0;
         uv_run(loop, UV_RUN_NOWAIT);
         for (size_t i = 0; i < count; i++) {
+            if (!starts[i].serving && log_shows_progress(&starts[i]))
+                end = seconds_now() + READY_MS / 1000.0;
             starts[i].serving = starts[i].serving || log_shows_serving(&starts[i]);
             if (starts[i].ended || (!starts[i].serving && seconds_now() > end)) {
                 report_log(&starts[i]);
