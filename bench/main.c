@@ -12,6 +12,7 @@
 #include "bench/scenarios/churn.h"
 #include "bench/scenarios/feed.h"
 #include "bench/scenarios/hanoi.h"
+#include "bench/scenarios/national.h"
 
 static const char usage[] =
     "usage: kho-bench COMMAND [OPTION...]\n"
@@ -24,6 +25,7 @@ static const char usage[] =
     "\n"
     "Scenarios\n"
     "  hanoi     Load synthetic records of Hà Nội's citizens and check them all.\n"
+    "  national  Load and check 100 million citizens, then restart a killed node.\n"
     "  churn     Measure latency while nodes are drained, replaced and repaired.\n"
     "  feed      Measure how fast the change feed catches up and delivers.\n"
     "\n"
@@ -68,6 +70,7 @@ static const struct {
     {&load_commands[LOAD_GET], load_run_main},
     {&load_commands[LOAD_MIXED], load_run_main},
     {&hanoi_command, hanoi_main},
+    {&national_command, national_main},
     {&churn_command, churn_main},
     {&feed_command, feed_main},
     {&engine_command, engine_main},

@@ -1,4 +1,4 @@
-/* local_cluster.c: runs 'kho local up', 'status' and 'down' as child processes. The JSON output of
+/* local_cluster.c: runs the commands of 'kho local' as child processes. The JSON output of
  * 'status' gives the nodes' addresses and process IDs. A call fails if kho is not found, exits with
  * an error (which it prints itself), or prints unexpected output. */
 #include "bench/cluster/local_cluster.h"
@@ -90,6 +90,7 @@ static int status_parse(struct local_cluster *local, const json_t *root)
     if (cluster == NULL || strlen(cluster) >= sizeof local->cluster || json_array_size(nodes) == 0)
         return -1;
     memcpy(local->cluster, cluster, strlen(cluster) + 1);
+    local->node_count = 0;
     for (size_t i = 0; i < json_array_size(nodes); i++)
         if (status_parse_node(local, json_array_get(nodes, i)) != 0)
             return -1;
@@ -120,14 +121,18 @@ static int local_read_status(struct local_cluster *local)
 }
 
 /* The default is /var/tmp because /tmp may be in memory, where direct I/O does not work. */
-static int temp_dir_create(struct local_cluster *local, const char *parent)
+const char *local_cluster_parent(const char *parent)
 {
     if (parent != NULL)
-        (void)mkdir(parent, 0777); /* If this fails, mkdtemp() reports why. */
+        (void)mkdir(parent, 0777); /* If this fails, the first use of the directory reports why. */
     else
         parent = getenv("TMPDIR");
-    if (parent == NULL || parent[0] == '\0')
-        parent = "/var/tmp";
+    return parent == NULL || parent[0] == '\0' ? "/var/tmp" : parent;
+}
+
+static int temp_dir_create(struct local_cluster *local, const char *parent)
+{
+    parent = local_cluster_parent(parent);
     snprintf(local->dir, sizeof local->dir, "%s/kho-bench-XXXXXX", parent);
     if (mkdtemp(local->dir) == NULL) {
         fprintf(
@@ -215,6 +220,19 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
     if (rc != 0)
         local_cluster_down(local, false);
     return rc == 0 ? 0 : -1;
+}
+
+int local_cluster_kill(struct local_cluster *local, size_t node)
+{
+    char verb[] = "kill";
+    return local_run(local, verb, (char *[]){local->nodes[node].name, NULL}, -1) == 0 ? 0 : -1;
+}
+
+int local_cluster_start(struct local_cluster *local, size_t node)
+{
+    char verb[] = "start";
+    int rc = local_run(local, verb, (char *[]){local->nodes[node].name, NULL}, -1);
+    return rc == 0 ? local_read_status(local) : -1;
 }
 
 struct process_usage local_cluster_usage(const struct local_cluster *local)

@@ -34,6 +34,12 @@ struct local_cluster {
  * Returns 0, or -1 after a message on stderr. After a failure, no node is left running. */
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
                      unsigned shards, const char *memory, const struct security_options *security);
+/* Returns the directory that local_cluster_up() uses for `parent`, and creates it if necessary. */
+const char *local_cluster_parent(const char *parent);
+/* These functions kill a node with SIGKILL, and start it again. They return 0 once the node has
+ * exited or serves requests, or -1 after a message on stderr. */
+int local_cluster_kill(struct local_cluster *local, size_t node);
+int local_cluster_start(struct local_cluster *local, size_t node);
 /* Computes a node's memory limit that fits the index of `records` records and a cache of
  * `cached_bytes`, up to a maximum. Formats it for local_cluster_up() into `to`, which has at least
  * 32 bytes, and returns `to`. */

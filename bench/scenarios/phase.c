@@ -1,6 +1,6 @@
 /* phase.c: sends a fixed number of records through a pipeline. Each batch has its own buffer. A
- * call that the library rejects ends the phase. A failed record is counted. Progress is shown if
- * stderr is a terminal. */
+ * call that the library rejects ends the phase. A failed record is counted. Progress is shown on
+ * stderr: in place on a terminal, and otherwise as a line every ten seconds. */
 #include "bench/scenarios/phase.h"
 
 #include <errno.h>
@@ -14,7 +14,12 @@
 #include "bench/load/pipeline.h"
 #include "bench/util/report.h"
 
-enum { PROGRESS_NS = 200000000, DEADLINE_MS = 60000, FAILURES_SHOWN = 5 };
+enum {
+    PROGRESS_TERMINAL_MS = 200,
+    PROGRESS_LINE_MS = 10000,
+    DEADLINE_MS = 60000,
+    FAILURES_SHOWN = 5
+};
 
 struct batch {
     struct pipeline_call slot;
@@ -39,13 +44,15 @@ static void progress(struct run *run, uint64_t now_ns)
     char done[32], total[32], rate[32];
     const struct phase_figures *f = run->figures;
     double seconds = (double)(now_ns - run->began_ns) / 1e9;
-    if (!run->terminal || now_ns - run->shown_ns < PROGRESS_NS)
+    if ((now_ns - run->shown_ns) / 1000000 <
+        (run->terminal ? PROGRESS_TERMINAL_MS : PROGRESS_LINE_MS))
         return;
     run->shown_ns = now_ns;
-    fprintf(stderr, "\r%-18s %s of %s records, %s/s, %.1f MB/s\033[K", f->name,
-            format_thousands(done, (double)f->records),
+    fprintf(stderr, "%s%-18s %s of %s records, %s/s, %.1f MB/s%s", run->terminal ? "\r" : "",
+            f->name, format_thousands(done, (double)f->records),
             format_thousands(total, (double)run->plan->total),
-            format_thousands(rate, (double)f->records / seconds), (double)f->bytes / 1e6 / seconds);
+            format_thousands(rate, (double)f->records / seconds), (double)f->bytes / 1e6 / seconds,
+            run->terminal ? "\033[K" : "\n");
 }
 
 static void record_failed(struct run *run, uint64_t i, const struct kho_result *result)

@@ -85,7 +85,7 @@ check("kho local up --dir " + kept in result.text and os.path.isdir(kept + "/a/d
 
 say("--help")
 for option in ("--help", "-h"):
-    for command in ("hanoi", "put", "append", "get", "mixed", "churn", "feed", "engine"):
+    for command in ("hanoi", "national", "put", "append", "get", "mixed", "churn", "feed", "engine"):
         for args in ([command, option], [command, "--json", "-", option], ["help", command]):
             result = run(BENCH, *args)
             check(re.match(r"(usage: )?kho-bench %s " % command, result.out.decode()), str(result))

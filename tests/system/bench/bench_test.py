@@ -80,6 +80,17 @@ for name in ("drain.bytes", "replace.bytes", "outage.seconds", "verify.seconds",
     check(rows[name] > 0, "%s is positive in %s" % (name, rows))
 check(rows["errors"] == 0 and rows["wrong"] == 0, "all records were correct: %s" % rows)
 
+say("national loads citizens, and finds them all after it has killed and restarted a node")
+for replicas in (1, 3):
+    result = run(BENCH, "national", "--citizens", "3000", "--replicas", str(replicas), "--json", "-",
+                 within=120)
+    rows = {row["name"]: row["value"] for row in result.json()["rows"]}
+    check(rows["replicas"] == replicas and "%d, each on a new" % replicas in result.text, str(result))
+    for name in ("load", "verify", "readback", "restarted.verify", "restarted.readback"):
+        check(rows[name + ".records"] == 3000, "%s covers all citizens: %s" % (name, rows))
+    for name in ("disk.per_record", "load.rate", "cpu.per_replica", "restart.per_record"):
+        check(rows[name] > 0, "%s is positive in %s" % (name, rows))
+
 say("the feed, through bench/modes")
 result = run(os.path.join(ROOT, "bench", "modes"),
              "--build", os.path.dirname(BIN), "--only", "feed", "--rounds", "1",
