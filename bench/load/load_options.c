@@ -130,6 +130,9 @@ static const struct arg option_table[] = {
      .help = "With --cluster, skip loading and use the records that an earlier run left with "
              "--keep. Pass the same --records, --value, --incompressible and --seed. The "
              "collection is not deleted."},
+    {"first-key", "N", ARG_COUNT, AT(first_key), 0, 9e11, .variants = FOR_PUT,
+     .help = "Number of the first new key (0 by default). With --loaded, this adds records to a "
+             "collection whose keys have lower numbers."},
     {"conditional", NULL, ARG_FLAG, AT(conditional), .variants = FOR_PUT,
      .help =
          "Put a new key only if it is absent, and overwrite a key only if it has the version of "
@@ -261,7 +264,9 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
     if (o->loaded && o->cluster == NULL)
         return args_fail(why, why_size,
                          "--loaded needs --cluster, because new local nodes have no records");
-    if (o->loaded && o->records == 0)
+    if (o->first_key > 0 && o->records > 0)
+        return args_fail(why, why_size, "--first-key numbers new keys, so omit --records");
+    if (o->loaded && o->records == 0 && o->first_key == 0)
         return args_fail(why, why_size, "--loaded needs --records, the number of loaded records");
     if ((FOR_READING & 1u << o->command) != 0 && o->records == 0)
         return args_fail(why, why_size, "%s needs records to read; --records must be at least 1",

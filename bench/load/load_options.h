@@ -42,6 +42,7 @@ struct load_options {
     /* For put, the number of keys to overwrite repeatedly, or 0 to always write new keys. For get
      * and mixed, the number of records to preload. */
     uint64_t records;
+    uint64_t first_key; /* For put without `records`, the number of the first key. */
     /* An earlier run with the same seed and values has loaded the records. */
     bool loaded;
     /* Each put is conditional on the version of the previous one, or on the absence of the key. */

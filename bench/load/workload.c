@@ -100,7 +100,8 @@ void workload_start_phase(struct workload *w, enum work_phase phase)
 static uint64_t new_record_number(const struct workload *w, uint64_t k)
 {
     bool after_preload = w->phase != PHASE_PRELOAD && w->phase != PHASE_WARM;
-    return (after_preload ? w->options->records : 0) + w->client + w->clients * k;
+    return w->options->first_key + (after_preload ? w->options->records : 0) + w->client +
+           w->clients * k;
 }
 
 static uint64_t choose_existing_record(struct workload *w)

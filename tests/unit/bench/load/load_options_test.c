@@ -163,6 +163,7 @@ static void refused(void **state)
         {LOAD_PUT, "--percent 70 --rate 5", "only one"},
         {LOAD_PUT, "--html -", "--html"},
         {LOAD_GET, "--loaded", "--loaded"},
+        {LOAD_PUT, "--first-key 5 --records 5", "omit --records"},
         {LOAD_GET, "--clients 65", "--clients"},
         {LOAD_GET, "--clients 8 --records 7", "--records"},
         {LOAD_PUT, "--rate 0", "--rate"},
