@@ -1,200 +1,189 @@
-"""Writes the report: index.html, its charts, and report.json with the results of every round.
-The page is written for a reader who does not know kho."""
+"""Renders the report as one HTML page without scripts or images, for a reader who does not know kho.
+A chart is a grid of bars, whose widths are linear in their values and whose colour is the system's."""
 
-import html
-import json
-import os
+import statistics
+from html import escape
+from pathlib import Path
 
-import plots
+from results import NOISE_FACTOR, capitalise, factor, number
+from systems import CASES, READ_RECORDS, SATURATED, SYSTEMS
 
-STYLE = """
-body { font: 16px/1.5 sans-serif; max-width: 60em; margin: 2em auto; padding: 0 1em; color: #222 }
-table { border-collapse: collapse; margin: 1em 0; font-size: 14px }
-th, td { border-bottom: 1px solid #ccc; padding: .25em .7em; text-align: right; vertical-align: top }
-th:first-child, td:first-child, td.text { text-align: left }
-img { max-width: 100%; border: 1px solid #eee }
-figure { margin: 1.5em 0 } figcaption { font-size: 14px; color: #555 }
-code { background: #f4f4f4; padding: 0 .2em }
-"""
-
-# The compared measures: the row name, its label, and whether a higher value is better.
-MEASURES = [
-    ("rate", "records/s", True),
-    ("p50", "median latency", False),
-    ("p99", "p99 latency", False),
-    ("cpu", "CPU per record", False),
-    ("memory", "memory per record", False),
-    ("disk", "disk per record", False),
-]
-SPACE = ("memory", "disk")  # compared only for the last write case
+TITLE = "kho compared with other durable stores"
 
 
-def number(value):
-    if value is None:
-        return "–"
-    return "{:,.0f}".format(value) if value >= 100 else "%.1f" % value if value >= 10 else "%.2f" % value
+def _tag(name, text):
+    return f"<{name}>{escape(text)}</{name}>"
 
 
-def table(headers, rows):
-    lines = ["<table><tr>%s</tr>" % "".join("<th>%s</th>" % html.escape(header) for header in headers)]
-    for row in rows:
-        lines.append("<tr>%s</tr>" % "".join("<td>%s</td>" % html.escape(cell) for cell in row))
-    return "\n".join(lines + ["</table>"])
+def _list(items):
+    return "<ul>\n" + "\n".join(_tag("li", item) for item in items) + "</ul>"
 
 
-def text_table(headers, rows):
-    return table(headers, rows).replace("<td>", '<td class="text">')
+def _table(headings, lines):
+    rows = ["".join(_tag("th", cell) for cell in headings)]
+    rows += ["".join(_tag("td", cell) for cell in line) for line in lines]
+    return '<div class="scroll"><table class="numbers">\n<tr>' + "\n<tr>".join(rows) + "</table></div>"
 
 
-def figure_of(median, row):
-    return median["cpu.nodes"] + median["cpu.client"] if row == "cpu" else median[row]
+def _scaled(value, divisor):
+    return None if value is None else value / divisor
+
+
+def _chart(title, unit, bars):
+    """A bar is (system, label, value)."""
+    longest = max(value for _, _, value in bars) or 1
+    return f"<figure><figcaption>{escape(title)}{_tag('small', unit)}</figcaption>\n" + "\n".join(
+        f'{_tag("span", label)}<div><i class="{system.name}" style="width:{value / longest:.1%}"></i>'
+        f"{number(value)}</div>" for system, label, value in bars) + "</figure>"
+
+
+def _bars(results, case, row, divisor=1):
+    bars = [(system, system.label, results.median(system.name, case, row) / divisor)
+            for system in results.systems_in(case)]
+    if (case, row) == (SATURATED, "disk") and "zstd_disk" in results.report:
+        bars.insert(1, (SYSTEMS["kho"], "kho, after zstd", results.report["zstd_disk"]))
+    return bars
+
+
+def _charts(heading, introduction, charts):
+    if not charts:
+        return []
+    return [_tag("h2", heading), _tag("p", introduction), '<div class="charts">', *charts, "</div>"]
 
 
 # --- Sections -------------------------------------------------------------------------------------
 
 
-def machine_text(machine):
-    return ("%s, %d cores, %.0f GiB of memory, %s, Linux %s"
-            % (machine.get("cpu", "?"), machine.get("cores", 0),
-               machine.get("memory_bytes", 0) / (1 << 30), machine.get("system", "?"),
-               machine.get("kernel", "?")))
+def _result(results):
+    cards = [f"<div>{escape(one.title)}{_tag('b', factor(one.ratio))}{escape(one.claim)}"
+             f"{_tag('small', one.evidence)}</div>" for one in results.comparisons()]
+    return [_tag("h1", TITLE), '<div class="cards">', *cards, "</div>", _tag(
+        "p", "kho is a replicated store of records by key. Here every system stores the same records, with keys of "
+        "16 bytes and JSON values of 300, and syncs each write to the disk before it acknowledges it. All but "
+        "RocksDB keep three copies. Unless a label says otherwise, kho runs in the mode register and without TLS, "
+        "as the peers do."), _tag("p", results.provenance())]
 
 
-def introduction(report):
-    return """
-<h1>kho and other storage systems on one machine</h1>
-<p><b>kho</b> stores the records of a data centre on several nodes and acknowledges a write when a
-majority of a record's replicas have it on stable storage. This page compares it with other systems that
-Debian packages, each set to flush every write before it is acknowledged.</p>
-<p>Date: %s. kho commit: %s. Collection mode: %s. Machine: %s. All traffic uses loopback. The servers and the load generator
-share these cores and one disk, so a system with three copies does the work of all three here. It would be
-faster on three machines, so compare these results only with each other.</p>
-<p>Each record has a 16-byte key and a 300-byte JSON value that compresses like real citizen records. All
-systems store the same bytes, always under new keys. Each case starts new servers with empty directories,
-warms up for %g s and is measured for %g s. The systems run one after another, and the results are medians
-of %d round%s. After each write case, up to 10,000 records are read back and compared byte for byte. Any
-error aborts the comparison.</p>
-""" % (report["date"], html.escape(report["commit"] or "unknown"), report["mode"],
-       html.escape(machine_text(report["machine"])), report["warmup"], report["seconds"],
-       report["rounds"], "" if report["rounds"] == 1 else "s")
+def _rates(results):
+    cases = sorted(results.cases, key=lambda case: case != SATURATED)
+    return _charts(
+        "Throughput", "A record is in flight from the client's call until its acknowledgement. In the saturated "
+        "case, each system has as many records in flight as suit it. Every axis is linear and starts at zero.",
+        [_chart(capitalise(CASES[case]), "records per second; more is better", _bars(results, case, "rate"))
+         for case in cases])
 
 
-def guarantees_section(report):
-    rows = [(s["label"], s["version"] or "this tree", "%d" % s["copies"], s["durable"])
-            for s in report["systems"]]
-    notes = "".join("<p>%s</p>" % html.escape(note) for note in report["notes"])
-    return ("<h2>What an acknowledged write means</h2>"
-            "<p><i>Stable storage</i>: the system's write or flush to the disk has returned. "
-            "A virtual machine cannot see what its host does after that.</p>"
-            + text_table(["system", "version", "copies", "guarantees"], rows) + notes)
+def _wins(results):
+    reasons = [_tag("p", reason) + _list(wins) for reason, wins in results.wins().items()]
+    return [_tag("h2", "Where a peer wins, and why"), _tag(
+        "p", f"This list has every case in which a peer's rate, p99 latency or CPU time is better than kho's by a "
+        f"factor of {NOISE_FACTOR} or more, and likewise the disk space of single and of saturated writes. The "
+        "factors are measured. The reasons follow from the systems' designs."),
+        '<section class="wins">', *(reasons or [_tag("p", "There is no such case in this run.")]), "</section>"]
 
 
-def methods(report):
-    return ("<h2>How the load was generated</h2><p>Each system uses the fastest method that was tried. A record "
-            "counts only after the system has acknowledged it. Server CPU time covers all server processes. "
-            "Reads choose at random among %s records, which all systems hold in memory.</p>"
-            % "{:,}".format(report["read_records"])) + text_table(
-        ["system", "method"], [(s["label"], s["method"]) for s in report["systems"]])
+def _costs(results):
+    charts = (("put.1", "p99", 1000, "p99 latency", "milliseconds"),
+              ("put.64", "p99", 1000, "p99 latency", "milliseconds"),
+              ("put.64", "cpu", 1, "CPU time", "microseconds per record"),
+              (SATURATED, "cpu", 1, "CPU time", "microseconds per record"),
+              (SATURATED, "disk", 1, "Disk space", "bytes per record and copy"),
+              ("put.1", "disk", 1, "Disk space", "bytes per record and copy"))
+    return _charts(
+        "Latency, CPU time and disk space", "CPU time is that of all servers and the client. Disk space is measured "
+        "right after the writes, and does not count preallocated space. It includes the write-ahead logs of etcd "
+        "and RocksDB, but not BookKeeper's journal and index, Kafka's index or Ceph's database.",
+        [_chart(f"{title}: {CASES[case]}", f"{unit}; less is better", _bars(results, case, row, divisor))
+         for case, row, divisor, title, unit in charts if case in results.cases])
 
 
-def case_table(report, case):
-    rows = []
-    for s in report["systems"]:
-        m = s["median"].get(case)
-        if m is not None:
-            rates = [one["rate"] for one in s["rounds"][case]]
-            rows.append([s["label"], number(m["rate"]),
-                         "%s to %s" % (number(min(rates)), number(max(rates)))]
-                        + [number(m[row] / 1000) for row in ("p50", "p99", "p999")]
-                        + [number(m["cpu.nodes"]), number(m["cpu.client"] or None)])
-    return ("<h3>%s (<code>%s</code>)</h3>" % (report["cases"][case].capitalize(), case) + table(
-        ["system", "records/s", "range over the rounds", "p50, ms", "p99, ms", "p99.9, ms",
-         "CPU of servers, s per million records", "CPU of the client"], rows))
+def _limits(results):
+    items = [
+        "The servers and the client share the cores and one disk. This favours systems that need little CPU time "
+        "and few threads, and every system would be faster on three machines. Compare these figures only with "
+        "each other.",
+        "Loopback hides the network. The clients of kho and BookKeeper send three copies, and the others send one.",
+        "The runs are short, and the reads come from memory. Compaction, failures and data larger than the memory "
+        "are not compared.",
+        "A write counts as durable when the system's sync has returned. A virtual machine cannot see what its host "
+        "does after that.",
+        "The systems do different jobs. Kafka and BookKeeper keep records in order and cannot read one by its key, "
+        "so they have no read case. kho keeps no order.",
+        "With up to 512 in flight, each record is a write of its own, which a client library or a pipeline may "
+        "combine with others. Packing records into one BookKeeper entry is measured only for batches.",
+        "A client waits for its acknowledgements before it writes more. The latencies are therefore those of a "
+        "closed loop, at each system's own rate.",
+        "The authors of kho chose the peers' settings. An expert in one of the peers may find better ones.",
+    ]
+    if index_bytes := results.median("kho", SATURATED, "memory.per_record"):
+        items.append(f"Memory is not compared, because it mostly shows the sizes of caches and heaps. kho's index "
+                     f"takes {number(index_bytes)} bytes per record and copy, which the logs do not need.")
+    items += [f"{SYSTEMS[name].label} was not measured, because {reason}."
+              for name, reason in results.report["skipped"].items()]
+    return [_tag("h2", "Limits of this comparison"), _list(items)]
 
 
-def space_table(report):
-    rows = []
-    for s in report["systems"]:
-        m = s["median"].get(report["last_put"])
-        if m is not None:
-            rows.append([s["label"], number(m["stored"]), number(m["memory"]), number(m["disk"])])
-    return ("<h3>Memory and disk after the batches, per record and copy</h3>"
-            + table(["system", "records stored", "memory, bytes", "disk, bytes"], rows)
-            + "<p>Memory is a server's total resident memory. The value per record depends on the number of "
-              "records, because buffers and caches have fixed sizes in kho and RocksDB. RocksDB's value includes "
-              "the load generator. kho's index alone takes %s bytes per record. Disk space counts written data, "
-              "not preallocated space; for kho it is the part of the log in use. It includes the write-ahead "
-              "logs of RocksDB and etcd.</p>"
-            % number(next((s["median"][report["last_put"]].get("memory.per_record")
-                           for s in report["systems"] if s["name"] == "kho"), None)))
+def _method(results):
+    report = results.report
+    items = [
+        f"A run warms up for {report['warmup']:g} s and is then measured for {report['seconds']:g} s, or for "
+        f"{report['saturated_seconds']:g} s when saturated. The systems take turns in each case of each round. If "
+        "a system has several candidate settings, the one with the highest median counts.",
+        f"Writes always use new keys, and reads choose at random among {READ_RECORDS:,} records.",
+        "After each write case, a sample is read back from the system and compared byte for byte. A missing or "
+        "wrong record fails the whole comparison. The figures below rest on "
+        f"{number(sum(results.all_values('read_back')))} records that were checked in this way.",
+    ]
+    compilers = results.all_values("compiler.cores")
+    if compilers:
+        items.append(
+            "The JVMs are warmed up first, and are suspended while other systems run. During the measurements, their "
+            f"compilers used {statistics.median(compilers):.2f} cores in the median and {max(compilers):.2f} at most. "
+            "All other systems get new servers for each run.")
+    systems = [_tag("dt", results.title(system)) + _tag("dd", f"{system.guarantees} {system.method}")
+               for system in results.systems]
+    return [_tag("h2", "Method and guarantees"), _list(items), "<dl>", *systems, "</dl>"]
 
 
-def better_than_kho_section(report):
-    """Returns the section that lists each case and measure in which another system beats kho."""
-    lines = []
-    kho = next((s for s in report["systems"] if s["name"] == "kho"), None)
-    for case in report["cases"]:
-        for s in report["systems"]:
-            if kho is None or s is kho or case not in s["median"]:
-                continue
-            wins = []
-            for row, label, more in MEASURES:
-                if row in SPACE and case != report["last_put"]:
-                    continue
-                ours, theirs = figure_of(kho["median"][case], row), figure_of(s["median"][case], row)
-                factor = theirs / ours if more else ours / theirs
-                if factor > 1:
-                    wins.append("%s (by a factor of %s)" % (label, number(factor)))
-            if wins:
-                lines.append("<li>%s, <code>%s</code>: %s</li>"
-                             % (html.escape(s["label"]), case, ", ".join(wins)))
-    body = "<ul>%s</ul>" % "\n".join(lines) if lines else "<p>Nowhere in these cases.</p>"
-    return ("<h2>Where another system is better than kho</h2>"
-            "<p>This list compares medians. A factor below about 1.1 is within the noise of such runs. RocksDB has one "
-            "copy to write where the others have three.</p>" + body)
+def _figures_of(results, system, case):
+    def median(row, divisor=1):
+        return number(_scaled(results.median(system.name, case, row), divisor))
+
+    rates = results.series(system.name, case, "rate")
+    return [system.label, median("rate"), f"{number(min(rates))} to {number(max(rates))}",
+            *(median(row, 1000) for row in ("p50", "p99", "p999")), median("cpu.nodes"), median("cpu.client"),
+            median("disk"), median("memory.rss", system.copies)]
 
 
-def reproduce_section(report):
-    return """<h2>How to run it again</h2>
-<p>On a Debian 12 machine, from a clone of kho, as root or with sudo:
-<code>bench/compare --rounds %d --seconds %g</code>. It installs what is missing from Debian, builds, and
-writes this page. The server settings are in <code>bench/peers/servers.py</code> and
-<code>ceph.py</code> (Ceph takes part where it is installed). The cases are in
-<code>bench/peers/systems.py</code>, and the load generators are in the same directory. The results of every round are in
-<a href="report.json">report.json</a>.</p>""" % (report["rounds"], report["seconds"])
+def _figures(results):
+    headings = ["System", "Records/s", "Range of the rounds", "p50, ms", "p99, ms", "p99.9, ms",
+                "CPU of the servers, µs per record", "CPU of the client, µs per record", "Disk, bytes per record",
+                "Memory of a server, MB"]
+    lines = [_tag("h2", "All figures"), _tag(
+        "p", "Latency is that of a call, which can be a batch. A JVM's memory mostly shows the heap that it was "
+        "given. RocksDB's CPU time and memory include its client.")]
+    for case in results.cases:
+        systems = results.systems_in(case)
+        lines += [f"<details>{_tag('summary', capitalise(CASES[case]))}",
+                  _table(headings, [_figures_of(results, system, case) for system in systems]),
+                  _list(f"{system.label}: {results.settings(system.name, case)}" for system in systems), "</details>"]
+    return lines
 
 
-# --- The files ------------------------------------------------------------------------------------
+def _reproduction(results):
+    return [_tag("h2", "How to repeat it"),
+            f"<p>On Debian 12, run <code>bench/compare --rounds {results.report['rounds']} --seconds "
+            f"{results.report['seconds']:g}</code> in a clone of kho. It installs and builds what is missing, and "
+            "writes this page. All settings are in <code>bench/peers/</code>, and "
+            '<a href="report.json">report.json</a> has every round of every candidate.</p>']
 
 
-def render(report, images):
-    def shown(wanted):
-        return "".join('<figure><img src="%s" alt="%s"><figcaption>%s</figcaption></figure>'
-                       % (name, html.escape(caption), html.escape(caption))
-                       for name, caption in images if wanted(name))
-
-    cases = "".join(case_table(report, case) + shown(lambda name, case=case: name == "latency.%s.svg" % case)
-                    for case in report["cases"])
+def render(results):
+    style = Path(__file__).with_name("page.css").read_text(encoding="utf-8")
+    style += "".join(f".{system.name} {{ background: {system.colour} }}\n" for system in results.systems)
+    sections = (_result, _rates, _wins, _costs, _limits, _method, _figures, _reproduction)
     return "\n".join([
-        '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">',
-        "<title>kho and other storage systems</title><style>%s</style></head><body>" % STYLE,
-        introduction(report), shown(lambda name: name == "throughput.svg"), guarantees_section(report),
-        better_than_kho_section(report), methods(report), "<h2>Figures</h2>", cases,
-        "<h2>Costs</h2>", shown(lambda name: name.startswith("cpu")),
-        space_table(report), shown(lambda name: name == "space.svg"), reproduce_section(report),
-        "</body></html>\n"])
-
-
-def write(report, directory):
-    """Writes the report into `directory`, replacing any earlier one."""
-    if os.path.isdir(directory):
-        for name in os.listdir(directory):
-            if name in ("index.html", "report.json") or name.endswith(".svg"):
-                os.remove(os.path.join(directory, name))
-    os.makedirs(directory, exist_ok=True)
-    images = plots.draw(report, directory)
-    with open(os.path.join(directory, "index.html"), "w", encoding="utf-8") as file:
-        file.write(render(report, images))
-    with open(os.path.join(directory, "report.json"), "w", encoding="utf-8") as file:
-        json.dump(report, file, indent=1)
-        file.write("\n")
+        '<!DOCTYPE html>\n<html lang="en">\n<meta charset="utf-8">',
+        '<meta name="viewport" content="width=device-width, initial-scale=1">',
+        _tag("title", TITLE), f"<style>\n{style}</style>",
+        *(line for section in sections for line in section(results)), "</html>\n"])

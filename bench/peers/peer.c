@@ -14,8 +14,6 @@
 #include "bench/util/proc_stats.h"
 #include "bench/util/report.h"
 
-enum { VALUE_BYTES = 300 };
-
 void peer_die(const struct peer *peer, const char *what)
 {
     fprintf(stderr, "%s: %s\n", peer->name, what);
@@ -80,7 +78,7 @@ void peer_init(struct peer *peer, const char *name, int argc, char **argv)
         peer_die(peer, error);
     if (peer->at == NULL)
         peer_die(peer, "--at is required");
-    if (values_init(&peer->values, VALUE_BYTES, VALUE_BYTES, true, 1) != 0)
+    if (values_init(&peer->values, PEER_VALUE_BYTES, PEER_VALUE_BYTES, true, 1) != 0)
         peer_die(peer, "out of memory");
     peer->rng = rng_from_seed(1);
 }

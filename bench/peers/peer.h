@@ -17,6 +17,7 @@
 
 enum {
     PEER_SERVERS_MAX = 8,
+    PEER_VALUE_BYTES = 300,
     PEER_READ_BACK = 10000, /* records to read back */
 };
 

@@ -1,203 +1,178 @@
-"""Runs every case on every system for several rounds, and writes the report.
-bench/compare calls this script after installing and building what it needs:
+"""Runs every case on every system for several rounds, and writes the report. bench/compare calls
+this script after installing and building what it needs, and describes its options:
 
-    run.py BIN [--rounds N] [--seconds S] [--only SYSTEM,…] [--mode MODE] [--quick] [--out DIR]
+    run.py BIN [OPTION...]
+
+Within a round, the systems take turns in each case, so that a change in the machine's speed affects
+them alike. Any failure ends the run with exit code 1, and no report is written.
 """
 
 import argparse
+import contextlib
 import datetime
 import json
 import os
+import platform
+import re
 import shutil
 import signal
-import statistics
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 
+import markdown
 import page
-from systems import CASES, LAST_PUT, READ_RECORDS, SYSTEMS
+from measure import Bench, progress
+from results import ROWS, Results, number
+from systems import CASES, SATURATED, SYSTEMS
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-CASE_SECONDS = 240  # timeout of a case, in addition to its measurement time
+ROOT = Path(__file__).resolve().parents[2]
+SATURATED_SECONDS_MIN = 8  # Kafka's rate varies by a factor of two between shorter windows.
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-def options():
-    parser = argparse.ArgumentParser(prog="bench/compare", add_help=False)
-    parser.add_argument("bin")
+def selection(known):
+    """Returns a parser for a comma-separated list of names, which it puts in the order of `known`."""
+    def parse(text):
+        names = set(text.split(","))
+        if not names <= set(known):
+            raise argparse.ArgumentTypeError(f"choose from {', '.join(known)}")
+        return [name for name in known if name in names]
+
+    return parse
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(prog="bench/compare", usage="see bench/compare --help", add_help=False)
+    parser.add_argument("bin", type=os.path.abspath)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=3)
-    parser.add_argument("--only", default="")
-    parser.add_argument("--mode", choices=["cas", "register"], default="register")
+    parser.add_argument("--seconds", type=float, default=2)
+    parser.add_argument("--only", type=selection(SYSTEMS), default=list(SYSTEMS))
+    parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
+    parser.add_argument("--jvm-warmup", type=float, default=240)
     parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--out", default=os.path.join(ROOT, "bench", "report"))
-    o = parser.parse_args()
-    if o.quick:
-        o.rounds, o.seconds = 1, 0.9  # a slow disk may stall for more than 0.3 s
-    if o.rounds < 1 or o.seconds <= 0:
+    parser.add_argument("--out", type=Path, default=ROOT / "bench" / "report")
+    parser.add_argument("--from", type=Path, dest="saved")
+    parser.add_argument("--update-docs", action="store_true")
+    parser.add_argument("--json", action="store_true")
+    options = parser.parse_args()
+    if options.quick:
+        options.rounds, options.jvm_warmup = 1, 0
+        options.seconds = 0.9  # A slow disk may stall for more than 0.3 s.
+    if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be above 0")
-    families = {system.family for system in SYSTEMS}
-    o.only = set(o.only.split(",")) if o.only else families
-    if not o.only <= families:
-        parser.error("--only accepts: %s" % ", ".join(sorted(families)))
-    o.warmup = 1 if o.seconds >= 1 else o.seconds
-    return o
+    options.warmup = 0.2 if options.quick else 0.5
+    options.saturated_seconds = max(options.seconds, 0 if options.quick else SATURATED_SECONDS_MIN)
+    return options
 
 
-def skip_reason(o, system):
+def skip_reason(options, system):
     """Returns the reason why a system must be skipped, or None."""
     for program in system.needs:
         if not shutil.which(program):
-            return "%s isn't installed" % program
-    if system.server and not os.access(os.path.join(o.bin, system.options[0]), os.X_OK):
-        return "its load generator isn't built"
+            return f"{program} is not installed"
+    if system.generator and not os.access(os.path.join(options.bin, system.generator), os.X_OK):
+        return f"{system.generator} is not built"
     return None
 
 
-# --- One case -------------------------------------------------------------------------------------
-
-
-def run_generator(argv, json_path, seconds, env=None):
-    """Runs a load generator. Returns its rows by name and its description of the machine."""
-    process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, env=env)
+def output_of(*argv):
+    """Returns what a program prints, or "unknown" if it is missing or fails."""
     try:
-        complaint = process.communicate(timeout=seconds)[1].decode().strip()
-    except BaseException:
-        process.terminate()  # kho-bench stops its nodes before it exits
-        process.wait()
-        raise
-    if process.returncode != 0:
-        raise RuntimeError("%s: %s" % (os.path.basename(argv[0]), complaint or process.returncode))
-    with open(json_path) as file:
-        report = json.load(file)
-    return {row["name"]: row["value"] for row in report["rows"]}, report["machine"]
+        return subprocess.run(argv, capture_output=True, text=True, check=True).stdout.strip()
+    except (OSError, subprocess.CalledProcessError):
+        return "unknown"
 
 
-def common_arguments(o, json_path):
-    return ["--seconds", str(o.seconds), "--warmup", str(o.warmup), "--json", json_path]
+def describe_machine(work):
+    cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    file_system = output_of("findmnt", "--noheadings", "--output", "FSTYPE", "--target", work)
+    return (f"{os.cpu_count()} cores of {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB of memory, "
+            f"{file_system}, {platform.freedesktop_os_release()['PRETTY_NAME']}, Linux {platform.release()}")
 
 
-def measure_kho(o, system, case, directory):
-    json_path = os.path.join(directory, "report.json")
-    rows, machine = run_generator(
-        [os.path.join(o.bin, "kho-bench")] + system.cases[case] + ["--mode", o.mode] +
-        common_arguments(o, json_path),
-        json_path, o.seconds + CASE_SECONDS, dict(os.environ, TMPDIR=directory))
-    rows["disk"] = rows["disk.per_record"]
-    return rows, machine
+def measure_round(options, bench, report, round_number):
+    for case in options.cases:
+        for name, entry in report["systems"].items():
+            for settings in SYSTEMS[name].cases.get(case, []):
+                rows = bench.run(SYSTEMS[name], case, settings)
+                series = entry["cases"].setdefault(case, {}).setdefault(settings, {})
+                for row in ROWS:
+                    if row in rows:
+                        series.setdefault(row, []).append(float(f"{rows[row]:.5g}"))
+                compilers = f", compilers {rows['compiler.cores']:.2f} cores" if "compiler.cores" in rows else ""
+                progress(f"round {round_number} of {options.rounds}  {case:13}  {name:17} "
+                         f"{number(rows['rate']):>9} records/s{compilers}")
 
 
-def measure_peer(o, system, case, directory):
-    json_path = os.path.join(directory, "report.json")
-    server = system.server(directory)
-    try:
-        argv = [os.path.join(o.bin, system.options[0])] + system.options[1:] + system.cases[case]
-        argv += ["--at", server.at] + common_arguments(o, json_path)
-        if server.processes:
-            argv += ["--servers", ",".join(str(process.pid) for process in server.processes)]
-        rows, machine = run_generator(argv, json_path, o.seconds + CASE_SECONDS)
-        os.remove(json_path)
-        written = server.finish()
-    finally:
-        server.close()
-    rows["disk"] = written / rows["stored"] / system.copies
-    return rows, machine
+def measure_all(options):
+    """Returns the report, in the format that results.py describes."""
+    reasons = {name: skip_reason(options, SYSTEMS[name]) for name in options.only}
+    names = [name for name, reason in reasons.items()
+             if reason is None and SYSTEMS[name].cases.keys() & options.cases]
+    if not names:
+        raise RuntimeError("none of the selected systems is installed and has a selected case")
+    with contextlib.ExitStack() as cleanup:
+        work = cleanup.enter_context(tempfile.TemporaryDirectory(
+            prefix="kho-compare-", dir=os.environ.get("TMPDIR") or "/var/tmp"))
+        bench = Bench(options, work, cleanup)
+        report = {
+            "bench": "compare",
+            "date": datetime.date.today().isoformat(),
+            "commit": output_of("git", "-C", ROOT, "describe", "--always", "--dirty", "--exclude=*"),
+            "machine": describe_machine(work),
+            "rounds": options.rounds,
+            "seconds": options.seconds,
+            "saturated_seconds": options.saturated_seconds,
+            "warmup": options.warmup,
+            "skipped": {name: reason for name, reason in reasons.items() if reason},
+            "systems": {name: {"version": bench.prepare(SYSTEMS[name]), "cases": {}} for name in names},
+        }
+        if "kho" in names and SATURATED in options.cases and not options.quick:
+            report["zstd_disk"] = round(bench.zstd_disk(), 1)
+        for round_number in range(1, options.rounds + 1):
+            measure_round(options, bench, report, round_number)
+    return report
 
 
-def measure(o, system, case, work):
-    directory = tempfile.mkdtemp(dir=work)
-    os.sync()  # so that earlier cases' dirty pages are not written during this one
-    try:
-        rows, machine = (measure_peer if system.server else measure_kho)(o, system, case, directory)
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-    rows["memory"] = rows["memory.rss"] * 1e6 / rows["stored"] / system.copies
-    return rows, machine
+def to_json(report):
+    """Returns indented JSON in which each list of numbers takes one line."""
+    return re.sub(r"\[[\s\d.,e+-]+\]", lambda match: json.dumps(json.loads(match[0])),
+                  json.dumps(report, indent=1)) + "\n"
 
 
-# --- All cases ------------------------------------------------------------------------------------
+def publish(options, report):
+    options.out.mkdir(parents=True, exist_ok=True)
+    results = Results(report)
+    report["result"] = {comparison.name: round(comparison.ratio, 3) for comparison in results.comparisons()}
+    (options.out / "report.json").write_text(to_json(report), encoding="utf-8")
+    (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
+    if options.update_docs:
+        markdown.replace_block(ROOT / "README.md", markdown.brief(results))
+        markdown.replace_block(ROOT / "bench" / "README.md", markdown.full(results))
+    print(to_json(report) if options.json else markdown.full(results), end="", flush=True)
+    progress(f"report written to {options.out / 'index.html'}")
 
 
-def median_of(rounds):
-    return {name: statistics.median(one[name] for one in rounds) for name in rounds[0]}
-
-
-def commit():
-    """Returns the last commit that changed the node or the client, or "" outside a git repository."""
-    if not shutil.which("git"):
-        return ""
-    done = subprocess.run(["git", "-C", ROOT, "log", "-1", "--format=%h", "--", "node", "client",
-                           "include"],
-                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, check=False)
-    return done.stdout.decode().strip()
-
-
-def describe(o, systems, skipped):
-    return {
-        "bench": "compare",
-        "date": datetime.date.today().isoformat(),
-        "commit": commit(),
-        "mode": o.mode,
-        "rounds": o.rounds,
-        "seconds": o.seconds,
-        "warmup": o.warmup,
-        "read_records": READ_RECORDS,
-        "cases": CASES,
-        "last_put": LAST_PUT,
-        "notes": skipped,
-        "systems": [{"name": s.name, "label": s.label, "copies": s.copies, "durable": s.durable,
-                     "method": s.method, "version": s.version(), "rounds": {}, "median": {}}
-                    for s in systems],
-    }
-
-
-def measure_all(o, systems, report, work):
-    for number in range(1, o.rounds + 1):
-        for case in CASES:
-            for system, entry in zip(systems, report["systems"]):
-                if case not in system.cases:
-                    continue
-                rows, report["machine"] = measure(o, system, case, work)
-                entry["rounds"].setdefault(case, []).append(rows)
-                print("round %d  %-8s  %-13s %9.0f records/s, p50 %8.1f us, CPU %6.2f us"
-                      % (number, case, system.name, rows["rate"], rows["p50"],
-                         rows["cpu.nodes"] + rows["cpu.client"]), flush=True)
-    for entry in report["systems"]:
-        entry["median"] = {case: median_of(rounds) for case, rounds in entry["rounds"].items()}
-
-
-def exit_on_signal(number, _frame):
+def exit_on_signal(signal_number, _frame):
     """Exits, and ignores further signals so that they cannot interrupt the shutdown of the servers."""
-    for one in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+    for one in STOP_SIGNALS:
         signal.signal(one, signal.SIG_IGN)
-    sys.exit(128 + number)
+    sys.exit(128 + signal_number)
 
 
 def main():
-    o = options()
-    for one in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+    options = parse_options()
+    for one in STOP_SIGNALS:
         if signal.getsignal(one) != signal.SIG_IGN:
             signal.signal(one, exit_on_signal)
-    systems, skipped = [], []
-    for system in SYSTEMS:
-        why = "" if system.family not in o.only else skip_reason(o, system)
-        if why is None:
-            systems.append(system)
-        elif why:
-            skipped.append("%s: %s, so it isn't compared." % (system.label, why))
-    if not systems:
-        sys.exit("bench/compare: none of the selected systems is installed")
-    report = describe(o, systems, skipped)
-    print("mode of kho's collection: %s" % o.mode, flush=True)
-    work = tempfile.mkdtemp(prefix="kho-compare-", dir=os.environ.get("TMPDIR") or "/var/tmp")
     try:
-        measure_all(o, systems, report, work)
-    except RuntimeError as error:
-        sys.exit("bench/compare: %s" % error)
-    finally:
-        shutil.rmtree(work, ignore_errors=True)
-    page.write(report, o.out)
-    print("report written to %s" % os.path.join(o.out, "index.html"))
+        publish(options, json.loads(options.saved.read_bytes()) if options.saved else measure_all(options))
+    except (RuntimeError, OSError) as error:
+        sys.exit(f"bench/compare: {error}")
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -11,7 +11,7 @@ import subprocess
 import time
 import urllib.request
 
-READY_SECONDS = 30
+READY_SECONDS = 60
 _running = []
 
 
@@ -20,10 +20,12 @@ def _exit_with_parent():
     ctypes.CDLL(None).prctl(pr_set_pdeathsig, signal.SIGKILL)
 
 
-def start(argv, log):
-    """Starts a server, which is killed if this process dies."""
+def start(argv, log, pipes=False):
+    """Starts a server, which is killed if this process dies. With `pipes`, its standard input and
+    output are unbuffered pipes, and only its errors go to `log`."""
     with open(log, "ab") as out:
-        process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
+        stdin, stdout = (subprocess.PIPE, subprocess.PIPE) if pipes else (subprocess.DEVNULL, out)
+        process = subprocess.Popen(argv, bufsize=0, stdin=stdin, stdout=stdout, stderr=out,
                                    preexec_fn=_exit_with_parent, start_new_session=True)
     _running.append(process)
     return process

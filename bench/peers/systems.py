@@ -1,142 +1,232 @@
-"""The compared systems, in the order of the report, with the fastest known settings for each case."""
+"""The cases, and the compared systems with the fastest known settings for each case. Both are in the
+order of the report. This file also has everything that the report says about a system."""
 
-import subprocess
+from dataclasses import dataclass, field, replace
 
 from ceph import Ceph
+from logs import BookKeeper, Kafka
 from servers import Etcd, Library, Redis
 
 READ_RECORDS = 50000
+SATURATED = "put.saturated"
 
-# The name of each case, and its label in tables and charts.
 CASES = {
     "put.1": "writes, 1 in flight",
     "put.64": "writes, 64 in flight",
     "put.512": "writes, 512 in flight",
-    "put.batch": "writes in batches, 2,048 records in flight",
+    "put.batch": "writes in batches, 2,048 in flight",
+    SATURATED: "writes, saturated",
     "get.64": "reads, 64 in flight",
 }
-LAST_PUT = "put.batch"  # memory and disk are measured here, because it stores the most records
 
 
-def _first_line(*argv):
-    done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, check=False)
-    return done.stdout.decode().splitlines()[0] if done.stdout else ""
+@dataclass(frozen=True)
+class System:
+    name: str  # for --only and report.json
+    label: str
+    colour: str  # The peers' colours are Okabe and Ito's, which suit any colour vision.
+    durable_on: str  # the copies that are on stable storage when a write is acknowledged
+    guarantees: str
+    method: str
+    cases: dict  # per case, a list of candidates for the generator's options; the fastest counts
+    generator: str = ""  # the program in the build directory; a log has its own
+    server: type = None  # None for kho, because kho-bench starts its nodes
+    needs: tuple = ()  # programs without which the system is skipped
+    package: str = ""  # the Debian package that has the system's version
+    copies: int = 3
+    priming: str = ""  # for a log, the options that make the most requests per second
+    # Why the system can beat kho, by "MEASURE CASE" or, for any case, by "MEASURE".
+    advantages: dict = field(default_factory=dict)
+
+    @property
+    def is_peer(self):
+        return self.server is not None
 
 
-def _package_version(package):
-    return _first_line("dpkg-query", "-W", "-f", "${Version}\n", package)
+def _without(cases, *names):
+    return {case: candidates for case, candidates in cases.items() if case not in names}
+
+
+def _with_options(cases, options):
+    return {case: [f"{one} {options}" for one in candidates] for case, candidates in cases.items()}
 
 
 def _shape(connections, flight, batch):
-    return ["--connections", str(connections), "--inflight", str(flight), "--batch", str(batch)]
+    return [f"--connections {connections} --inflight {flight} --batch {batch}"]
 
 
-class System:
-    """One system. `family` is its name for --only, `copies` its number of replicas and `durable` its
-    guarantees. It is skipped if a program in `needs` is missing. `cases` holds the generator's options."""
+def _reads(connections, flight, batch):
+    return [f"{one} --records {READ_RECORDS}" for one in _shape(connections, flight, batch)]
 
-    def __init__(self, name, label, family, copies, durable, method, cases, server=None, needs=(),
-                 options=(), version=lambda: ""):
-        self.name, self.label, self.family, self.copies = name, label, family, copies
-        self.durable, self.method, self.cases, self.server = durable, method, cases, server
-        self.needs, self.options, self.version = needs, list(options), version
 
+# --- kho ------------------------------------------------------------------------------------------
+
+_KHO_CASES = {
+    "put.1": ["put --batch 1 --inflight 1"],
+    "put.64": ["put --batch 1 --inflight 64"],
+    "put.512": ["put --batch 1 --inflight 512"],
+    "put.batch": ["put --batch 256 --inflight 8"],
+    SATURATED: ["put --batch 1024 --inflight 16"],
+    "get.64": [f"get --batch 1 --inflight 64 --records {READ_RECORDS}"],
+}
 
 _KHO = System(
-    "kho", "kho", "kho", 3,
-    "A write is acknowledged when 2 of 3 nodes have it on stable storage (direct, synced writes; no "
-    "node's page cache counts). Reads query a majority and are linearizable.",
-    "One libkho client. The cases with 64 and 512 in flight use single-record calls, which the library "
-    "combines into messages. The batch case uses 8 calls of 256 records.",
+    "kho", "kho", "#0b4f8a", "2 of 3",
+    "The mode is register, and there is no TLS, as for the peers. Nodes use direct, synced writes, and check "
+    "and index each record on receipt. Reads by key query a majority and are linearizable.",
+    "One libkho client makes the calls. With up to 512 in flight, each has one record, and the library "
+    "combines them into messages.",
+    _with_options(_KHO_CASES, "--mode register"), generator="kho-bench")
+
+_KHO_CAS = replace(
+    _KHO, name="kho-cas", label="kho, cas", colour="#4a86bd",
+    guarantees="The mode is cas, the default for new collections, which also allows conditional writes.",
+    method="", cases=_with_options(_without(_KHO_CASES, "put.512"), "--mode cas"))
+
+_KHO_SECURED = replace(
+    _KHO_CAS, name="kho-secured", label="kho, secured", colour="#93bade",
+    guarantees="The mode is register. All connections use mutual TLS, and the nodes check the client's grant.",
+    cases=_with_options(_without(_KHO_CASES, "put.512"), "--mode register --secure"))
+
+# --- Replicated logs ------------------------------------------------------------------------------
+
+_NO_INDEX = ("A log appends a whole batch and keeps no index by key. kho checks, versions and indexes every "
+             "record on every replica.")
+_NO_HEADERS = ("A log compresses large batches, and stores little beside them. kho compresses small blocks, so "
+               "that it can read one record quickly, and stores a hash, a version and an index entry per record.")
+_NO_PADDING = ("These systems append to a file through the page cache. kho writes directly to the disk, so it "
+               "pads each commit to whole sectors, until compaction removes the padding.")
+
+
+def _kafka(flight, linger_ms, batch_kib):
+    chained = " --chained yes" if linger_ms == 0 else ""
+    return f"--inflight {flight} --linger.ms {linger_ms} --batch.size {batch_kib << 10}{chained}"
+
+
+_KAFKA = System(
+    "kafka", "Kafka", "#e69f00", "3 of 3",
+    "With flush.messages=1 and acks=all, the leader and then both followers call fsync before a batch is "
+    "acknowledged. Kafka is usually run without fsync, and is faster then. It keeps records in order, "
+    "but cannot read one by its key.",
+    "One idempotent Java producer writes keyed records with LZ4 to one partition. Three partitions were "
+    "no faster on a machine with two cores.",
     {
-        "put.1": ["put", "--batch", "1", "--inflight", "1"],
-        "put.64": ["put", "--batch", "1", "--inflight", "64"],
-        "put.512": ["put", "--batch", "1", "--inflight", "512"],
-        "put.batch": ["put", "--batch", "256", "--inflight", "8"],
-        "get.64": ["get", "--batch", "1", "--inflight", "64", "--records", str(READ_RECORDS)],
-    })
+        "put.1": [_kafka(1, 0, 64)],
+        "put.64": [_kafka(64, 0, 64)],
+        "put.512": [_kafka(512, 0, 64)],
+        "put.batch": [_kafka(2048, 0, 128)],
+        SATURATED: [_kafka(32768, 5, 512), _kafka(65536, 5, 1024), _kafka(131072, 10, 2048)],
+    },
+    server=Kafka, needs=("javac", "mvn"), priming=f"{_kafka(1, 0, 64)} --sync no",
+    advantages={"rate": _NO_INDEX, "cpu": _NO_INDEX, "disk": _NO_HEADERS, "disk put.1": _NO_PADDING})
+
+_BOOKKEEPER = System(
+    "bookkeeper", "BookKeeper", "#009e73", "2 of 3",
+    "The client sends each entry to three bookies, and two must have synced it to their journals. A ledger "
+    "has one writer, and is read by position, not by key.",
+    "One Java client writes one entry per record to one ledger, with the V2 protocol and CRC32C.",
+    {
+        "put.1": ["--inflight 1 --chained yes"],
+        "put.64": ["--inflight 64 --chained yes"],
+        "put.512": ["--inflight 512 --chained yes"],
+        "put.batch": ["--inflight 2048 --chained yes"],
+        SATURATED: ["--inflight 16384 --chained yes"],
+    },
+    server=BookKeeper, needs=("javac", "mvn"), priming="--inflight 1 --chained yes",
+    advantages={"disk put.1": _NO_PADDING})
+
+_PACKED = ("If the application packs many records into one entry, the bookies do no work per record, and "
+           "cannot find or return a single one. kho checks, versions and indexes each record on every replica.")
+
+_BOOKKEEPER_PACKED = replace(
+    _BOOKKEEPER, name="bookkeeper-packed", label="BookKeeper, packed", colour="#7fcfb4",
+    guarantees="The guarantees are BookKeeper's, but the servers see only whole batches.",
+    method="The application compresses a batch of records into one entry with LZ4.",
+    cases={"put.batch": ["--inflight 8 --batch 256"], SATURATED: ["--inflight 16 --batch 1024"]},
+    advantages={"rate": _PACKED, "p99": _PACKED, "cpu": _PACKED, "disk": _NO_HEADERS})
+
+# --- Key-value and object stores ------------------------------------------------------------------
 
 _REDIS_CASES = {
     "put.1": _shape(1, 1, 1),
     "put.64": _shape(2, 1, 32),
     "put.512": _shape(8, 1, 64),
     "put.batch": _shape(8, 1, 256),
-    "get.64": _shape(2, 1, 32) + ["--records", str(READ_RECORDS)],
+    SATURATED: _shape(16, 1, 1024),
+    "get.64": _reads(2, 1, 32),
 }
-_REDIS_METHOD = (
-    "One thread pipelines Redis commands, as libkho combines calls. For 64 in flight, 2 connections each send "
-    "32 SETs and one WAIT, or 32 GETs (64 connections with one SET each take twice as long). For 512, "
-    "8 connections send 64 SETs each, and for batches 256 each. Latency is measured per pipeline. "
-    "The result of every WAIT is checked.")
+_PRIMARY_READS = "Redis reads from the memory of one server. kho queries a majority, so that a read is never stale."
 
+_REDIS = System(
+    "redis", "Redis", "#d55e00", "2 of 3",
+    "With appendfsync always, the primary syncs its log before it responds. WAIT 1 then waits for one replica, "
+    "which in Redis 7.0 has synced too, although the documentation does not promise it. A failover can "
+    "lose acknowledged writes. Reads query only the primary.",
+    "One thread pipelines commands, as libkho combines calls. Each pipeline of SETs ends with one WAIT, "
+    "whose result is checked. Latency is measured per pipeline.",
+    _with_options(_REDIS_CASES, "--replicas 1"),
+    generator="redis_load", server=Redis, needs=("redis-server",), package="redis-server",
+    advantages={"rate get.64": _PRIMARY_READS, "p99 get.64": _PRIMARY_READS, "cpu get.64": _PRIMARY_READS,
+                "cpu put.1": "Redis sleeps between requests. kho's nodes poll briefly, to lower the latency.",
+                "disk put.1": _NO_PADDING})
 
-def _redis(replicas):
-    cases = dict(_REDIS_CASES)
-    if replicas == 2:
-        del cases["get.64"]  # the same reads as with WAIT 1
-    return System(
-        "redis.wait%d" % replicas, "Redis, WAIT %d" % replicas, "redis", 3,
-        "appendfsync always: the primary flushes its log before it responds; WAIT %d then waits until %s "
-        "acknowledged, which Redis 7.0 does after flushing, too (that is how it behaves; its "
-        "documentation promises only that replicas received it). So %d of 3 copies are on stable "
-        "storage. Replication has no majority: after a failover acknowledged writes may be lost. Reads "
-        "query only the primary."
-        % (replicas, "a replica has" if replicas == 1 else "both replicas have", replicas + 1),
-        _REDIS_METHOD, cases, server=Redis, needs=["redis-server"],
-        options=["redis_load", "--replicas", str(replicas)],
-        version=lambda: _package_version("redis-server"))
-
+_REDIS_ALL = replace(
+    _REDIS, name="redis-all", label="Redis, WAIT 2", colour="#eba673", durable_on="3 of 3",
+    guarantees="This is the same as Redis, but a write waits for both replicas.", method="",
+    cases=_with_options(_without(_REDIS_CASES, SATURATED, "get.64"), "--replicas 2"))
 
 _ETCD = System(
-    "etcd", "etcd", "etcd", 3,
-    "Raft: a write is acknowledged when 2 of 3 members have it in their flushed logs. Reads are "
-    "linearizable: the leader queries a majority first. It also keeps every revision and a total order of "
-    "all writes, which the others don't.",
-    "etcd's own gRPC protocol (HTTP/2 streams, no JSON gateway), all calls to the leader. "
-    "64 in flight are 2 connections with 32 streams, 512 are 16 with 32; batches are 16 transactions of "
-    "128 puts (etcd's default limit) on 4 connections.",
+    "etcd", "etcd", "#cc79a7", "2 of 3",
+    "A write is acknowledged when a majority has synced its Raft log. Reads are linearizable. etcd also "
+    "keeps every revision and a total order of all writes.",
+    "All calls go to the leader over gRPC. A batch is a transaction of 128 puts, which is etcd's default limit.",
     {
         "put.1": _shape(1, 1, 1),
         "put.64": _shape(2, 32, 1),
         "put.512": _shape(16, 32, 1),
         "put.batch": _shape(4, 4, 128),
-        "get.64": _shape(2, 32, 1) + ["--records", str(READ_RECORDS)],
+        SATURATED: _shape(4, 32, 128),
+        "get.64": _reads(2, 32, 1),
     },
-    server=Etcd, needs=["etcd"], options=["etcd_load"],
-    version=lambda: _package_version("etcd-server"))
-
-_ROCKSDB = System(
-    "rocksdb", "RocksDB", "rocksdb", 1,
-    "A library in the caller's process, with sync on every write: its log is flushed before the call "
-    "returns. It has one copy and no network, so it shows a lower bound on the work "
-    "and offers weaker guarantees.",
-    "RocksDB's C API with LZ4, bloom filters and a block cache of 256 MB. Each request in flight has its own "
-    "thread. The batch case uses 4 threads with write batches of 512.",
-    {
-        "put.1": _shape(1, 1, 1),
-        "put.64": _shape(64, 1, 1),
-        "put.512": _shape(512, 1, 1),
-        "put.batch": _shape(4, 1, 512),
-        "get.64": _shape(64, 1, 1) + ["--records", str(READ_RECORDS)],
-    },
-    server=Library, options=["rocksdb_load"],
-    version=lambda: _package_version("librocksdb-dev"))
+    generator="etcd_load", server=Etcd, needs=("etcd",), package="etcd-server",
+    advantages={"disk put.1": _NO_PADDING})
 
 _CEPH = System(
-    "ceph", "Ceph RADOS", "ceph", 3,
-    "A write is acknowledged when all 3 OSDs have committed it to stable storage, which is more than a "
-    "majority. Reads query only the primary. It is made for larger objects, and for disks of its own.",
-    "Asynchronous librados calls, with one object per record. The cluster has a monitor and three OSDs with BlueStore in files that "
-    "were written beforehand, 32 placement groups, no authentication. RADOS cannot batch across objects, so "
-    "the batch case is 2,048 single writes in flight. Disk space is what BlueStore allocated for the objects.",
+    "ceph", "Ceph RADOS", "#6b4c9a", "3 of 3",
+    "A write is acknowledged when all OSDs have committed it. Reads query only the primary. Ceph is made "
+    "for larger objects, and for disks of its own.",
+    "Asynchronous librados calls write one object per record, because RADOS cannot batch across objects. "
+    "BlueStore uses files that were written beforehand. There are 32 placement groups and no authentication.",
     {
         "put.1": _shape(1, 1, 1),
         "put.64": _shape(1, 64, 1),
         "put.512": _shape(1, 512, 1),
         "put.batch": _shape(1, 2048, 1),
-        "get.64": _shape(1, 64, 1) + ["--records", str(READ_RECORDS)],
+        SATURATED: _shape(1, 4096, 1),
+        "get.64": _reads(1, 64, 1),
     },
-    server=Ceph, needs=["ceph-osd", "ceph-mon", "ceph", "monmaptool"], options=["rados_load"],
-    version=lambda: _package_version("ceph-osd"))
+    generator="rados_load", server=Ceph, needs=("ceph-osd", "ceph-mon", "ceph", "monmaptool"),
+    package="ceph-osd")
 
-SYSTEMS = [_KHO, _redis(1), _redis(2), _ETCD, _CEPH, _ROCKSDB]
+_ONE_COPY = "RocksDB has one copy, in the caller's process. kho sends each record to three nodes."
+
+_ROCKSDB = System(
+    "rocksdb", "RocksDB, one copy", "#999999", "1 of 1",
+    "RocksDB is a library that syncs its log before a write returns. It has no replicas and no network, "
+    "so it shows what one disk allows, and is never counted as the best peer.",
+    "The C API is used with LZ4, bloom filters and a block cache of 256 MB. Each request in flight has a thread.",
+    {
+        "put.1": _shape(1, 1, 1),
+        "put.64": _shape(64, 1, 1),
+        "put.512": _shape(512, 1, 1),
+        "put.batch": _shape(4, 1, 512),
+        SATURATED: _shape(4, 1, 4096),
+        "get.64": _reads(64, 1, 1),
+    },
+    generator="rocksdb_load", server=Library, package="librocksdb-dev", copies=1,
+    advantages={"rate": _ONE_COPY, "p99": _ONE_COPY, "cpu": _ONE_COPY, "disk put.1": _NO_PADDING,
+                "disk": "RocksDB sorts records by key before it compresses them, and has no hash per record."})
+
+SYSTEMS = {system.name: system for system in (
+    _KHO, _KHO_CAS, _KHO_SECURED, _KAFKA, _BOOKKEEPER, _BOOKKEEPER_PACKED, _REDIS, _REDIS_ALL, _ETCD, _CEPH,
+    _ROCKSDB)}

@@ -1,48 +1,59 @@
-"""bench/compare runs all its cases on kho and Redis, and writes a report with a result for each. It
-leaves no processes or files behind. The test is skipped without redis-server or gnuplot."""
+"""bench/compare runs all its cases on kho and Redis, writes a report with a result for each, and leaves
+no processes or files behind. It fails if Redis loses records or returns other bytes. The test is
+skipped without redis-server."""
 
 import json
 import os
 import shutil
+from pathlib import Path
 
 from harness import BIN, Program, check, done, path, say, skip
 
-if not shutil.which("redis-server") or not shutil.which("gnuplot"):
-    skip("redis-server or gnuplot is missing; run tests/lib/install-deps --compare")
+REDIS = shutil.which("redis-server")
+if not REDIS:
+    skip("redis-server is missing; run tests/lib/install-deps --compare")
 
-root = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
-scratch, report = path("scratch"), path("report")
+ROOT = Path(__file__).resolve().parents[3]
+scratch, report = path("scratch"), Path(path("report"))
 os.mkdir(scratch)
 
-say("a short run of kho and Redis")
-Program(os.path.join(root, "bench", "compare"), "--quick", "--only", "kho,redis", "--no-install",
-        "--build", os.path.dirname(BIN), "--out", report,
-        environment={"TMPDIR": scratch}).wait(within=280)
-check(os.listdir(scratch) == [], "nothing is left behind")
-for entry in os.listdir("/proc"):
-    if entry.isdigit():
+
+def compare(*args, expect=0, **environment):
+    result = Program(str(ROOT / "bench/compare"), "--quick", "--no-install", "--build", os.path.dirname(BIN),
+                     "--out", str(report), *args,
+                     environment=dict(environment, TMPDIR=scratch)).wait(expect, within=280)
+    check(os.listdir(scratch) == [], "nothing is left behind")
+    for process in Path("/proc").glob("[0-9]*"):
         try:
-            with open("/proc/%s/cmdline" % entry, "rb") as file:
-                check(scratch.encode() not in file.read(), "process %s has ended" % entry)
+            check(scratch not in os.readlink(process / "cwd") + (process / "cmdline").read_text(errors="replace"),
+                  "process %s has ended" % process.name)
         except OSError:
             pass
+    return result
 
-say("the report covers all systems and cases")
-with open(os.path.join(report, "report.json")) as file:
-    results = json.load(file)
-systems = {system["name"]: system["median"] for system in results["systems"]}
-check(sorted(systems) == ["kho", "redis.wait1", "redis.wait2"], "systems: %s" % sorted(systems))
-for name, median in systems.items():
-    for case in results["cases"]:
-        if name == "redis.wait2" and case.startswith("get"):
-            continue  # its reads are the same as those of redis.wait1
-        for row in ("rate", "p50", "p99", "cpu.nodes", "cpu.client", "memory", "disk"):
-            check(median[case][row] > 0, "%s has %s of %s" % (name, row, case))
-        if case.startswith("put"):
-            check(median[case]["read_back"] > 0, "%s read back in %s" % (name, case))
-with open(os.path.join(report, "index.html")) as file:
-    page = file.read()
-for name in os.listdir(report):
-    check(not name.endswith(".svg") or '"%s"' % name in page, "the page shows %s" % name)
+
+for fault, options in (("evicts records", "--maxmemory 3mb --maxmemory-policy allkeys-random"),
+                       ("returns keys as values", "--rename-command GET '' --rename-command ECHO GET")):
+    say("a Redis that %s fails the run" % fault)
+    wrapper = Path(path("redis-server"))
+    wrapper.write_text('#!/bin/sh\nexec %s "$@" %s\n' % (REDIS, options))
+    wrapper.chmod(0o755)
+    result = compare("--only", "redis", "--cases", "put.512", expect=1,
+                     PATH="%s:%s" % (wrapper.parent, os.environ["PATH"]))
+    check("were missing or differed" in result.text and not report.exists(), "the check failed: %s" % result)
+
+say("a short run of kho and Redis covers all cases")
+results = compare("--only", "kho,redis", "--json").json()
+check(results == json.loads((report / "report.json").read_bytes()), "--json prints the report")
+check(list(results["systems"]) == ["kho", "redis"], "systems: %s" % list(results["systems"]))
+for name, system in results["systems"].items():
+    check(len(system["cases"]) == 6, "%s has all cases" % name)
+    for case, candidates in system["cases"].items():
+        (rows,) = candidates.values()
+        for row in ("rate", "p50", "p99", "cpu.nodes", "cpu.client", "memory.rss", "disk"):
+            check(rows[row][0] > 0, "%s has %s of %s" % (name, row, case))
+        check(case.startswith("get") or rows["read_back"][0] > 0, "%s read back in %s" % (name, case))
+check("put.1.fastest" in results["result"], "the report has a result")
+page = (report / "index.html").read_text(encoding="utf-8")
 check("http://" not in page and "https://" not in page, "the page loads no external resources")
 done()

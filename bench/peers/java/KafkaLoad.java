@@ -1,0 +1,108 @@
+import java.nio.ByteBuffer;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+/**
+ * The load generator for Kafka: KafkaLoad RECORDS_FILE BROKER. A log is a topic with one partition,
+ * whose replicas each call fsync before they confirm a batch. An entry is one record with its key.
+ * An option whose name contains a dot is a setting of the producer. "--sync no" turns fsync off, and
+ * is only for warming up.
+ */
+final class KafkaLoad implements Log {
+    /** The leader is always broker 2, so that its code stays compiled. Broker 1 is the controller. */
+    private static final List<Integer> REPLICAS = List.of(2, 3, 1);
+    private static final Duration READ_TIMEOUT = Duration.ofSeconds(20);
+
+    private final Records records;
+    private final String topic = "records-" + System.nanoTime();
+    private final TopicPartition partition = new TopicPartition(topic, 0);
+    private final Admin admin;
+    private final KafkaProducer<byte[], byte[]> producer;
+    private final KafkaConsumer<byte[], byte[]> consumer;
+
+    public static void main(String[] args) throws Exception {
+        Records records = new Records(Path.of(args[0]));
+        LogLoad.serve(records, options -> new KafkaLoad(records, args[1], options));
+    }
+
+    private KafkaLoad(Records records, String broker, Map<String, String> options) throws Exception {
+        this.records = records;
+        Map<String, Object> client = Map.of(
+                "bootstrap.servers", broker, "enable.metrics.push", false, "retry.backoff.ms", 20);
+        admin = Admin.create(client);
+        long flushMessages = "no".equals(options.get("sync")) ? Long.MAX_VALUE : 1;
+        NewTopic settings = new NewTopic(topic, Map.of(0, REPLICAS))
+                .configs(Map.of("flush.messages", Long.toString(flushMessages), "min.insync.replicas", "2"));
+        admin.createTopics(List.of(settings)).all().get();
+        producer = new KafkaProducer<>(
+                producerSettings(client, options), new ByteArraySerializer(), new ByteArraySerializer());
+        consumer = new KafkaConsumer<>(client, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        // The first record waits until the topic is ready. It is not one of the entries.
+        producer.send(new ProducerRecord<>(topic, new byte[0], new byte[0])).get();
+    }
+
+    private static Map<String, Object> producerSettings(
+            Map<String, Object> client, Map<String, String> options) {
+        Map<String, Object> settings = new HashMap<>(client);
+        settings.put("acks", "all");
+        settings.put("compression.type", "lz4");
+        settings.put("buffer.memory", 256L << 20);
+        settings.put("max.request.size", 16 << 20);
+        settings.put("send.buffer.bytes", -1); // The kernel sizes the socket's buffer.
+        options.forEach((name, value) -> {
+            if (name.contains(".")) {
+                settings.put(name, value);
+            }
+        });
+        return settings;
+    }
+
+    @Override
+    public void append(long number, Callback callback) {
+        byte[] key = new byte[Records.KEY_BYTES];
+        byte[] value = new byte[Records.VALUE_BYTES];
+        records.copy(number, key, 0, value, 0);
+        producer.send(new ProducerRecord<>(topic, partition.partition(), key, value),
+                (metadata, error) -> callback.appended(metadata.offset(), error));
+    }
+
+    @Override
+    public long seal() throws Exception {
+        producer.close();
+        var description = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic);
+        if (description.partitions().get(0).isr().size() != REPLICAS.size()) {
+            throw new IllegalStateException("a replica is not in sync: " + description);
+        }
+        consumer.assign(List.of(partition));
+        return consumer.endOffsets(List.of(partition)).get(partition) - 1;
+    }
+
+    @Override
+    public Map<Long, byte[]> readFrom(long position) {
+        Map<Long, byte[]> entries = new HashMap<>();
+        consumer.seek(partition, position);
+        for (var record : consumer.poll(READ_TIMEOUT)) {
+            ByteBuffer entry = ByteBuffer.allocate(record.key().length + record.value().length);
+            entries.put(record.offset(), entry.put(record.key()).put(record.value()).array());
+        }
+        return entries;
+    }
+
+    @Override
+    public void delete() throws Exception {
+        consumer.close();
+        admin.deleteTopics(List.of(topic)).all().get();
+        admin.close();
+    }
+}
