@@ -206,7 +206,7 @@ static void summary_speed(struct report *r, const struct load_options *o)
     report_line(r, "Rate", "%s records/s, %s MB/s", count(row(r, "rate")).s,
                 figure(row(r, "bandwidth")).s);
     if (row(r, "capacity") > 0)
-        report_line(r, "Capacity", "%s records/s without a limit", count(row(r, "capacity")).s);
+        report_line(r, "Capacity", "%s records/s when saturated", count(row(r, "capacity")).s);
     if (row(r, "delayed") > 0)
         report_line(r, "Backlog", "calls waited at the limit of %s in flight; %s never started",
                     count((double)o->inflight).s, count(row(r, "never_started")).s);
