@@ -30,7 +30,7 @@ enum {
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
-    /* zstd takes ten times as long as LZ4, so a step packs only this many blocks with it. */
+    /* zstd takes six times as long as LZ4, so a step packs only this many blocks with it. */
     ZSTD_BLOCKS_IDLE = 7,
     ZSTD_BLOCKS_ACTIVE = 2
 };

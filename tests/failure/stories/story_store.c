@@ -403,6 +403,7 @@ void story_store_starts(void)
 void story_store_compacts(void)
 {
     struct fixture *d = begin();
+    d->rig.zstd = true;
     restart(d, false);
     fill(d, 8, 16000);
     stop(d);
