@@ -250,7 +250,10 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
                         struct key_fingerprint fingerprint, const struct record *record,
                         bool reserved)
 {
-    c->entries[c->entry_count] = (struct pending_record){
+    struct pending_link older =
+        log_pending_link(log, c, record->collection, partition, fingerprint);
+    c->entries[c->entry_count++] = (struct pending_record){
+        .older = older,
         .collection = record->collection,
         .partition = partition,
         .fingerprint = fingerprint,
@@ -264,7 +267,6 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
     };
     c->logical_bytes += usage_logical_size(record->raw_len);
     log->records_accepted++;
-    log_pending_insert(log, c, c->entry_count++);
 }
 
 int log_append(struct log *log, uint32_t partition, struct key_fingerprint fingerprint,

@@ -25,7 +25,16 @@ enum {
     LOG_COMMIT_RECORDS = 4096,
     LOG_COMMIT_BLOCKS = 1024,
     LOG_SLOTS_MAX = 18, /* the largest options.commits_max, plus one filling and one ready commit */
-    LOG_BUCKETS = 1 << 14
+    LOG_BUCKETS = 1 << 13
+};
+
+/* A link in a hash chain of the records in flight (log_inflight.c). An empty filter ends a chain.
+ */
+struct pending_link {
+    uint32_t sequence; /* the low bits of the sequence of the record's commit */
+    uint32_t slot : 5;
+    uint32_t entry : 12;
+    uint32_t filter : 15; /* each key in the chain from here on sets one of these bits */
 };
 
 /* A record that the log has accepted but not yet applied, with the fields of its future index
@@ -33,7 +42,7 @@ enum {
  * entry is then updated only if it still points to the old location or has lost its value.
  * log_lookup() does not see such copies, because they bring no new version. */
 struct pending_record {
-    uint32_t next; /* handle of the next record in the hash bucket, or 0 */
+    struct pending_link older; /* the next record in the hash chain */
     uint32_t collection, partition;
     struct key_fingerprint fingerprint;
     struct version version;
@@ -107,8 +116,8 @@ struct log {
     struct commit *filling;
     uint8_t *raw; /* the open block: records that are not yet packed */
     uint32_t raw_used, raw_records, raw_collection;
-    uint32_t *buckets; /* hash table of handles: slot * LOG_COMMIT_RECORDS + entry + 1 */
-    uint64_t sequence; /* the highest sequence assigned to a commit */
+    struct pending_link *buckets; /* the heads of LOG_BUCKETS hash chains */
+    uint64_t sequence;            /* the highest sequence assigned to a commit */
     uint64_t durable;
     uint64_t applied_end; /* end offset of the last applied commit, in `applied_segment` */
     uint32_t applied_segment;

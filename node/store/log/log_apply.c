@@ -6,7 +6,6 @@
  * retried later. Until then, no record from that key on is acknowledged or readable. */
 #include "node/store/log/log_apply.h"
 
-#include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 
 /* Points the index at a copy that compaction wrote. This happens only if the key's entry still has
@@ -91,7 +90,6 @@ static uint32_t apply_prefetch(const struct log *log, const struct commit *c)
     for (uint32_t i = 0; i < count; i++) {
         const struct pending_record *p = &c->entries[c->applied + i];
         keys[i] = (struct index_key){p->collection, p->partition, p->fingerprint};
-        log_prefetch(log, p->collection, p->partition, p->fingerprint);
     }
     index_prefetch_puts(log->index, keys, count);
     return c->applied + count;
@@ -125,7 +123,6 @@ static bool apply_commit(struct log *log, struct commit *c)
         if (!apply_entry(log, c, p))
             return false;
         log->records_applied++;
-        log_pending_remove(log, p);
     }
     KHO_ASSERT(c->sequence > log->durable);
     log->durable = c->sequence;

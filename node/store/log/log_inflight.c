@@ -1,75 +1,85 @@
 /* log_inflight.c: a hash table of the records in flight, across all commits (log.h).
  *
+ * The records of a bucket form a chain from the newest to the oldest. Nothing is ever unlinked.
+ * Commits are applied in order, so a chain ends at its first link to a record that was applied.
+ * Each link has a filter of the keys behind it, so a search for a key that is not in flight rarely
+ * reads more than the bucket.
+ *
  * Copies made by compaction are not in the table, because no write is compared with them. No
  * function here can fail. */
 #include "node/store/log/log_inflight.h"
 
-static uint32_t *bucket_of(const struct log *log, uint32_t collection, uint32_t partition,
-                           struct key_fingerprint fingerprint)
+#include <assert.h>
+
+enum { FILTER_BITS = 15 };
+static_assert(LOG_SLOTS_MAX <= 1 << 5 && LOG_COMMIT_RECORDS <= 1 << 12,
+              "a link can name any record");
+
+static struct pending_link *bucket_of(const struct log *log, uint32_t collection,
+                                      uint32_t partition, struct key_fingerprint fingerprint)
 {
     uint64_t x = fingerprint.high ^ ((uint64_t)collection << 40) ^ ((uint64_t)partition << 16) ^
                  fingerprint.low;
     return &log->buckets[kho_splitmix(&x) % LOG_BUCKETS];
 }
 
-static struct pending_record *pending_at(const struct log *log, uint32_t handle)
+static uint32_t filter_bit(struct key_fingerprint fingerprint)
 {
-    uint32_t i = handle - 1;
-    return &log->commits[i / LOG_COMMIT_RECORDS].entries[i % LOG_COMMIT_RECORDS];
+    return 1u << fingerprint.low % FILTER_BITS;
 }
 
-void log_pending_insert(struct log *log, struct commit *commit, uint32_t entry)
+/* Returns the link's filter, or 0 if its record is no longer in flight. That is unpredictable, so
+ * there is no branch. After 2^32 commits, an unchanged link may lead to some other record in
+ * flight, which only makes its chain longer. */
+static inline uint32_t link_filter(const struct log *log, struct pending_link link)
 {
-    struct pending_record *p = &commit->entries[entry];
-    uint32_t *bucket = bucket_of(log, p->collection, p->partition, p->fingerprint);
-    p->next = *bucket;
-    *bucket = commit->slot * LOG_COMMIT_RECORDS + entry + 1;
+    const struct commit *c = &log->commits[link.slot];
+    uint32_t in_flight = ((uint32_t)c->sequence == link.sequence) & (link.entry >= c->applied) &
+                         (link.entry < c->entry_count);
+    return link.filter & -in_flight;
 }
 
-void log_pending_remove(struct log *log, const struct pending_record *p)
+struct pending_link log_pending_link(struct log *log, const struct commit *commit,
+                                     uint32_t collection, uint32_t partition,
+                                     struct key_fingerprint fingerprint)
 {
-    uint32_t *link = bucket_of(log, p->collection, p->partition, p->fingerprint);
-    for (;;) {
-        KHO_ASSERT(*link != 0);
-        if (pending_at(log, *link) == p)
-            break;
-        link = &pending_at(log, *link)->next;
-    }
-    *link = p->next;
-}
-
-static uint64_t pending_sequence(const struct log *log, uint32_t handle)
-{
-    return log->commits[(handle - 1) / LOG_COMMIT_RECORDS].sequence;
+    struct pending_link *bucket = bucket_of(log, collection, partition, fingerprint);
+    struct pending_link older = *bucket;
+    older.filter = link_filter(log, older);
+    *bucket = (struct pending_link){.sequence = (uint32_t)commit->sequence,
+                                    .slot = commit->slot,
+                                    .entry = commit->entry_count,
+                                    .filter = older.filter | filter_bit(fingerprint)};
+    return older;
 }
 
 void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
                 struct key_fingerprint fingerprint, const struct record *record,
                 struct log_lookup *ret_lookup)
 {
-    struct log_lookup lookup = {0};
-    uint32_t handle = *bucket_of(log, collection, partition, fingerprint);
-    for (; handle != 0; handle = pending_at(log, handle)->next) {
-        const struct pending_record *p = pending_at(log, handle);
-        if (p->collection != collection || p->partition != partition ||
+    struct pending_link link = *bucket_of(log, collection, partition, fingerprint);
+    *ret_lookup = (struct log_lookup){0};
+    while ((link_filter(log, link) & filter_bit(fingerprint)) != 0) {
+        const struct commit *c = &log->commits[link.slot];
+        const struct pending_record *p = &c->entries[link.entry];
+        link = p->older;
+        if (p->dead || p->copy || p->collection != collection || p->partition != partition ||
             key_fingerprint_compare(p->fingerprint, fingerprint) != 0)
             continue;
-        uint64_t sequence = pending_sequence(log, handle);
-        if (!lookup.found || version_compare(p->version, lookup.version) > 0) {
-            lookup.version = p->version;
-            lookup.tombstone = p->tombstone;
-            lookup.sequence = sequence;
+        if (!ret_lookup->found || version_compare(p->version, ret_lookup->version) > 0) {
+            ret_lookup->version = p->version;
+            ret_lookup->tombstone = p->tombstone;
+            ret_lookup->sequence = c->sequence;
         }
-        lookup.found = true;
+        ret_lookup->found = true;
         if (version_compare(p->version, record->version) == 0) {
             struct kho_id identity = record_identity(record);
-            lookup.same_version = true;
-            lookup.same_sequence = sequence;
-            lookup.same_conflict =
+            ret_lookup->same_version = true;
+            ret_lookup->same_sequence = c->sequence;
+            ret_lookup->same_conflict =
                 p->tombstone != record_is_tombstone(record) || !kho_id_equal(&p->hash, &identity);
         }
     }
-    *ret_lookup = lookup;
 }
 
 void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
@@ -83,9 +93,6 @@ static void pending_discard(struct log *log, struct pending_record *p)
     if (p->dead)
         return;
     p->dead = true;
-    if (p->copy)
-        return;
-    log_pending_remove(log, p);
     if (p->reserved)
         index_unreserve(log->index, 1);
 }

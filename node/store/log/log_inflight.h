@@ -28,8 +28,11 @@ void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition
 void log_discard_partition(struct log *log, uint32_t partition);
 void log_discard_collection(struct log *log, uint32_t collection);
 
-/* These two functions add a commit's entry to the hash table, and remove it. */
-void log_pending_insert(struct log *log, struct commit *commit, uint32_t entry);
-void log_pending_remove(struct log *log, const struct pending_record *pending_record);
+/* Makes the commit's next entry, which the caller is about to add for this key, the head of its
+ * hash chain. Returns the link that the entry must hold as `older`. log_lookup() finds the entry
+ * until it is applied or discarded. */
+struct pending_link log_pending_link(struct log *log, const struct commit *commit,
+                                     uint32_t collection, uint32_t partition,
+                                     struct key_fingerprint fingerprint);
 
 #endif

@@ -406,6 +406,29 @@ static void failure_in_flight(void **state)
     }
 }
 
+/* A repeated write waits for the commit of the first one, although many keys share each hash chain
+ * and the chains still lead into commits that were applied and whose slots were reused. */
+static void repeated_among_many(void **state)
+{
+    enum { KEYS = 9000, ROUNDS = 3 };
+    static uint64_t first[ROUNDS * KEYS];
+    struct rig *rig = *state;
+    uint64_t again;
+    rig->options.segment_bytes = 32u << 20;
+    rig_ready(rig);
+    for (uint32_t from = 0; from < ROUNDS * KEYS; from += KEYS) {
+        for (uint32_t i = from; i < from + KEYS; i++)
+            assert_int_equal(put(rig, i, 1, &first[i]), 0);
+        uint64_t durable = store_durable(rig->store);
+        for (uint32_t i = 0; i < from + KEYS; i++) {
+            assert_int_equal(put(rig, i, 1, &again), 0);
+            assert_int_equal(again, i < from ? durable : first[i]);
+        }
+        rig_run(rig);
+        assert_int_equal(rig_stat(rig, STAT_records_written), from + KEYS);
+    }
+}
+
 int main(void)
 {
 #define LOG_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -415,6 +438,7 @@ int main(void)
         LOG_TEST(chain_of_sectors),     LOG_TEST(large_values),
         LOG_TEST(same_key_in_flight),   LOG_TEST(little_memory),
         LOG_TEST(failure_in_flight),    LOG_TEST(capacity_includes_padding),
+        LOG_TEST(repeated_among_many),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
