@@ -6,9 +6,12 @@
  * enters the main queue directly. At the end of the main queue, a block with hits is reinserted.
  * Blocks that a scan reads once therefore never disturb the main queue.
  *
- * Ghosts are hashes in a table of fixed size, each with the eviction count at the time it was
- * added. A ghost is recent for as many evictions as the table has entries. A hash collision only
- * puts a block in the wrong queue.
+ * A full cache can also refuse a block on its first use (cache_admit()). That leaves a ghost of
+ * another kind, with which the block enters the small queue on its next use.
+ *
+ * Ghosts are hashes in a table of fixed size, and are numbered in the order of their addition. A
+ * ghost is recent until as many others were added as the table has entries. A hash collision only
+ * puts a block in the wrong queue, or admits it early.
  *
  * Blocks that are in neither queue (unpublished, or invalidated while pinned) stay in `detached`
  * until their last pin is released, so that cache_destroy() can find them.
@@ -26,9 +29,11 @@ enum { HITS_MAX = 3, HITS_FOR_MAIN = 2, BLOCK_BYTES_TYPICAL = 16 << 10 };
 enum { SHRINK_STEPS = 256 }; /* maximum evictions per cache_shrink() */
 static const uint64_t HEADROOM_MIN = 24u << 20;
 
+enum ghost_kind { GHOST_EVICTED = 1, GHOST_REFUSED };
+
 struct ghost {
     uint32_t fingerprint;
-    uint32_t evictions; /* cache.evictions when it was added, modulo 2^32 */
+    uint32_t number; /* cache.ghosts_added when it was added, modulo 2^32 */
 };
 
 struct cache {
@@ -39,7 +44,7 @@ struct cache {
     struct queue small, main, detached;
     uint32_t queued, unpinned; /* blocks in the two queues; how many of them are unpinned */
     uint64_t last_location;    /* location of the most recent hit */
-    uint32_t evictions;
+    uint32_t ghosts_added;
     uint32_t bucket_mask;
     uint32_t ghost_mask;
     struct cache_block **buckets;
@@ -76,20 +81,24 @@ static struct cache_block *find(const struct cache *cache, uint64_t location)
 
 /* --- Ghost entries ---------------------------------------------------------------------------- */
 
-static void ghost_add(struct cache *cache, uint64_t location)
+static uint32_t ghost_fingerprint(uint64_t hash, enum ghost_kind kind)
 {
-    uint64_t hash = location_hash(location);
-    cache->evictions++;
-    cache->ghosts[hash & cache->ghost_mask] =
-        (struct ghost){.fingerprint = (uint32_t)(hash >> 32) | 1, .evictions = cache->evictions};
+    return ((uint32_t)(hash >> 32) & ~3u) | kind;
 }
 
-static bool ghost_is_recent(const struct cache *cache, uint64_t location)
+static void ghost_add(struct cache *cache, uint64_t location, enum ghost_kind kind)
+{
+    uint64_t hash = location_hash(location);
+    cache->ghosts[hash & cache->ghost_mask] = (struct ghost){
+        .fingerprint = ghost_fingerprint(hash, kind), .number = ++cache->ghosts_added};
+}
+
+static bool ghost_is_recent(const struct cache *cache, uint64_t location, enum ghost_kind kind)
 {
     uint64_t hash = location_hash(location);
     const struct ghost *ghost = &cache->ghosts[hash & cache->ghost_mask];
-    return ghost->fingerprint == ((uint32_t)(hash >> 32) | 1) &&
-           cache->evictions - ghost->evictions <= cache->ghost_mask;
+    return ghost->fingerprint == ghost_fingerprint(hash, kind) &&
+           cache->ghosts_added - ghost->number <= cache->ghost_mask;
 }
 
 /* --- Queues ----------------------------------------------------------------------------------- */
@@ -163,7 +172,7 @@ static bool evict_step(struct cache *cache, bool from_small)
         return false;
     }
     if (from_small)
-        ghost_add(cache, block->location);
+        ghost_add(cache, block->location, GHOST_EVICTED);
     remove_block(cache, block);
     return true;
 }
@@ -330,6 +339,20 @@ struct cache_block *cache_add(struct cache *cache, uint64_t location, uint32_t d
     return block;
 }
 
+bool cache_admit(struct cache *cache, uint64_t location)
+{
+    /* Refused blocks take memory until they are unpinned. The margin keeps the memory that they
+     * then leave behind from counting as free. */
+    size_t margin = cache->bytes / 32;
+    if (cache->bytes + margin <= cache->bytes_max && may_allocate(cache, margin))
+        return true;
+    if (ghost_is_recent(cache, location, GHOST_REFUSED) ||
+        ghost_is_recent(cache, location, GHOST_EVICTED))
+        return true;
+    ghost_add(cache, location, GHOST_REFUSED);
+    return false;
+}
+
 void cache_publish(struct cache *cache, struct cache_block *block)
 {
     KHO_ASSERT(block->queue == QUEUE_NONE && block->pins > 0);
@@ -340,7 +363,8 @@ void cache_publish(struct cache *cache, struct cache_block *block)
     struct cache_block **bucket = bucket_of(cache, block->location);
     block->chain = *bucket;
     *bucket = block;
-    enqueue(cache, block, ghost_is_recent(cache, block->location) ? QUEUE_MAIN : QUEUE_SMALL);
+    enqueue(cache, block,
+            ghost_is_recent(cache, block->location, GHOST_EVICTED) ? QUEUE_MAIN : QUEUE_SMALL);
 }
 
 void cache_unpin(struct cache *cache, struct cache_block *block)

@@ -42,6 +42,11 @@ void cache_prefetch(const struct cache *cache, uint64_t location, int step);
 /* Allocates a pinned block with `data_bytes` bytes of `data`. Lookups do not find it until
  * cache_publish(). Returns NULL if there is no memory even after evicting all unpinned blocks. */
 struct cache_block *cache_add(struct cache *cache, uint64_t location, uint32_t data_bytes);
+/* Decides whether to publish a block that was read for a single record. Returns true if the cache
+ * is not nearly full, or if it has recently refused or evicted that block. Most random reads of a
+ * large data set are not repeated soon. If their blocks are freed at once, the next ones reuse
+ * memory that is still in the CPU cache. */
+bool cache_admit(struct cache *cache, uint64_t location);
 void cache_publish(struct cache *cache, struct cache_block *block);
 /* Releases a pin. An unpublished or invalidated block is freed with its last pin. */
 void cache_unpin(struct cache *cache, struct cache_block *block);

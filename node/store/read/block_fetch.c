@@ -467,6 +467,15 @@ static void resolve_large(struct reader *reader, struct queue *reads, struct fet
     page_release(reader, page);
 }
 
+/* Returns true if the block should stay in the cache. Several reads or a listing suggest that reads
+ * of its other records will follow. */
+static bool worth_caching(struct reader *reader, struct queue *reads,
+                          const struct cache_block *block)
+{
+    return reads->next != reads->prev || read_of(reads->next)->sequential ||
+           cache_admit(reader->cache, block->location);
+}
+
 /* Completes the reads of a block of small records. The block is decompressed into the cache, or
  * into a page if the cache has no memory. */
 static void resolve_packed(struct reader *reader, struct queue *reads, uint64_t location,
@@ -490,7 +499,8 @@ static void resolve_packed(struct reader *reader, struct queue *reads, uint64_t 
         block_lookup_fill(lookup);
         if (block != NULL) {
             block->loaded_ns = now.mono_ns;
-            cache_publish(reader->cache, block);
+            if (worth_caching(reader, reads, block))
+                cache_publish(reader->cache, block);
             resolve_cached(reader, reads, block);
         } else {
             resolve_paged(reader, reads, page, lookup, NULL, 0);

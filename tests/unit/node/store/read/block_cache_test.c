@@ -244,12 +244,36 @@ static void test_invalidate_while_pinned(void **state)
     assert_int_equal(env.memory_bytes, 0);
 }
 
+/* A cache admits every block while it has space. Once it is full, it admits a block on its second
+ * use. Such a block is not yet a frequently used one, so a scan evicts it. */
+static void test_admission(void **state)
+{
+    (void)state;
+    struct shard_env env;
+    struct cache *cache;
+    env_init(&env, UINT64_MAX, 1);
+    assert_int_equal(cache_create(&env, 100 * (BLOCK + sizeof(struct cache_block)), &cache), 0);
+    for (uint64_t location = 0; location < 100; location++) {
+        assert_true(location > 90 || cache_admit(cache, location));
+        touch(cache, location);
+    }
+    assert_false(cache_admit(cache, 500));
+    assert_true(cache_admit(cache, 500));
+    assert_false(touch(cache, 500));
+    assert_true(cache_admit(cache, 0)); /* It was evicted just now. */
+    for (uint64_t location = 1000; location < 1200; location++)
+        touch(cache, location);
+    assert_false(touch(cache, 500));
+    cache_destroy(cache);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_random_use),          cmocka_unit_test(test_scan_resistance),
         cmocka_unit_test(test_sweep_of_neighbours), cmocka_unit_test(test_memory_shared),
         cmocka_unit_test(test_memory_short),        cmocka_unit_test(test_invalidate_while_pinned),
+        cmocka_unit_test(test_admission),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

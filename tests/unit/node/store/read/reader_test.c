@@ -6,6 +6,7 @@
 
 #include "node/store/format/block.h"
 #include "node/store/index/index.h"
+#include "node/store/store_internal.h"
 
 #include <errno.h>
 
@@ -407,6 +408,30 @@ static void collisions(void **state)
     assert_int_equal(logged, 16);
 }
 
+/* Reads one record, and returns the number of disk reads that it took. */
+static uint64_t disk_reads_for(struct fixture *s, uint32_t i)
+{
+    uint64_t before = stat_of(s, STAT_disk_reads);
+    assert_int_equal(rig_check(&s->rig, &s->keys[i], T0 + i, i, LENGTH), 0);
+    return stat_of(s, STAT_disk_reads) - before;
+}
+
+/* A full cache keeps a block once it has been read twice, or for several records at once. */
+static void full_cache(void **state)
+{
+    struct fixture *s = *state;
+    struct reader *reader = &s->rig.store->reader;
+    cache_destroy(reader->cache);
+    assert_int_equal(cache_create(&s->rig.env, 1, &reader->cache), 0);
+    assert_int_equal(disk_reads_for(s, 0), 1);
+    assert_int_equal(cache_bytes(reader->cache), 0);
+    assert_int_equal(disk_reads_for(s, 1), 1);
+    assert_int_equal(disk_reads_for(s, 2), 0);
+    read_all(s);
+    end_all(s);
+    assert_int_equal(disk_reads_for(s, READS - 1), 0);
+}
+
 int main(void)
 {
 #define READ_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -416,6 +441,7 @@ int main(void)
         READ_TEST(cached_only),        READ_TEST(written_meanwhile),
         READ_TEST(behind_a_large_one), READ_TEST(sweeps_never_wait),
         READ_TEST(memory_comes_back),  READ_TEST(collisions),
+        READ_TEST(full_cache),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
