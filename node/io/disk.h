@@ -9,8 +9,9 @@
 /* The maximum number of completed disk reads that the driver returns to the core per step. The core
  * decompresses each block as soon as it receives it, but its next reads are submitted only at the
  * end of the step. Decompressing many blocks in one step would therefore leave the disk idle.
+ * A low limit costs CPU time instead, because each step submits and notifies the device once.
  * Completions of commits and of connection ops are never delayed by this limit. */
-enum { DISK_READS_PER_STEP = 8 };
+enum { DISK_READS_PER_STEP = 12 };
 
 struct disk;
 
