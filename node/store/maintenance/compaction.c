@@ -100,11 +100,25 @@ uint64_t compaction_memory(void)
 
 /* --- Choosing a victim ------------------------------------------------------------------------ */
 
+static uint64_t records_requested(const struct compaction *compaction)
+{
+    return compaction->log->records_accepted + compaction->reclaim.reader->reads +
+           compaction->shared->scanned_records;
+}
+
+/* Reacts as soon as clients have requested more than a whole second allows. Otherwise a burst after
+ * an idle period would compete with compaction at its full rate until the next sample. */
+static void notice_rising_load(struct compaction *compaction)
+{
+    uint64_t requested = records_requested(compaction) - compaction->sampled_records;
+    compaction->clients_busy |= requested > BUSY_RECORDS_PER_S;
+    compaction->clients_idle &= requested < IDLE_RECORDS_PER_S;
+}
+
 /* Measures the client load since the last sample. */
 static void sample_load(struct compaction *compaction, struct kho_now now)
 {
-    uint64_t requested = compaction->log->records_accepted + compaction->reclaim.reader->reads +
-                         compaction->shared->scanned_records;
+    uint64_t requested = records_requested(compaction);
     double seconds = (double)(now.mono_ns - compaction->sampled_ns) / 1e9;
     double rate = (double)(requested - compaction->sampled_records) / seconds;
     compaction->clients_busy = rate > BUSY_RECORDS_PER_S;
@@ -717,6 +731,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         if (should_yield(compaction, now))
             postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);
     }
+    notice_rising_load(compaction);
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
         begin_compaction(compaction, now);
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);

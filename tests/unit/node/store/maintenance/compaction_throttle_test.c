@@ -158,6 +158,27 @@ static void recluster_yields_to_load(void **state)
     assert_in_range(beside, 1, RATE / 2);
 }
 
+/* Reclustering stops within a burst of reads, without waiting for the next sample of the load. */
+static void recluster_yields_to_burst(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = rig_key(1, 0);
+    small_records(rig, SMALL_RECORDS);
+    rig->options.recluster_rate = rig->store->shared.options.recluster_rate = 400 << 10;
+    enable_compaction(rig);
+    assert_true(reclustered_under_load(rig, 0) > 0);
+    const struct compaction *compaction = &rig->store->compaction;
+    for (uint64_t sampled_ns = compaction->sampled_ns; compaction->sampled_ns == sampled_ns;)
+        rig_pass(rig, 1);
+    for (uint32_t i = 0; i < 6000; i++)
+        assert_int_equal(rig_check(rig, &key, T0, 0, SMALL_LEN), 0);
+    uint64_t before = compaction->bytes_in;
+    for (uint32_t i = 0; i < 90; i++)
+        rig_pass(rig, 10);
+    assert_int_equal(compaction->bytes_in, before);
+    assert_true(reclustered_under_load(rig, 0) + reclustered_under_load(rig, 0) > 0);
+}
+
 /* With no dead space and little load, full segments are reclustered by partition exactly once. */
 static void reclusters_when_idle(void **state)
 {
@@ -308,6 +329,7 @@ int main(void)
         COMPACT_TEST(low_space_ends_pause),
         COMPACT_TEST(reclusters_when_idle),
         COMPACT_TEST(recluster_yields_to_load),
+        COMPACT_TEST(recluster_yields_to_burst),
         COMPACT_TEST(reclusters_with_warm_cache),
         COMPACT_TEST(new_keys_with_a_warm_cache),
         COMPACT_TEST(smallest_records),
