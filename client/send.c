@@ -12,6 +12,7 @@
 
 #include "client/cas/cas.h"
 #include "client/kv/hedge.h"
+#include "client/kv/key_op.h"
 #include "client/kv/proof.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/types.h"
@@ -199,6 +200,7 @@ static uint32_t send_entries(struct client *client, struct session *session,
     while (frame->count < max && !queue_empty(&session->waiting[frame->kind])) {
         struct replica_op *replica_op =
             KHO_CONTAINER_OF(session->waiting[frame->kind].next, struct replica_op, link);
+        prefetch_later_key_op(client, replica_op->key_op);
         uint32_t size = send_entry_size(replica_op);
         if (size > capacity - used || replica_op->attested != frame->attested)
             break;

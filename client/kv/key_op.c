@@ -45,6 +45,7 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
     key_op->replica_count = (uint8_t)placements_nodes(&client->map, key_op->partition,
                                                       call->replicas, nodes, &key_op->placements);
     KHO_ASSERT(key_op->replica_count <= call->replica_ops_per_key);
+    key_op->replica_set = 0;
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
         uint32_t node = nodes[k];
         uint32_t shard = routing_shard(client, node, key_op->partition);
@@ -54,6 +55,7 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
         if (session == NULL)
             return false;
         replica_op_reset(&key_op->replica_ops[k], key_op, session);
+        key_op->replica_set += session->id_hash;
     }
     return true;
 }

@@ -12,6 +12,25 @@ static uint32_t key_queue_bucket(const struct client *client, const struct key_o
     return (uint32_t)(key_op->hash.high & (client->key_queues.bucket_count - 1));
 }
 
+/* Inserts the key op into a bucket's chain at `link`. */
+static void bucket_insert(struct key_op **link, struct key_op *key_op)
+{
+    key_op->bucket_link = link;
+    key_op->bucket_next = *link;
+    if (*link != NULL)
+        (*link)->bucket_link = &key_op->bucket_next;
+    *link = key_op;
+}
+
+/* Reads neither the bucket nor another key op, because they are unlikely to be in the CPU cache. */
+static void bucket_remove(struct key_op *key_op)
+{
+    *key_op->bucket_link = key_op->bucket_next;
+    if (key_op->bucket_next != NULL)
+        key_op->bucket_next->bucket_link = key_op->bucket_link;
+    key_op->bucket_link = NULL;
+}
+
 int key_queue_reserve(struct client *client, uint32_t more)
 {
     struct key_queue_table *table = &client->key_queues;
@@ -34,9 +53,7 @@ int key_queue_reserve(struct client *client, uint32_t more)
     for (uint32_t i = 0; i < old_count; i++) {
         for (struct key_op *key_op = old[i], *next; key_op != NULL; key_op = next) {
             next = key_op->bucket_next;
-            uint32_t at = key_queue_bucket(client, key_op);
-            key_op->bucket_next = fresh[at];
-            fresh[at] = key_op;
+            bucket_insert(&fresh[key_queue_bucket(client, key_op)], key_op);
         }
     }
     client_release(client, old);
@@ -54,6 +71,18 @@ void key_queue_prefetch(const struct client *client, const struct key_op *key_op
     kho_prefetch_write(&client->key_queues.buckets[key_queue_bucket(client, key_op)]);
 }
 
+void key_queue_prefetch_chain(const struct client *client, const struct key_op *key_op)
+{
+    const struct key_op *head = client->key_queues.buckets[key_queue_bucket(client, key_op)];
+    kho_prefetch_write(head != NULL ? head : key_op);
+}
+
+void key_queue_prefetch_leave(const struct key_op *key_op)
+{
+    kho_prefetch_write(key_op->bucket_link);
+    kho_prefetch_write(key_op->bucket_next);
+}
+
 bool key_queue_join(struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(client->key_queues.bucket_count > 0);
@@ -66,31 +95,24 @@ bool key_queue_join(struct client *client, struct key_op *key_op)
         queue_push(&head->waiters, &key_op->link);
         return false;
     }
-    key_op->queue_head = true;
-    key_op->bucket_next = *bucket;
-    *bucket = key_op;
+    bucket_insert(bucket, key_op);
     client->key_queues.count++;
     return true;
 }
 
 void key_queue_leave(struct client *client, struct key_op *key_op)
 {
-    if (!key_op->queue_head)
+    struct key_op **at = key_op->bucket_link;
+    if (at == NULL)
         return;
-    struct key_op **at = &client->key_queues.buckets[key_queue_bucket(client, key_op)];
-    while (*at != key_op)
-        at = &(*at)->bucket_next;
-    key_op->queue_head = false;
+    bucket_remove(key_op);
     struct queue *link = queue_pop(&key_op->waiters);
     if (link == NULL) {
-        *at = key_op->bucket_next;
         client->key_queues.count--;
         return;
     }
     struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
-    next->queue_head = true;
-    next->bucket_next = key_op->bucket_next;
-    *at = next;
+    bucket_insert(at, next);
     queue_append_all(&next->waiters, &key_op->waiters);
     next->highest_version =
         version_max(next->highest_version, version_max(key_op->highest_version, key_op->version));

@@ -174,6 +174,8 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     uint8_t **to = &call->copy_at;
     struct key_op *key_op = &call->key_ops[index];
     bool values = call->verb == CLIENT_PUT || call->verb == CLIENT_APPEND;
+    if (prefetch_pays(client) && index + PREFETCH_DISTANCE < call->count)
+        prefetch_bytes(key_op + PREFETCH_DISTANCE, sizeof *key_op);
     memset(key_op, 0, sizeof *key_op);
     queue_init(&key_op->link);
     queue_init(&key_op->waiters);
@@ -434,8 +436,12 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
     }
     for (uint32_t i = 0; i < call->count; i++)
         kv_call_locate(client, call, &call->key_ops[i]);
-    for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
+    for (uint32_t i = 0; i < call->count && !call->all_ended; i++) {
+        if (kv_call_is_write(call) && i + PREFETCH_DISTANCE < call->count)
+            key_queue_prefetch_chain(client, &call->key_ops[i + PREFETCH_DISTANCE]);
+        prefetch_later_key_op(client, &call->key_ops[i]);
         kv_call_start_key_op(client, call, &call->key_ops[i], now);
+    }
 }
 
 void kv_calls_refreshed(struct client *client, struct kho_now now)

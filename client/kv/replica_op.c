@@ -13,6 +13,7 @@
 
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
+#include "client/kv/key_queue.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/mode.h"
 #include "client/kv/proof.h"
@@ -336,6 +337,37 @@ static struct replica_op *request_frame_take(struct request_frame *frame, uint32
     return replica_op;
 }
 
+/* Returns the replica op that is `ahead` entries after the next unanswered one, or NULL. */
+static const struct replica_op *request_frame_peek(const struct request_frame *frame,
+                                                   uint32_t ahead)
+{
+    uint32_t index = frame->responded + ahead;
+    return index < frame->count ? frame->replica_ops[index] : NULL;
+}
+
+/* Prefetches what the next responses will touch, if the entries are answered in order. It works in
+ * three stages, each of which reads what the one before has fetched. */
+static void request_frame_prefetch(const struct client *client, const struct request_frame *frame)
+{
+    if (!prefetch_pays(client))
+        return;
+    const struct replica_op *later = request_frame_peek(frame, PREFETCH_DISTANCE);
+    if (later != NULL)
+        kho_prefetch_write(&later->key_op);
+    later = request_frame_peek(frame, PREFETCH_DISTANCE * 2 / 3);
+    if (later != NULL)
+        prefetch_bytes(later->key_op, sizeof(struct key_op));
+    later = request_frame_peek(frame, PREFETCH_DISTANCE / 3);
+    if (later == NULL)
+        return;
+    const struct key_op *key_op = later->key_op;
+    prefetch_bytes(key_op->replica_ops, key_op->replica_count * sizeof *later);
+    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* it is likely to end */
+        prefetch_bytes(&key_op->call->results[key_op->index], offsetof(struct kho_result, token));
+        key_queue_prefetch_leave(key_op);
+    }
+}
+
 static bool request_frame_query_response(struct client *client, struct request_frame *frame,
                                          const struct wire_header *header, const uint8_t *body,
                                          size_t len, struct kho_now now)
@@ -357,6 +389,7 @@ static bool request_frame_query_response(struct client *client, struct request_f
         if (state > WIRE_DENIED || response.probe.version.counter > KHO_COUNTER_MAX ||
             response.refusal >= WIRE_REFUSAL_END)
             return false;
+        request_frame_prefetch(client, frame);
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op == NULL)
             continue;
@@ -384,6 +417,7 @@ static bool request_frame_write_response(struct client *client, struct request_f
         int status = (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_RESPONSE);
         if (status > 0)
             return false;
+        request_frame_prefetch(client, frame);
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op != NULL)
             replica_op_write_response(client, replica_op, status, now);

@@ -80,9 +80,11 @@ enum key_op_phase {
 };
 
 struct key_op {
+    /* At the front of a key queue: the next key op in its bucket, and the pointer to this one. */
+    struct key_op *bucket_next, **bucket_link;
+    struct key_hash hash;
     struct queue link;    /* in the `waiters` of another key op, or in client->ready_key_ops */
     struct queue waiters; /* at the front of a key queue: the writes behind this one */
-    struct key_op *bucket_next;
     struct kv_call *call;
     uint32_t index;
     uint32_t partition;
@@ -108,7 +110,6 @@ struct key_op {
      * that are not suspect (R3). */
     replica_mask_t votes, responded;
     replica_mask_t acks;
-    bool queue_head : 1; /* at the front of its key queue */
     bool tombstone : 1;
     bool has_version : 1; /* `version` has been chosen */
     bool has_token : 1;   /* a retry with a token, so replicas may already have the version */
@@ -127,8 +128,11 @@ struct key_op {
     /* The error of the latest refusal by a replica; in a write, KHO_ECONFLICT is never
      * overwritten. */
     int refusal;
-    struct key_hash hash;
     struct kho_id content_hash; /* the content hash of the value */
+    /* The sum of `id_hash` over the sessions of the replica ops. A collision is harmless: the
+     * records share a write block, and a session that lacks some of them sends its own
+     * individually. */
+    uint32_t replica_set;
     struct version version;
     /* The highest version that the version query has found. Its initial value is the version of the
      * previous write in the key queue. */

@@ -9,6 +9,7 @@
 
 #include <proto/block_codec.h>
 
+#include "client/kv/key_op.h"
 #include "client/kv/replica_op.h"
 
 enum {
@@ -30,36 +31,24 @@ static bool key_op_can_join_block(const struct key_op *key_op)
            key_op->stored_len <= WRITE_BLOCK_VALUE_MAX;
 }
 
-static bool same_replicas(const struct key_op *a, const struct key_op *b)
-{
-    if (a->replica_count != b->replica_count)
-        return false;
-    for (const struct replica_op *r = replica_ops_begin(a); r < replica_ops_end(a); r++) {
-        const struct replica_op *t = replica_ops_begin(b);
-        while (t < replica_ops_end(b) && t->session != r->session)
-            t++;
-        if (t == replica_ops_end(b))
-            return false;
-    }
-    return true;
-}
-
 /* --- Building --------------------------------------------------------------------------------- */
 
-/* Returns the size of the waiting records that could share blocks with `first`, up to
- * `batch_bytes`. */
-static uint32_t bytes_available(const struct session *session, const struct key_op *first,
-                                uint32_t batch_bytes)
+/* Returns the size of the waiting records that could share blocks with `first`, up to one
+ * compression batch. It also prefetches them. */
+static uint32_t bytes_available(const struct client *client, const struct session *session,
+                                const struct key_op *first)
 {
-    uint32_t bytes = 0, walked = 0;
+    uint32_t bytes = 0, walked = 0, batch_bytes = write_block_batch_bytes(client);
     QUEUE_FOREACH (link, &session->waiting[REPLICA_OP_WRITE]) {
         const struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
         if (walked++ == WRITE_BLOCK_WALK_MAX)
             break;
-        if (!key_op_can_join_block(key_op) || !same_replicas(first, key_op))
+        prefetch_later_key_op(client, key_op);
+        if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
             continue;
         if (bytes + key_op_record_size(key_op) > batch_bytes)
             break;
+        prefetch_bytes(key_op->value, key_op->stored_len);
         bytes += key_op_record_size(key_op);
     }
     return bytes;
@@ -105,7 +94,7 @@ bool write_block_make(struct client *client, struct session *session)
     if (head == NULL || !key_op_can_join_block(head->key_op))
         return false;
     const struct key_op *first = head->key_op;
-    uint32_t left = bytes_available(session, first, write_block_batch_bytes(client));
+    uint32_t left = bytes_available(client, session, first);
     uint8_t raw[KHO_BLOCK_RAW_MAX];
     struct key_op *key_ops[WRITE_BLOCK_RECORDS_MAX];
     uint32_t count = 0, used = 0;
@@ -116,7 +105,7 @@ bool write_block_make(struct client *client, struct session *session)
         struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
         if (left == 0 || target == 0)
             break;
-        if (!key_op_can_join_block(key_op) || !same_replicas(first, key_op))
+        if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
             continue;
         uint32_t size = key_op_record_size(key_op);
         if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
@@ -140,12 +129,12 @@ bool write_block_make(struct client *client, struct session *session)
 /* Returns the key op's replica op that waits to be written on this session, or NULL. */
 static struct replica_op *replica_op_of(const struct key_op *key_op, const struct session *session)
 {
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->session == session)
-            return r->stage == REPLICA_OP_WAITING && r->kind == REPLICA_OP_WRITE && r->large == NULL
-                       ? r
-                       : NULL;
-    return NULL;
+    /* The loop does not stop at the match, because the CPU could not predict that branch. */
+    struct replica_op *r = replica_ops_begin(key_op);
+    for (struct replica_op *other = r + 1; other < replica_ops_end(key_op); other++)
+        r = other->session == session ? other : r;
+    bool waits = r->stage == REPLICA_OP_WAITING && r->kind == REPLICA_OP_WRITE && r->large == NULL;
+    return waits && r->session == session ? r : NULL;
 }
 
 /* Returns true if all records of the block wait on this session. */

@@ -172,7 +172,7 @@ static void register_query_response(struct client *client, struct replica_op *re
     }
     if (register_query_ready(key_op))
         register_query_done(client, key_op, now);
-    else
+    else if (suspect || replica_op->unknown) /* a vote cannot make the quorum unreachable */
         register_check_query(client, key_op, now);
 }
 

@@ -80,6 +80,8 @@ struct session *session_create(struct client *client, struct endpoint *endpoint,
         return NULL;
     session->endpoint = endpoint;
     session->shard = shard;
+    session->id_hash = (uint32_t)XXH3_64bits_withSeed(endpoint->address, strlen(endpoint->address),
+                                                      (uint64_t)endpoint->port << 32 | shard);
     session->conn = -1;
     session->down_since_ns = now.mono_ns;
     session->backoff_ns = SESSION_BACKOFF_MIN;

@@ -81,6 +81,7 @@ struct session {
     struct queue link;         /* in client->sessions */
     struct endpoint *endpoint; /* NULL once retired */
     uint32_t shard;
+    uint32_t id_hash; /* a hash of the node's address and the shard */
     uint8_t state;
     /* The session is up, but the peer has another incarnation than our map lists, and a newer
      * epoch. The node may have been readmitted, so the client requests its map and sends nothing
