@@ -83,6 +83,7 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
         return -ENOMEM;
     client->hooks = &client_hooks;
     client->modes = client_modes;
+    client->writes_due_ns = CLIENT_NEVER;
     client_apply_options(client, options);
     kho_random_init(&client->random, seed);
     client->writer = (uint32_t)kho_random_next(&client->random);
@@ -298,9 +299,7 @@ void client_step_end(struct client *client, struct kho_now now)
         kv_calls_report_internal(client, now);
         key_ops_run_ready(client, now);
         kv_calls_limit_retained(client);
-        QUEUE_FOREACH (link, &client->sessions) {
-            session_flush(client, KHO_CONTAINER_OF(link, struct session, link), now);
-        }
+        sessions_flush(client, now);
     } while (!queue_empty(&client->ready_key_ops) || !queue_empty(&client->internal_ended));
     readers_rotate(client);
     flushes_end(client);
@@ -315,7 +314,7 @@ void client_step_end(struct client *client, struct kho_now now)
 uint64_t client_deadline(const struct client *client)
 {
     uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
-    at = kho_min(at, client->trust_due_ns);
+    at = kho_min(at, kho_min(client->trust_due_ns, client->writes_due_ns));
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
     QUEUE_FOREACH (link, &client->sessions) {
         const struct session *session = KHO_CONTAINER_OF(link, struct session, link);

@@ -6,6 +6,12 @@
  * batching without a timer. The frames in flight are limited in number and in bytes, and the rest
  * waits. After one compression batch (write_block.h), the session sends nothing more in this step.
  *
+ * On a large cluster, the version queries of a call finish over many steps, and each step would
+ * send a few writes to most nodes. A send costs as much CPU time as several records, and each one
+ * causes a commit. A session therefore defers a call's writes until its last query has finished.
+ * The call could not have ended before that anyway. A call that competes for promises is exempt,
+ * because two such calls could wait for each other.
+ *
  * The only possible failure is lack of memory. The session then breaks, and queued work stays
  * queued. */
 #include "client/send.h"
@@ -26,6 +32,10 @@
  * block small requests. */
 #define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
 #define SEND_READS_MAX   1024u /* per frame; responses are larger than requests */
+/* A session defers fewer than this many writes, for at most this long. The time limit keeps a key
+ * whose replicas are silent from blocking the other keys of its call. */
+#define SEND_DEFERRED_MAX 128u
+#define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
 
 static uint32_t send_free_bytes(const struct send_buffer *block)
 {
@@ -234,6 +244,20 @@ static bool send_has_compression_batch(const struct client *client, const struct
     return block->raw_bytes > write_block_batch_bytes(client) / 2;
 }
 
+/* Returns true if the session's waiting writes should wait for the rest of their call, and starts
+ * the timer that limits the wait. */
+static bool send_defer_writes(struct client *client, const struct session *session,
+                              struct kho_now now)
+{
+    const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
+    const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
+    if (client->writes_due || call->querying_count == 0 || call->contended ||
+        session->waiting_count[REPLICA_OP_WRITE] >= SEND_DEFERRED_MAX)
+        return false;
+    client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + SEND_DEFER_NS);
+    return true;
+}
+
 /* Adds one frame of replica ops of one kind. Returns 1, 0 if no frame can be added now, or
  * -ENOMEM. */
 static int send_key_op_frame(struct client *client, struct session *session,
@@ -245,7 +269,8 @@ static int send_key_op_frame(struct client *client, struct session *session,
         session->inflight_bytes >= SESSION_BYTES_MAX ||
         session->inflight_count == SESSION_INFLIGHT_MAX)
         return 0;
-    if (kind == REPLICA_OP_WRITE && send_has_compression_batch(client, block))
+    if (kind == REPLICA_OP_WRITE &&
+        (send_has_compression_batch(client, block) || send_defer_writes(client, session, now)))
         return 0;
     bool blocks_attempted = kind == REPLICA_OP_WRITE && write_block_make(client, session);
     const struct replica_op *first =
@@ -337,7 +362,7 @@ static void send_emit(struct client *client, struct session *session, struct sen
     queue_push(&client->outbox, &block->op.link);
 }
 
-void session_flush(struct client *client, struct session *session, struct kho_now now)
+static void session_flush(struct client *client, struct session *session, struct kho_now now)
 {
     if (session->endpoint == NULL)
         return;
@@ -389,4 +414,15 @@ void session_flush(struct client *client, struct session *session, struct kho_no
              * starts another step, which continues. */
             return;
     }
+}
+
+void sessions_flush(struct client *client, struct kho_now now)
+{
+    client->writes_due |= now.mono_ns >= client->writes_due_ns;
+    if (client->writes_due)
+        client->writes_due_ns = CLIENT_NEVER;
+    QUEUE_FOREACH (link, &client->sessions) {
+        session_flush(client, KHO_CONTAINER_OF(link, struct session, link), now);
+    }
+    client->writes_due = false;
 }

@@ -192,6 +192,10 @@ struct client {
     struct key_queue_table key_queues;
     struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;
+    /* Deferred writes (send.c) are sent in a step in which some call has finished its version
+     * queries, which sets `writes_due`, and at the latest at `writes_due_ns`. */
+    bool writes_due;
+    uint64_t writes_due_ns;
     uint64_t inflight_bytes;
     uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
     struct queue retained;   /* the retained calls, oldest first */

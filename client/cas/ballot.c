@@ -217,7 +217,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     ballot_exceed_far_if_needed(client, key_op, now);
     if (proposer->step != PROPOSER_IDLE)
         key_op_reset_replicas(client, key_op);
-    key_op->phase = KEY_OP_QUERY;
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
     key_op->votes = key_op->responded = 0;
     key_op->refusal = 0;
     proposer->step = wall_ms != 0 ? PROPOSER_PREPARING : PROPOSER_AWAITING_CLOCKS;
@@ -252,7 +252,8 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
 {
     struct proposer *proposer = proposer_of(key_op);
     bool may_hold = proposer->step == PROPOSER_PREPARING && !key_op->attested;
-    key_op->phase = KEY_OP_QUERY;
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
+    key_op->call->contended = true;
     proposer->step = PROPOSER_BACKING_OFF;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (may_hold && (r->replied || r->stage == REPLICA_OP_SENT))
@@ -476,7 +477,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     struct proposer *proposer = proposer_of(key_op);
     write_block_leave(client, key_op);
     key_op->standalone = key_op->attested; /* a write block has no room for attestations */
-    key_op->phase = KEY_OP_WRITE;
+    key_op_set_phase(client, key_op, KEY_OP_WRITE);
     key_op->version = proposer->ballot;
     key_op->acks = 0;
     key_op->refusal = 0;

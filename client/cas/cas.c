@@ -359,7 +359,7 @@ static bool cas_mutation_keeps_ballot(struct client *client, struct key_op *key_
     }
     if (!KHO_MUTATION(promises_of_one_epoch) || proposer_of(key_op)->step != PROPOSER_PREPARING)
         return false;
-    key_op->phase = KEY_OP_QUERY;
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
     return true;

@@ -70,7 +70,7 @@ void key_op_reset_replicas(struct client *client, struct key_op *key_op)
 
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op->phase = kv_call_is_write(key_op->call) ? KEY_OP_QUERY : KEY_OP_READ;
+    key_op_set_phase(client, key_op, kv_call_is_write(key_op->call) ? KEY_OP_QUERY : KEY_OP_READ);
     if (key_op_init_replicas(client, key_op, now)) {
         key_op->call->mode->start(client, key_op, now);
     } else {
@@ -114,7 +114,7 @@ static void key_op_ended(struct client *client, struct key_op *key_op)
 {
     if (key_op->phase == KEY_OP_QUEUED)
         queue_remove(&key_op->link);
-    key_op->phase = KEY_OP_ENDED;
+    key_op_set_phase(client, key_op, KEY_OP_ENDED);
     key_queue_leave(client, key_op);
     kv_call_key_op_ended(client, key_op->call);
 }

@@ -37,6 +37,15 @@ bool key_op_note_write(struct client *client, struct replica_op *replica_op, int
 /* Returns true if the key op is in the phase WRITE, and a replica may have stored its record. */
 bool key_op_attempt_may_be_stored(const struct key_op *key_op);
 
+/* Sets the phase, and counts the call's key ops that are in their version query (send.c). */
+static inline void key_op_set_phase(struct client *client, struct key_op *key_op,
+                                    enum key_op_phase phase)
+{
+    key_op->call->querying_count += phase == KEY_OP_QUERY;
+    if (key_op->phase == KEY_OP_QUERY && --key_op->call->querying_count == 0)
+        client->writes_due = true;
+    key_op->phase = (uint8_t)phase;
+}
 /* Returns true if a replica may have stored an earlier attempt of the write. */
 static inline bool key_op_in_doubt(const struct key_op *key_op)
 {

@@ -377,7 +377,7 @@ static void kv_call_locate(const struct client *client, const struct kv_call *ca
 static void kv_call_start_key_op(struct client *client, struct kv_call *call, struct key_op *key_op,
                                  struct kho_now now)
 {
-    key_op->phase = KEY_OP_QUEUED;
+    key_op_set_phase(client, key_op, KEY_OP_QUEUED);
     if (!kv_call_is_write(call) || key_queue_join(client, key_op))
         key_op_start(client, key_op, now);
 }

@@ -290,7 +290,7 @@ void reader_source_lost(struct client *client, struct replica_op *replica_op, st
 
 void reader_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op->phase = KEY_OP_READ;
+    key_op_set_phase(client, key_op, KEY_OP_READ);
     key_op->want_value = key_op->want_value || key_op->call->verb == CLIENT_GET;
     key_op->have_record = false;
     key_op->attested = false;

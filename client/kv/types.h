@@ -164,6 +164,7 @@ struct kv_call {
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
+    uint32_t querying_count; /* key ops in the phase QUERY */
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */
     uint32_t replica_ops_per_key; /* replica ops allocated per key op */
@@ -173,6 +174,7 @@ struct kv_call {
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
     bool needs_cas;        /* some item has a condition or an expiry time */
+    bool contended;        /* a key op has backed off, so its writes are not deferred (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
     int unresolved_error;  /* why the current map does not resolve the call */
     uint32_t collection;

@@ -40,7 +40,7 @@ static void register_check_write(struct client *client, struct key_op *key_op, s
 /* Starts the version query at all replicas. None of the replica ops may be in flight. */
 static void register_query_begin(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op->phase = KEY_OP_QUERY;
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
     key_op->votes = key_op->responded = 0;
     key_op->has_version = key_op->live = false;
     key_op->watermark = 0;
@@ -55,7 +55,7 @@ static void register_query_begin(struct client *client, struct key_op *key_op, s
 static void register_write_begin(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     client->has_written = true;
-    key_op->phase = KEY_OP_WRITE;
+    key_op_set_phase(client, key_op, KEY_OP_WRITE);
     key_op->acks = 0;
     key_op->refusal = 0;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)

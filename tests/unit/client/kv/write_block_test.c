@@ -284,22 +284,62 @@ static void test_one_batch_per_step(void **state)
     expect_batches(20, COMPRESSION_BATCH_MAX);
 }
 
+/* Opens a cluster in which the collection "events" has two replicas instead of three. */
+static struct fake_cluster *open_with_two_replicas(void)
+{
+    struct fake_cluster *cluster = fake_create();
+    struct client_options options = fake_options(cluster);
+    cluster->two_replicas = true;
+    for (int n = 0; n < FAKE_NODES; n++)
+        fake_node_map(cluster, n, 2);
+    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+    fake_call(cluster, CLIENT_PUT, "warm", "up");
+    return cluster;
+}
+
+/* While slow nodes delay some version queries of a call, the call's other writes wait. They are
+ * sent when the nodes respond, when another call has finished its queries, or after 10 ms. */
+static void test_writes_wait_for_their_call(void **state)
+{
+    enum { RESPONSE, OTHER_CALL, TIMEOUT, CAUSES };
+    enum { OTHERS = 4 };
+    (void)state;
+    for (int cause = 0; cause < CAUSES; cause++) {
+        struct fake_cluster *cluster = open_with_two_replicas();
+        static struct bulk bulk;
+        kho_call_id call;
+        bulk_make(&bulk, false);
+        fake_run(cluster, 100, NULL);
+        uint32_t writes = cluster->nodes[0].writes;
+        cluster->nodes[1].delay_ns = cluster->nodes[2].delay_ns =
+            (cause == RESPONSE ? 6 : 100) * CLIENT_MS_NS;
+        assert_int_equal(client_records(cluster->client, CLIENT_PUT, "events", bulk.items, COUNT, 0,
+                                        &bulk.done, cluster->now, &call),
+                         0);
+        fake_run(cluster, 5, NULL);
+        assert_int_equal(cluster->nodes[0].writes, writes);
+        struct fake_done others[OTHERS];
+        for (int i = 0; cause == OTHER_CALL && i < OTHERS; i++)
+            fake_submit(cluster, CLIENT_PUT, "events", (char[]){(char)('a' + i), 0}, "v", NULL, 0,
+                        &others[i]);
+        fake_run(cluster, cause == TIMEOUT ? 6 : 2, NULL);
+        assert_true(cluster->nodes[0].writes > writes + OTHERS);
+        fake_run(cluster, 5000, &bulk.done);
+        applied(&bulk);
+        fake_destroy(cluster);
+    }
+}
+
 /* Records with different replica sets never share a block, so each node receives only its own
  * records. One of the two collections has two replicas instead of three. */
 static void test_other_replicas(void **state)
 {
     (void)state;
-    struct fake_cluster *cluster = fake_create();
-    struct client_options options = fake_options(cluster);
+    struct fake_cluster *cluster = open_with_two_replicas();
     static struct bulk people, events;
     kho_call_id call;
-    cluster->two_replicas = true;
-    for (int n = 0; n < FAKE_NODES; n++)
-        fake_node_map(cluster, n, 2);
-    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     bulk_make(&people, false);
     bulk_make(&events, false);
-    fake_call(cluster, CLIENT_PUT, "warm", "up");
     bulk_put(cluster, &people);
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "events", events.items, COUNT, 0,
                                     &events.done, cluster->now, &call),
@@ -338,11 +378,17 @@ static void test_other_replicas(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_same_bytes_to_all),       cmocka_unit_test(test_not_worth_it),
-        cmocka_unit_test(test_again_after_a_break),     cmocka_unit_test(test_new_version),
-        cmocka_unit_test(test_destroyed_in_the_middle), cmocka_unit_test(test_failing_allocations),
-        cmocka_unit_test(test_more_than_a_frame),       cmocka_unit_test(test_other_replicas),
-        cmocka_unit_test(test_one_batch_per_step),      cmocka_unit_test(test_behind_a_large_one),
+        cmocka_unit_test(test_same_bytes_to_all),
+        cmocka_unit_test(test_not_worth_it),
+        cmocka_unit_test(test_again_after_a_break),
+        cmocka_unit_test(test_new_version),
+        cmocka_unit_test(test_destroyed_in_the_middle),
+        cmocka_unit_test(test_failing_allocations),
+        cmocka_unit_test(test_more_than_a_frame),
+        cmocka_unit_test(test_other_replicas),
+        cmocka_unit_test(test_one_batch_per_step),
+        cmocka_unit_test(test_behind_a_large_one),
+        cmocka_unit_test(test_writes_wait_for_their_call),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
