@@ -544,7 +544,6 @@ struct bulk_load {
     /* The entries up to which bucket headers, and whole buckets, have been prefetched. */
     uint32_t headers_prefetched, buckets_prefetched;
     struct index_digest digest_delta;
-    int64_t damaged_delta;
 };
 
 /* Returns true if entry i is probably in a different bucket than the previous entry, because they
@@ -590,8 +589,6 @@ static void load_replace(struct bulk_load *load, uint8_t *bucket, uint32_t i,
     digest_entry(load->index, &load->digest_delta, &old, false);
     bucket_set(bucket, i, entry);
     digest_entry(load->index, &load->digest_delta, entry, true);
-    load->damaged_delta +=
-        (entry->location == LOCATION_UNKNOWN) - (old.location == LOCATION_UNKNOWN);
 }
 
 /* Returns the end of the run of entries that belong to the same bucket as the next entry. A run
@@ -642,16 +639,14 @@ static int load_bucket(struct bulk_load *load)
     for (uint32_t i = 0; i < new_count; i++) {
         bucket_append(bucket, new_entries[i]);
         digest_hash(load->index, &load->digest_delta, new_entries[i], hash_input[i], true);
-        load->damaged_delta += new_entries[i]->location == LOCATION_UNKNOWN;
     }
     load->next_entry = end;
     return 0;
 }
 
 int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
-                  const struct index_entry *entries, uint32_t count, int64_t *ret_unknown)
+                  const struct index_entry *entries, uint32_t count)
 {
-    *ret_unknown = 0;
     struct collection *c;
     struct table *table = table_get_or_create(index, collection, partition, &c);
     if (table == NULL)
@@ -667,7 +662,6 @@ int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
     }
     table_change(index, c, table, &load.digest_delta);
     table_finish_change(index, c, table);
-    *ret_unknown = load.damaged_delta;
     return rc;
 }
 

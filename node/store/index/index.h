@@ -106,10 +106,9 @@ int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partit
                        struct index_entry *ret_old);
 /* Does the same as index_put_if_newer() for many entries of one table, which must be sorted by
  * fingerprint. All entries of a bucket are added together, so that the bucket grows once and can be
- * prefetched early. *ret_unknown is the change in the number of entries with LOCATION_UNKNOWN.
- * Returns 0, or KHO_EFULL if only some entries were stored; *ret_unknown then covers those. */
+ * prefetched early. Returns 0, or KHO_EFULL if only some entries were stored. */
 int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
-                  const struct index_entry *entries, uint32_t count, int64_t *ret_unknown);
+                  const struct index_entry *entries, uint32_t count);
 /* Reserves memory for `count` new entries, so that inserting them stays within the budget. Returns
  * 0 or KHO_EFULL. The store reserves before it accepts a write, and calls index_unreserve() when
  * the write is applied. */

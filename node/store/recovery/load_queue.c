@@ -187,8 +187,7 @@ static int list_insert_first(struct load_queue *queue, struct load_list *list)
         list_release_first(queue, list);
     }
     const struct index_entry *sorted = entry_sort_run(&queue->sort, prefix_bits, &count);
-    int64_t unknown;
-    return index_put_all(queue->shared->index, collection, partition, sorted, count, &unknown);
+    return index_put_all(queue->shared->index, collection, partition, sorted, count);
 }
 
 static int list_flush(struct load_queue *queue, struct load_list *list)

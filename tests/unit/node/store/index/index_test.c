@@ -273,7 +273,6 @@ static void put_all(struct fixture *f, unsigned spread)
     static struct index_entry entries[MAX];
     uint32_t partition = (uint32_t)below(f, PARTITIONS), count = 0, kept = 0;
     uint32_t wanted = 1 + (uint32_t)below(f, below(f, 2) == 0 ? 5 : MAX);
-    int64_t unknown, expected = 0;
     for (uint32_t i = 0; i < wanted; i++) {
         const struct model_entry *m = f->count > 0 ? &f->model[below(f, f->count)] : NULL;
         bool known = m != NULL && m->collection == 1 && m->partition == partition;
@@ -297,14 +296,10 @@ static void put_all(struct fixture *f, unsigned spread)
         if (m == NULL) {
             assert_true(f->count < MODEL_MAX);
             m = &f->model[f->count++];
-        } else {
-            expected -= m->entry.location == LOCATION_UNKNOWN;
         }
         *m = (struct model_entry){1, partition, entries[i]};
-        expected += entries[i].location == LOCATION_UNKNOWN;
     }
-    assert_int_equal(index_put_all(f->index, 1, partition, entries, kept, &unknown), 0);
-    assert_int_equal(unknown, expected);
+    assert_int_equal(index_put_all(f->index, 1, partition, entries, kept), 0);
 }
 
 /* Inserting a batch has the same result as inserting its entries one by one. */
@@ -547,11 +542,10 @@ static void test_put_all_full(void **state)
     enum { ENTRIES = 5000 };
     struct fixture *f = fixture_create(100000, 15);
     static struct index_entry entries[ENTRIES];
-    int64_t unknown;
     for (uint32_t i = 0; i < ENTRIES; i++)
         entries[i] = random_entry(f, random_fingerprint(f, 0));
     qsort(entries, ENTRIES, sizeof *entries, compare_fingerprints);
-    assert_int_equal(index_put_all(f->index, 1, 2, entries, ENTRIES, &unknown), KHO_EFULL);
+    assert_int_equal(index_put_all(f->index, 1, 2, entries, ENTRIES), KHO_EFULL);
     for (uint32_t i = 0; i < ENTRIES; i++) {
         struct index_entry got;
         if (index_get(f->index, 1, 2, entries[i].fingerprint, &got))
@@ -563,7 +557,7 @@ static void test_put_all_full(void **state)
 
     f = fixture_create(UINT64_MAX, 16);
     f->env.memory_max = f->env.memory_bytes;
-    assert_int_equal(index_put_all(f->index, 1, 2, entries, 1, &unknown), KHO_EFULL);
+    assert_int_equal(index_put_all(f->index, 1, 2, entries, 1), KHO_EFULL);
     check_whole(f);
     fixture_destroy(f);
 }
@@ -689,7 +683,6 @@ static void test_bytes_of_many_at_once(void **state)
     struct kho_random random;
     struct index *index;
     struct index_entry entries[EACH];
-    int64_t unknown;
     env_init(&env, UINT64_MAX, 17);
     kho_random_init(&random, 17);
     assert_int_equal(index_create(&env, TABLES, digest_seed, &index), 0);
@@ -700,7 +693,7 @@ static void test_bytes_of_many_at_once(void **state)
                                               .location = i,
                                               .value_bytes = 300};
         qsort(entries, EACH, sizeof *entries, compare_fingerprints);
-        assert_int_equal(index_put_all(index, 1, i % TABLES, entries, EACH, &unknown), 0);
+        assert_int_equal(index_put_all(index, 1, i % TABLES, entries, EACH), 0);
     }
     struct index_digest totals;
     index_totals(index, &totals);
