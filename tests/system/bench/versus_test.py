@@ -72,6 +72,7 @@ result = run(VERSUS, BUILD, path("nowhere"), *LOAD, expect=2)
 check(path("nowhere") in result.text,
       "the error names the directory that has no build: %s" % result)
 run(VERSUS, BUILD, BUILD, *LOAD, "--rate", "1000", expect=2)
+run(VERSUS, BUILD, BUILD, *LOAD, "--percent", "50", expect=2)
 run(VERSUS, OLD, BUILD, *LOAD, "--mode", "cas", expect=2)
 run(VERSUS, BUILD, *LOAD, expect=2)
 done()
