@@ -92,7 +92,9 @@ def _costs(results):
     return _charts(
         "Latency, CPU time and disk space", "CPU time is that of all servers and the client. Disk space is measured "
         "right after the writes, and does not count preallocated space. It includes the write-ahead logs of etcd "
-        "and RocksDB, but not BookKeeper's journal and index, Kafka's index or Ceph's database.",
+        "and RocksDB, but not BookKeeper's journal and index, Kafka's index or Ceph's database. An idle kho node "
+        "later sorts its records by partition. Batched records then take about a tenth more space with LZ4, and "
+        "less with zstd. The bar for zstd comes from a separate load of one node, after that work has ended.",
         [_chart(f"{title}: {CASES[case]}", f"{unit}; less is better", _bars(results, case, row, divisor))
          for case, row, divisor, title, unit in charts if case in results.cases])
 
@@ -113,6 +115,10 @@ def _limits(results):
         "combine with others. Packing records into one BookKeeper entry is measured only for batches.",
         "A client waits for its acknowledgements before it writes more. The latencies are therefore those of a "
         "closed loop, at each system's own rate.",
+        "Kafka's producer takes one record per call, so its load generator times and counts each record. In the "
+        "cases with batches, kho's does that once per call. The generators' CPU time counts as the client's.",
+        "BookKeeper writes its entry logs and deletes old ledgers in the background. A run therefore leaves some "
+        "of its own work undone, and does some of the work of earlier runs.",
         "The authors of kho chose the peers' settings. An expert in one of the peers may find better ones.",
     ]
     if index_bytes := results.median("kho", SATURATED, "memory.per_record"):

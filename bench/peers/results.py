@@ -133,10 +133,11 @@ class Results:
         ours, theirs = self.median("kho", SATURATED, "disk"), self.median("kafka", SATURATED, "disk")
         if not ours or not theirs:
             return None
-        evidence = f"kho used {number(ours)} bytes per record and copy against {number(theirs)}."
+        evidence = f"kho used {number(ours)} bytes per record and copy against {number(theirs)}, right after the writes."
         if zstd := self.report.get("zstd_disk"):
             evidence += (f" In a collection that is set to zstd, background compaction reduces this to "
-                         f"{number(zstd)} bytes, or {factor(zstd / theirs)}.")
+                         f"{number(zstd)} bytes, or {factor(zstd / theirs)}. Kafka used LZ4; it can use zstd too, "
+                         "which was not measured.")
         return Comparison("disk.kafka", "Disk space", ours / theirs, "the space of Kafka", evidence)
 
     # --- Where a peer wins ------------------------------------------------------------------------
