@@ -44,7 +44,7 @@ static const char usage[] =
     "A benchmark starts its own local nodes, unless --cluster or KHO_CLUSTER names a\n"
     "running cluster. On such a cluster it uses only collections named bench.*, and\n"
     "drops them at the end unless --keep is given. --local overrides KHO_CLUSTER.\n"
-    "churn, feed and engine never use a running cluster.\n"
+    "national, churn, feed and engine never use a running cluster.\n"
     "\n"
     "Exit codes: 0 success; 1 failed operation, incorrect data, or no rate that meets\n"
     "the target of --find-rate; 2 usage error.\n";

@@ -222,17 +222,25 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
     return rc == 0 ? 0 : -1;
 }
 
+/* Runs 'kho local VERB' for one node. Returns 0 or -1. */
+static int node_run(struct local_cluster *local, char *verb, size_t node)
+{
+    char name[sizeof local->nodes[node].name];
+    KHO_ASSERT(node < local->node_count);
+    memcpy(name, local->nodes[node].name, sizeof name);
+    return local_run(local, verb, (char *[]){name, NULL}, -1) == 0 ? 0 : -1;
+}
+
 int local_cluster_kill(struct local_cluster *local, size_t node)
 {
     char verb[] = "kill";
-    return local_run(local, verb, (char *[]){local->nodes[node].name, NULL}, -1) == 0 ? 0 : -1;
+    return node_run(local, verb, node);
 }
 
 int local_cluster_start(struct local_cluster *local, size_t node)
 {
     char verb[] = "start";
-    int rc = local_run(local, verb, (char *[]){local->nodes[node].name, NULL}, -1);
-    return rc == 0 ? local_read_status(local) : -1;
+    return node_run(local, verb, node) == 0 ? local_read_status(local) : -1;
 }
 
 struct process_usage local_cluster_usage(const struct local_cluster *local)

@@ -86,9 +86,8 @@ static const struct arg option_table[] = {
      .help = "Do not delete the collection (with --cluster) or the local nodes' data at the end."},
     {"memory", "SIZE", ARG_TEXT, AT(memory), 1,
      .help = "Memory limit of each local node. The default depends on the number of records per "
-             "node. It "
-             "is about 2G if three nodes may get new keys, and at most three quarters of the "
-             "machine's memory for all nodes together."},
+             "node. It is about 2G if three nodes may get new keys. All nodes together get at most "
+             "three quarters of the machine's memory."},
     {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400,
      .help = "Length of the measurement (5 s by default), or of each trial of --find-rate (2 s)."},
     {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 3600, .default_text = "1s",
@@ -111,9 +110,9 @@ static const struct arg option_table[] = {
      .help = "First measure the capacity with a closed loop, for at most 30 s after the warm-up. "
              "Then run like --rate at P % of it."},
     {"find-rate", "TARGET", ARG_CUSTOM, AT(target), .parse = latency_target_parse,
-     .help = "Search for the highest --rate that meets a latency target such as 'p99<5ms', with "
-             "the quotes. "
-             "It has p50, p90, p99, p999 or max, and a time in us, ms or s."},
+     .help = "Search for the highest --rate that meets a latency target such as 'p99<5ms'. The "
+             "shell needs the quotes. A target limits p50, p90, p99, p999 or max to a time in us, "
+             "ms or s."},
     {"fixed", NULL, ARG_FLAG, AT(fixed_intervals),
      .help =
          "In an open loop, start calls at equal intervals instead of random (Poisson) intervals."},

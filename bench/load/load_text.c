@@ -104,7 +104,7 @@ static void heading_load(struct report *report, const struct load_options *o)
         report_line(report, "Load", "%s of %s in flight, from %s%s", several(o->inflight, "call").s,
                     batch.s, o->clients > 1 ? "each of " : "", clients.s);
     if (o->connect > 0)
-        report_line(report, "Crowd", "bursts of %s", several(o->connect, "new client").s);
+        report_line(report, "Connects", "bursts of %s", several(o->connect, "new client").s);
 }
 
 static void heading_records(struct report *report, const struct load_options *o)
@@ -220,10 +220,11 @@ static void summary_speed(struct report *r, const struct load_options *o)
                         milliseconds(operation_row(r, op, "p50")).s,
                         milliseconds(operation_row(r, op, "p99")).s);
     if (median > 0)
-        report_line(r, "Stability", "the worst p99 of %s is %s ms, %.1f times the median",
+        report_line(r, "Stability",
+                    "the worst interval of %s has a p99 of %s ms, %.1f times the median",
                     duration(o->interval).s, milliseconds(worst).s, worst / median);
     if (o->connect > 0)
-        report_line(r, "Crowd", "%s new clients/s were served, and %s failed",
+        report_line(r, "Connects", "%s new clients/s were served, and %s failed",
                     count(row(r, "connect.rate")).s, count(row(r, "connect.failed")).s);
 }
 
@@ -236,8 +237,8 @@ static void summary_costs(struct report *r, const struct load_options *o)
         return;
     }
     report_line(r, "CPU", "%s µs per record in all nodes%s, %s µs in the clients",
-                figure(row(r, "cpu.nodes")).s, o->cluster != NULL ? " (with other load)" : "",
-                client.s);
+                figure(row(r, "cpu.nodes")).s,
+                o->cluster != NULL ? " (including any other load)" : "", client.s);
     report_line(r, "Memory", "%s MB resident in all nodes", count(row(r, "memory.rss")).s);
     if (row(r, "disk.per_record") > 0)
         report_line(r, "Disk", "%s bytes per stored copy; compaction freed %s",

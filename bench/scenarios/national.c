@@ -226,7 +226,7 @@ static void cluster_run(struct population *p, const struct national_options *opt
     report_heading(&p->report,
                    "Measuring the load of %s citizens, and the restart of a killed node",
                    format_thousands(citizens, (double)options->citizens));
-    report_line(&p->report, "replicas", "%u, each on a new local node", replicas);
+    report_line(&p->report, "Replicas", "%u, each on a new local node", replicas);
     mode_report(&p->report, options->mode);
     putchar('\n');
     fflush(stdout);
