@@ -23,8 +23,8 @@
  *                         records > 1 or the codec is not none
  *     76   4 stored_len   of the body as stored; raw_len if the codec is none, else less
  *     80   4 records      at least 1, at most one per 49 bytes of raw_len
- *     84   1 codec        0 none, 1 LZ4 (block format), 2 zstd (block_zstd.h). The manifest keeps
- *                         older readers away from a directory that may have the last of these
+ *     84   1 codec        0 none, 1 LZ4 (block format), 2 zstd (block_zstd.h). If a directory may
+ *                         have zstd blocks, its manifest makes older programs refuse it
  *     85   1 flags        reserved, 0
  *     86   2 reserved, 0
  *     88   8 reserved, 0

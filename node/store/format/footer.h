@@ -245,8 +245,8 @@ struct footer_cursor {
 };
 
 void footer_begin(struct footer_cursor *cursor, const struct footer *footer);
-/* Advances to the next run, skipping the rest of the current run. Returns false
- * if there are no more runs. */
+/* Advances to the next run, skipping the rest of the current run. Returns false if there are no
+ * more runs. */
 bool footer_next_run(struct footer_cursor *cursor);
 /* Returns the next entry of the current run, which must have one left. */
 void footer_next_entry(struct footer_cursor *cursor, struct footer_entry *ret_entry);

@@ -12,7 +12,8 @@ enum {
     /* A segment that is this loose is compacted even under load. Its records were mostly written
      * one at a time, and take several times the space that they need. */
     VERY_LOOSE_PERCENT = 33,
-    OPEN_LOOSE_DIVISOR = 64, /* an unsealed segment needs its size divided by this in loose bytes */
+    /* An unsealed segment is loose only if its loose bytes reach its size divided by this. */
+    OPEN_LOOSE_DIVISOR = 64,
     SMALL_RECORD_BYTES = 2048,   /* records are small if their mean stored size is below this */
     FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */
 };

@@ -10,9 +10,10 @@
  * headers and the unused end of a sealed segment count as dead from the start.
  *
  * A segment's *loose* bytes estimate what packing its records again would save, even if all of them
- * are live. They are the headers and the padding of clients' commits, which exceed a record that
- * was written alone, and a quarter of each block that does not have its collection's compression.
- * Compaction's own headers and padding are not loose, so it does not repeat its work.
+ * are live. They have two parts. The first is the headers and the padding of clients' commits. For
+ * a record that was written alone, these are larger than the record. The second is a quarter of
+ * each block that does not have its collection's compression. Compaction's own headers and padding
+ * are not loose, so it does not repeat its work.
  *
  * The live counts change whenever the index does: when a record is applied, relocated or dropped,
  * or loses its value. The totals of a sealed segment are stored in the manifest. The live counts
