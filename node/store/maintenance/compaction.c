@@ -30,9 +30,11 @@ enum {
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
-    /* zstd takes six times as long as LZ4, so a step packs only this many blocks with it. */
-    ZSTD_BLOCKS_IDLE = 7,
-    ZSTD_BLOCKS_ACTIVE = 2
+    /* zstd takes six times as long as LZ4, so a step stops once it has packed this many bytes with
+     * it, which are seven or two full blocks. A limit on the number of blocks would make a commit
+     * of small blocks mostly padding. */
+    ZSTD_BYTES_IDLE = 104 << 10,
+    ZSTD_BYTES_ACTIVE = 24 << 10
 };
 
 #define OUT_COPIES_BYTES (COMPACT_COPIES_PER_BLOCK * sizeof(struct log_copy))
@@ -261,7 +263,7 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
         return false;
     bool wants_zstd = raw_len <= BLOCK_RAW_MAX && packs_with_zstd(compaction, collection);
     struct zstd_encoder *zstd = wants_zstd ? encoder_get(compaction) : NULL;
-    compaction->zstd_blocks += zstd != NULL;
+    compaction->zstd_bytes += zstd != NULL ? raw_len : 0;
     int error = log_copy(compaction->log, zstd, collection, raw, raw_len, copies, count, now,
                          &compaction->sequence);
     compaction->out_of_space = error == KHO_ENOSPACE;
@@ -473,15 +475,15 @@ static uint64_t slice_bytes(const struct compaction *compaction)
 }
 
 /* Returns true if this step has copied enough: COMPACT_SLICE bytes, or the smaller quota of
- * slice_bytes() or of zstd blocks if the commit is then not mostly padding. Padding counts as dead
+ * slice_bytes() or of zstd if the commit is then not mostly padding. Padding counts as dead
  * space, and would cause the copies to be compacted again. */
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;
-    if (packed >= COMPACT_SLICE || compaction->zstd_blocks >= ZSTD_BLOCKS_IDLE)
+    if (packed >= COMPACT_SLICE || compaction->zstd_bytes >= ZSTD_BYTES_IDLE)
         return true;
     bool quota_used = packed >= slice_bytes(compaction) ||
-                      (!compaction->clients_idle && compaction->zstd_blocks >= ZSTD_BLOCKS_ACTIVE);
+                      (!compaction->clients_idle && compaction->zstd_bytes >= ZSTD_BYTES_ACTIVE);
     return quota_used && commit != NULL &&
            commit->used >= COMMIT_SECTORS * compaction->shared->options.alignment;
 }
@@ -735,7 +737,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
         begin_compaction(compaction, now);
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
-    compaction->zstd_blocks = 0;
+    compaction->zstd_bytes = 0;
     if (compaction->phase == PHASE_COPY && due)
         copy_slice(compaction, now);
     if (compaction->phase == PHASE_FLUSH && due)

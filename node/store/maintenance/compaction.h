@@ -88,7 +88,7 @@ struct compaction {
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */
     bool victim_has_zstd;        /* a block that was read from the victim had that codec */
-    uint32_t zstd_blocks;        /* blocks that this step has packed with zstd */
+    uint32_t zstd_bytes;         /* raw bytes that this step has packed with zstd */
     uint32_t victim;             /* slot of the segment being compacted */
     uint32_t resume_offset;      /* offset of the first uncopied record in the current block */
     uint64_t sequence;           /* sequence of the last commit that carries copies */

@@ -178,7 +178,7 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
                             .state = MAP_NODE_UP,
                             .since = 1,
                             .readmitted = readmitted};
-    struct map_collection collections[3] = {
+    struct map_collection collections[RIG_COLLECTIONS_MANY] = {
         {.name = "one", .id = 1, .replicas = 1, .separator = KHO_NO_SEPARATOR, .since = 1},
         {.name = "two", .id = 2, .replicas = 1, .separator = '/', .since = 1},
         {.name = "cas",
@@ -188,6 +188,13 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
          .separator = KHO_NO_SEPARATOR,
          .since = 1}};
     collections[0].zstd = rig->zstd;
+    uint32_t count = rig->one_collection ? 1 : 2u + rig->cas;
+    for (uint32_t id = RIG_CAS + 1; rig->many_collections && id <= RIG_COLLECTIONS_MANY; id++) {
+        struct map_collection *collection = &collections[count++];
+        *collection = collections[0];
+        collection->id = id;
+        snprintf(collection->name, sizeof collection->name, "many-%u", id);
+    }
     uint16_t table[RIG_PARTITIONS] = {0};
     uint32_t sinces[RIG_PARTITIONS];
     for (int i = 0; i < RIG_PARTITIONS; i++)
@@ -202,7 +209,7 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
                               .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
-                              .collection_count = rig->one_collection ? 1 : 2u + rig->cas,
+                              .collection_count = count,
                               .nodes = &node,
                               .collections = collections,
                               .table = table,

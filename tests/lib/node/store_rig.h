@@ -6,6 +6,7 @@
 #include "tests/lib/node/memory_disk.h"
 
 enum { RIG_PARTITIONS = 16, RIG_OPS = 256, RIG_SEED = 77, RIG_CAS = 3 };
+enum { RIG_COLLECTIONS_MANY = 100 };
 
 struct rig {
     struct memory_disk disk;
@@ -31,6 +32,9 @@ struct rig {
     uint32_t odd_since;
     bool one_collection; /* If set, those maps contain only the first collection. */
     bool zstd;           /* If set, the first collection of those maps is compressed with zstd. */
+    /* If set, those maps also contain collections like the first one, with the ids after RIG_CAS up
+     * to RIG_COLLECTIONS_MANY. */
+    bool many_collections;
     /* If set, those maps also contain the collection RIG_CAS, of mode cas. The origin of each of
      * its records is the record's version, and the parent is `parent`. */
     bool cas;

@@ -123,14 +123,32 @@ static void compression_changes_if_encrypted(void **state)
     compression_changes(state);
 }
 
+/* The records of many collections alternate, so that compaction packs them into very small blocks.
+ * Its commits must still be much larger than a sector, or the padding would make the copies due for
+ * compaction again. */
+static void small_zstd_blocks_settle(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.alignment = 4096;
+    rig->options.compact_rate = rig->options.recluster_rate = 1ull << 30;
+    rig->zstd = rig->many_collections = true;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        struct rig_key key = rig_key(RIG_CAS + 1 + i % (RIG_COLLECTIONS_MANY - RIG_CAS), i / 90);
+        assert_int_equal(rig_put(rig, &key, T0, i, 0, false, NULL), 0);
+        if (i % 500 == 499)
+            rig_run(rig);
+    }
+    assert_in_range(settled_bytes(rig), 1, RECORDS * (block_span(BLOCK_ALIGN + 1) + 32));
+}
+
 int main(void)
 {
 #define VICTIM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        VICTIM_TEST(single_writes_are_packed),
-        VICTIM_TEST(very_loose_segments_do_not_wait),
-        VICTIM_TEST(compression_changes),
-        VICTIM_TEST(compression_changes_if_encrypted),
+        VICTIM_TEST(single_writes_are_packed), VICTIM_TEST(very_loose_segments_do_not_wait),
+        VICTIM_TEST(compression_changes),      VICTIM_TEST(compression_changes_if_encrypted),
+        VICTIM_TEST(small_zstd_blocks_settle),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
