@@ -342,8 +342,8 @@ const struct command command_restore = {
     .summary = "Restore a collection from a backup.",
     .details = "Verifies the backup, and fills a new collection that gets its name only when it is "
                "complete. It never writes to an existing collection. The new collection has the "
-               "settings of the original. In the mode cas, its records also keep their versions "
-               "and expiry times.\n\n"
+               "settings of the original, except that it is audited and compressed with LZ4. In "
+               "the mode cas, its records also keep their versions and expiry times.\n\n"
                "If the command crashes, it leaves a collection named NAME.restoring-..., which you "
                "can drop.",
     .examples = "kho restore /srv/backup people\n"
