@@ -309,6 +309,17 @@ static void append_option(char **argv, char *flag, char *value)
     argv[1] = value;
 }
 
+/* Delays all signals, and returns the previous mask. If a signal ended this program after it has
+ * started a process but before it has written the pid file, `local down` could not stop that
+ * process. uv_spawn() clears the mask in the child. */
+static sigset_t block_signals(void)
+{
+    sigset_t all, previous;
+    sigfillset(&all);
+    sigprocmask(SIG_BLOCK, &all, &previous);
+    return previous;
+}
+
 static int start_process(uv_loop_t *loop, struct start *start, const char *program)
 {
     /* uv_spawn() needs writable strings. */
@@ -343,6 +354,7 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     if (rc == 0 && !is_etcd(start->node) && !is_monitor(start->node) &&
         access(init_marker, F_OK) != 0)
         rc = run_and_wait(loop, start, init, log);
+    const sigset_t mask = block_signals();
     if (rc == 0) {
         rc = is_etcd(start->node)      ? spawn_etcd(loop, start, program, data, log)
              : is_monitor(start->node) ? spawn_monitor(loop, start, name, address, log)
@@ -351,6 +363,7 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     }
     if (rc == 0)
         rc = write_pid(start);
+    sigprocmask(SIG_SETMASK, &mask, NULL);
     if (log >= 0)
         close(log);
     return rc;

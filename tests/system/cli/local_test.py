@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 
-from harness import KHO, Cluster, check, done, path, run, say, wait_for
+from harness import KHO, Cluster, Program, check, done, path, run, say, wait_for
 
 cluster = Cluster("notes")
 directory = cluster.dir
@@ -140,6 +140,23 @@ def nodes_running():
 
 
 check(nodes_running() == 3, "three nodes, not %d" % nodes_running())
+
+say("an interrupted start still records the process, so that it can be stopped")
+cluster.stop("c")
+pid_file = os.path.join(directory, "c", "pid")
+os.mkfifo(pid_file)  # The command waits each time that it opens the file.
+starting = Program(KHO, "--dir", directory, "local", "start", "c")
+os.close(os.open(pid_file, os.O_WRONLY))
+wait_for("node c runs", lambda: nodes_running() == 3)
+starting.process.terminate()
+reader = os.open(pid_file, os.O_RDONLY | os.O_NONBLOCK)
+starting.wait(expect=-signal.SIGTERM)
+os.remove(pid_file)
+with open(pid_file, "wb") as file:
+    file.write(os.read(reader, 16))
+check(cluster.local_status()["c"]["running"], "the pid was written before the signal took effect")
+cluster.stop("c")
+cluster.start("c")
 
 say("down --destroy removes its own files and hung nodes, but keeps other files")
 os.kill(cluster.pid("a"), signal.SIGSTOP)
