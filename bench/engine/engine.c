@@ -144,6 +144,8 @@ int engine_main(int argc, char **argv)
     struct engine_options options;
     if (engine_options_read(argc, argv, &options, error) != 0)
         return args_usage_error(&engine_command, error);
+    if (report_check_path("--json", options.json) != 0)
+        return 1;
     struct engine engine = {.options = &options, .terminal = isatty(STDERR_FILENO) == 1};
     logger_open(EVENT_WARNING);
     report_init(&engine.report, "engine");

@@ -9,9 +9,6 @@
  * trial, or if a client exits early. */
 #include "bench/load/load_main.h"
 
-#include <errno.h>
-#include <libgen.h>
-#include <limits.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -514,20 +511,6 @@ static void report_all(struct bench *b)
         b->failures++;
 }
 
-/* Checks before the run that a file of results can be created, so that a long run is not lost. */
-static void output_check(struct bench *b, const char *option, const char *path)
-{
-    char copy[PATH_MAX];
-    if (path == NULL || strcmp(path, "-") == 0 || access(path, W_OK) == 0)
-        return;
-    snprintf(copy, sizeof copy, "%s", path);
-    if (errno == ENOENT && access(dirname(copy), W_OK) == 0)
-        return;
-    fprintf(stderr, "kho-bench: cannot write %s: %s; choose another file for %s\n", path,
-            strerror(errno), option);
-    b->failures++;
-}
-
 /* --- The run ---------------------------------------------------------------------------------- */
 
 static int nodes_start(struct bench *b)
@@ -620,17 +603,17 @@ int load_main(const struct load_options *options)
 {
     static struct bench b; /* Its histograms are too large for the stack. */
     b.options = options;
-    output_check(&b, "--json", options->json);
-    output_check(&b, "--html", options->html);
-    output_check(&b, "--histogram", options->histogram);
+    if (report_check_path("--json", options->json) != 0 ||
+        report_check_path("--html", options->html) != 0 ||
+        report_check_path("--histogram", options->histogram) != 0)
+        return 1;
     int error = values_init(&b.values, options->value_min, options->value_max,
                             !options->incompressible, options->seed);
     if (error != 0) {
         report_error(&b, "cannot generate the test values", error);
         return 1;
     }
-    if (b.failures == 0)
-        run_and_report(&b);
+    run_and_report(&b);
     values_fini(&b.values);
     return b.failures == 0 && !b.target_missed ? 0 : 1;
 }

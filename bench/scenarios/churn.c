@@ -571,6 +571,8 @@ int churn_main(int argc, char **argv)
     if (options.check && options.replace_only)
         return args_usage_error(
             &churn_command, "--check needs all results, so it cannot be used with --replace-only");
+    if (report_check_path("--json", options.json) != 0)
+        return 1;
     int error = values_init(&c.values, options.value, options.value, true, options.seed);
     if (error != 0)
         return report_error(&c, "cannot generate the test values", error) == 0 ? 0 : 1;

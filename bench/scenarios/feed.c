@@ -370,6 +370,8 @@ int feed_main(int argc, char **argv)
     struct bench b = {.options = &options};
     if (args_parse(&feed_command, argc - 1, argv + 1, &options, message, sizeof message) != 0)
         return args_usage_error(&feed_command, message);
+    if (report_check_path("--json", options.json) != 0)
+        return 1;
     report_init(&b.report, "feed");
     report_reserve_stdout(&b.report, options.json);
     report_heading(&b.report, "Measuring how fast the change feed catches up and delivers");

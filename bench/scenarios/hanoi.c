@@ -454,5 +454,7 @@ int hanoi_main(int argc, char **argv)
     if (args_parse(&hanoi_command, argc - 1, argv + 1, &options, error, sizeof error) != 0 ||
         cluster_choose(&options, error, sizeof error) != 0)
         return args_usage_error(&hanoi_command, error);
+    if (report_check_path("--json", options.json) != 0)
+        return 1;
     return hanoi_run(&options);
 }

@@ -275,5 +275,7 @@ int national_main(int argc, char **argv)
     struct national_options options = {.dir = NULL};
     if (args_parse(&national_command, argc - 1, argv + 1, &options, error, sizeof error) != 0)
         return args_usage_error(&national_command, error);
+    if (report_check_path("--json", options.json) != 0)
+        return 1;
     return national_run(&options);
 }

@@ -140,7 +140,8 @@ int args_parse(const struct args_command *command, int count, char *const *words
             return args_fail(error, error_size, "%s has no option '%.100s'", command->name, word);
         if (arg->kind == ARG_FLAG && text != NULL)
             return args_fail(error, error_size, "--%s takes no value", arg->name);
-        if (arg->kind != ARG_FLAG && text == NULL && i + 1 == count)
+        if (arg->kind != ARG_FLAG && text == NULL &&
+            (i + 1 == count || strncmp(words[i + 1], "--", 2) == 0))
             return args_fail(error, error_size, "--%s needs a value", arg->name);
         if (text == NULL)
             text = arg->kind == ARG_FLAG ? "" : words[++i];

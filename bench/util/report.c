@@ -4,11 +4,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -50,6 +53,29 @@ static json_t *machine_describe(void)
     if (uname(&name) == 0)
         machine_set(machine, "kernel", json_string(name.release));
     return machine;
+}
+
+/* Returns 0 if the file can be written or created, or else the reason as an errno value. */
+static int path_error(const char *path)
+{
+    char copy[PATH_MAX];
+    struct stat existing;
+    if (stat(path, &existing) == 0)
+        return S_ISDIR(existing.st_mode) ? EISDIR : access(path, W_OK) == 0 ? 0 : errno;
+    if (errno != ENOENT || *path == '\0')
+        return errno;
+    snprintf(copy, sizeof copy, "%s", path);
+    return access(dirname(copy), W_OK) == 0 ? 0 : errno;
+}
+
+int report_check_path(const char *option, const char *path)
+{
+    int error = path == NULL || strcmp(path, "-") == 0 ? 0 : path_error(path);
+    if (error == 0)
+        return 0;
+    fprintf(stderr, "kho-bench: cannot write %s: %s; choose another file for %s\n", path,
+            strerror(error), option);
+    return -1;
 }
 
 void report_init(struct report *report, const char *bench)
@@ -193,16 +219,14 @@ int report_write(struct report *report, bool ok, const char *path)
     const size_t flags = JSON_INDENT(2) | JSON_REAL_PRECISION(6);
     json_object_set_new(report->root, "ok", json_boolean(ok));
     json_object_set_new(report->root, "code", json_string(ok ? "OK" : "EFAILED"));
-    if (strcmp(path, "-") == 0) {
-        json_dumpf(report->root, report->out, flags);
-        fputc('\n', report->out);
-        return fflush(report->out) == 0 ? 0 : -1;
-    }
-    if (json_dump_file(report->root, path, flags) != 0) {
-        fprintf(stderr, "kho-bench: cannot write %s: %s\n", path, strerror(errno));
-        return -1;
-    }
-    return 0;
+    bool to_stdout = strcmp(path, "-") == 0;
+    if (to_stdout ? json_dumpf(report->root, report->out, flags) == 0 &&
+                        fputc('\n', report->out) != EOF && fflush(report->out) == 0
+                  : json_dump_file(report->root, path, flags) == 0)
+        return 0;
+    fprintf(stderr, "kho-bench: cannot write %s: %s\n", to_stdout ? "to standard output" : path,
+            strerror(errno));
+    return -1;
 }
 
 double member_number(const json_t *object, const char *name)

@@ -23,6 +23,9 @@ struct report {
     FILE *out; /* the original standard output */
 };
 
+/* Checks that `option` names a file that can be written, so that a long run is not lost at its end.
+ * `path` may be NULL or "-". Returns 0, or -1 after a message on stderr. */
+int report_check_path(const char *option, const char *path);
 void report_init(struct report *report, const char *bench);
 /* Call this before printing anything. If `path` is "-", it reserves standard output for the JSON
  * report and redirects all other output to standard error. NULL is allowed. */

@@ -83,6 +83,12 @@ result = run(BENCH, "put", *SHORT, "--dir", path("kept"), "--keep")
 kept = path("kept", *os.listdir(path("kept")))
 check("kho local up --dir " + kept in result.text and os.path.isdir(kept + "/a/data"), str(result))
 
+say("no command starts if it could not write its report")
+for command in ("hanoi", "national", "put", "churn", "feed", "engine"):
+    for target in (path("missing", "report.json"), path("kept")):
+        result = run(BENCH, command, "--json", target, expect=1, within=10)
+        check("choose another file for --json" in result.text and not result.out, str(result))
+
 say("--help")
 for option in ("--help", "-h"):
     for command in ("hanoi", "national", "put", "append", "get", "mixed", "churn", "feed", "engine"):

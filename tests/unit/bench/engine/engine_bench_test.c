@@ -125,6 +125,7 @@ static void refusals(void **state)
          "lists them"},
         {{"--rows", "append,"}, "--rows: there is no row ''; 'kho-bench help engine' lists them"},
         {{"--rows"}, "--rows needs a value"},
+        {{"--json", "--rows"}, "--json needs a value"},
         {{"--speed", "1"}, "engine has no option '--speed'"},
         {{"fast"}, "engine takes no argument 'fast'"},
     };
