@@ -102,6 +102,15 @@ static int check_within_half_capacity(const struct collections *collections, str
     return -1;
 }
 
+/* Warns once that the cluster is degraded. A client that closes waits for each write to reach all
+ * replicas or its deadline, which would otherwise look like a hang. */
+static void warn_if_degraded(struct collections *collections, const struct node_stats *stats)
+{
+    if (!collections->warned)
+        collections->warned = node_stats_report_failed(
+            stats, "if it stays down, the run waits up to a minute for it after the last write");
+}
+
 static int check_capacity(struct collections *collections, struct connection *connection,
                           unsigned replicas)
 {
@@ -109,6 +118,7 @@ static int check_capacity(struct collections *collections, struct connection *co
     int error = node_stats_read(connection, COLLECTIONS_CHECK_MS, &stats);
     if (error != 0)
         return report_error("cannot read the status of the nodes", error);
+    warn_if_degraded(collections, &stats);
     collections->initial = capacity_of(&stats);
     if (collections->existing)
         return 0;
@@ -119,8 +129,9 @@ static int check_capacity(struct collections *collections, struct connection *co
                                       "nothing was written: the run needs up to");
 }
 
-int collections_check_usage(const struct collections *collections, const struct node_stats *stats)
+int collections_check_usage(struct collections *collections, const struct node_stats *stats)
 {
+    warn_if_degraded(collections, stats);
     if (stats->responded == 0)
         return 0;
     const struct capacity now = capacity_of(stats);

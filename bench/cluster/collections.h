@@ -41,6 +41,7 @@ struct collections {
 
     size_t created;          /* The first `created` names belong to this run. Starts at 0. */
     struct capacity initial; /* measured before the first write */
+    bool warned;             /* A node that does not respond has been reported. */
 };
 
 /* Checks that the names are free (or, with `existing`, that they exist in this mode) and that the
@@ -52,7 +53,7 @@ int collections_prepare(struct collections *collections);
 /* Guards a run whose size is not known in advance; call it with new `stats` at least every
  * COLLECTIONS_CHECK_MS. Returns -1 after a message on standard error if half of the initial free
  * disk space or index memory is gone. Returns 0 otherwise, also if no node has responded. */
-int collections_check_usage(const struct collections *collections, const struct node_stats *stats);
+int collections_check_usage(struct collections *collections, const struct node_stats *stats);
 
 /* Drops the collections that collections_prepare() has created. With `keep`, it only prints their
  * names. Returns 0, or -1 after a message on standard error that names what is left behind. */

@@ -2,6 +2,8 @@
  * and makes the reading incomplete. */
 #include "bench/cluster/node_stats.h"
 
+#include <stdio.h>
+
 struct status_call {
     struct connection *connection;
     struct node_stats *stats;
@@ -31,6 +33,9 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     struct status_call *call = arg;
     size_t with_cpu = 0;
     for (size_t i = 0; i < count; i++) {
+        if (nodes[i].status != 0 && call->stats->failed_name[0] == '\0')
+            snprintf(call->stats->failed_name, sizeof call->stats->failed_name, "%s",
+                     nodes[i].name);
         if (nodes[i].status != 0)
             continue;
         node_add(call->stats, &nodes[i]);
@@ -51,4 +56,12 @@ int node_stats_read(struct connection *connection, uint32_t deadline_ms,
     uv_update_time(&connection->loop);
     return connection_wait(connection,
                            kho_status(connection->client, deadline_ms, on_status, &call));
+}
+
+bool node_stats_report_failed(const struct node_stats *stats, const char *remedy)
+{
+    if (stats->failed_name[0] == '\0')
+        return false;
+    fprintf(stderr, "kho-bench: node %s does not respond; %s\n", stats->failed_name, remedy);
+    return true;
 }

@@ -9,6 +9,7 @@ struct node_stats {
     /* Every node has responded, and is new enough to report its CPU time. Only two complete
      * readings can be subtracted from each other. */
     bool complete;
+    char failed_name[64]; /* the first node that has not responded, or empty */
     /* Each member is the sum of the statistic that has its name. */
     double records, segment_bytes, index_bytes, memory_max, disk_free, resident_bytes;
     double cpu_us, reads, disk_reads, compacted_segments, compaction_read_bytes;
@@ -18,6 +19,10 @@ struct node_stats {
  * else an error code. `ret_stats` is set in both cases. */
 int node_stats_read(struct connection *connection, uint32_t deadline_ms,
                     struct node_stats *ret_stats);
+
+/* If a node has not responded, prints its name and `remedy`, and returns true. */
+bool node_stats_report_failed(const struct node_stats *stats, const char *remedy);
+#define NODE_STATS_LOCAL_REMEDY "to read its log, repeat the run with --keep"
 
 /* Returns true if the counters of `after` continue those of `before`. A restart resets them. */
 static inline bool node_stats_continue(const struct node_stats *before,

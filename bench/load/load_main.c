@@ -190,7 +190,9 @@ static void nodes_read(struct bench *b, uint32_t cluster_ms, struct node_stats *
     int error = node_stats_read(&b->connection, local ? LOCAL_STATS_MS : cluster_ms, ret_stats);
     if (is_stopped(b))
         return;
-    if (local && !ret_stats->complete)
+    if (local && node_stats_report_failed(ret_stats, NODE_STATS_LOCAL_REMEDY))
+        b->failures++;
+    else if (local && !ret_stats->complete)
         report_error(b, "cannot read the status of every local node",
                      error != 0 ? error : KHO_EUNAVAILABLE);
     if (!local && collections_check_usage(&b->collection, ret_stats) != 0)

@@ -6,9 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "bench/cluster/node_stats.h"
 #include "bench/util/signals.h"
 
-enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000 };
+enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000, LOCAL_STATS_MS = 30000 };
 
 static const struct {
     double percent;
@@ -160,6 +161,10 @@ void population_verify(struct population *p, const char *name, uint64_t records)
 void population_flush(struct population *p)
 {
     uint64_t began_ns = uv_hrtime();
+    struct node_stats stats;
+    /* The flush would wait a minute for a dead node, and then fail without naming it. */
+    if (p->local.up && node_stats_read(&p->connection, LOCAL_STATS_MS, &stats) == 0)
+        p->failures += node_stats_report_failed(&stats, NODE_STATS_LOCAL_REMEDY);
     int error =
         connection_wait(&p->connection, kho_flush(p->connection.client, CONNECTION_DEADLINE_MS,
                                                   connection_done, &p->connection));

@@ -1,6 +1,7 @@
 """A benchmark on a cluster that holds real data uses only its own collections, refuses before it
 writes, and removes what it has created, even if it is interrupted. Every command has --help."""
 
+import glob
 import os
 import re
 import signal
@@ -82,6 +83,26 @@ say("--keep leaves the data of local nodes")
 result = run(BENCH, "put", *SHORT, "--dir", path("kept"), "--keep")
 kept = path("kept", *os.listdir(path("kept")))
 check("kho local up --dir " + kept in result.text and os.path.isdir(kept + "/a/data"), str(result))
+
+say("a node that dies is named, whether it is local or belongs to a running cluster")
+ENDLESS = ["put", "--seconds", "200", "--warmup", "0", "--rate", "20", "--batch", "1"]
+
+
+def read_until(pipe, text):
+    check(any(text in line for line in pipe), "the benchmark prints %r" % text)
+
+
+running = Program(BENCH, *ENDLESS, "--dir", path("dying"))
+read_until(running.process.stdout, b"time s")
+with open(glob.glob(path("dying", "*", "b", "pid"))[0], encoding="ascii") as file:
+    os.kill(int(file.read()), signal.SIGKILL)
+result = running.wait(expect=1)
+check("node b does not respond" in result.text and "majority" not in result.text, str(result))
+cluster.kill("c")
+running = Program(BENCH, *ENDLESS, *TARGET, "--seconds", "5")
+read_until(running.process.stderr, b"node c does not respond")
+running.process.terminate()
+running.wait(expect=1)
 
 say("no command starts if it could not write its report")
 for command in ("hanoi", "national", "put", "churn", "feed", "engine"):
