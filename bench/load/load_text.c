@@ -241,8 +241,9 @@ static void summary_costs(struct report *r, const struct load_options *o)
                 o->cluster != NULL ? " (including any other load)" : "", client.s);
     report_line(r, "Memory", "%s MB resident in all nodes", count(row(r, "memory.rss")).s);
     if (row(r, "disk.per_record") > 0)
-        report_line(r, "Disk", "%s bytes per stored copy; compaction freed %s",
+        report_line(r, "Disk", "%s bytes per stored copy%s; compaction freed %s",
                     count(row(r, "disk.per_record")).s,
+                    o->cluster != NULL ? " in all collections" : "",
                     several((uint64_t)row(r, "compaction.segments"), "segment").s);
     if (!isnan(row(r, "cache.misses")))
         report_line(r, "Cache", "%.0f %% of the reads went to the disk", row(r, "cache.misses"));

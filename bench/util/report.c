@@ -153,6 +153,8 @@ void report_cluster(struct report *report, const char *cluster, uint64_t local_n
     if (cluster == NULL) {
         report_line(report, "Cluster", "%llu new node%s on this machine",
                     (unsigned long long)local_nodes, local_nodes == 1 ? "" : "s");
+        if (variable != NULL && *variable != '\0')
+            report_line(report, "", "This run does not use KHO_CLUSTER.");
         return;
     }
     report_line(report, "Cluster", "the RUNNING CLUSTER at %s", cluster);

@@ -33,7 +33,8 @@ def epoch():
 
 say("a run succeeds beside real data and leaves nothing behind")
 run(BENCH, *HANOI, within=120)
-run(BENCH, "put", *TARGET, *SHORT)
+result = run(BENCH, "put", *TARGET, *SHORT)
+check("per stored copy in all collections" in result.text, str(result))
 expect_collections()
 
 say("--keep leaves the collection, and a run that did not create it does not drop it")
@@ -73,7 +74,9 @@ check(run(KHO, "--cluster", address, "collection", "ls", "--json").json()["colle
 
 say("--dir that names a real local cluster does not use or stop that cluster")
 files = sorted(os.listdir(cluster.dir))
-run(BENCH, "put", *SHORT, "--dir", cluster.dir)
+result = Program(BENCH, "put", *SHORT, "--dir", cluster.dir,
+                 environment={"KHO_CLUSTER": TARGET[1]}).wait()
+check("does not use KHO_CLUSTER" in result.text, str(result))
 check(sorted(os.listdir(cluster.dir)) == files, "the directory holds what it held before")
 expect_collections("bench.eid")
 check(cluster.kho("get", "population", "001").out.rstrip() == b"a real citizen",
