@@ -472,6 +472,7 @@ static void resolve_large(struct reader *reader, struct queue *reads, struct fet
 static bool worth_caching(struct reader *reader, struct queue *reads,
                           const struct cache_block *block)
 {
+    KHO_ASSERT(!queue_empty(reads));
     return reads->next != reads->prev || read_of(reads->next)->sequential ||
            cache_admit(reader->cache, block->location);
 }
