@@ -111,7 +111,7 @@ static const struct arg option_table[] = {
              "Then run like --rate at P % of it."},
     {"find-rate", "TARGET", ARG_CUSTOM, AT(target), .parse = latency_target_parse,
      .help = "Search for the highest --rate that meets a latency target such as 'p99<5ms'. The "
-             "shell needs the quotes. A target limits p50, p90, p99, p999 or max to a time in us, "
+             "shell needs the quotes. A target limits p50, p90, p99, p99.9 or max to a time in us, "
              "ms or s."},
     {"fixed", NULL, ARG_FLAG, AT(fixed_intervals),
      .help =

@@ -32,8 +32,9 @@ static double duration_parse_us(const char *text)
 
 bool latency_target_parse(const char *text, void *ret_target)
 {
-    static const struct latency_target targets[] = {
-        {"p50", 50, 0}, {"p90", 90, 0}, {"p99", 99, 0}, {"p999", 99.9, 0}, {"max", 100, 0}};
+    static const struct latency_target targets[] = {{"p50", 50, 0},    {"p90", 90, 0},
+                                                    {"p99", 99, 0},    {"p99.9", 99.9, 0},
+                                                    {"p999", 99.9, 0}, {"max", 100, 0}};
     size_t len = strcspn(text, " <");
     const char *sign = text + len + strspn(text + len, " ");
     double limit_us = *sign == '<' ? duration_parse_us(sign + 1) : 0;
@@ -54,7 +55,7 @@ const char *rate_trial_failure(const struct rate_trial *trial, const struct late
     if (trial->errors > 0)
         return "records failed";
     if (trial->never_started > 0)
-        return "calls never started";
+        return "more calls were due than --inflight allows";
     if (trial->latency_us >= target->limit_us)
         return "too slow";
     /* In a short trial, a growing queue may not have reached a generous limit yet. */

@@ -13,7 +13,7 @@ struct latency_target {
 };
 
 /* Parses a target such as "p99<5ms" into a struct latency_target. The percentile is p50, p90, p99,
- * p999 or max, and the unit is us, ms or s. Returns false if the text is invalid. */
+ * p99.9 (or p999) or max, and the unit is us, ms or s. Returns false if the text is invalid. */
 bool latency_target_parse(const char *text, void *ret_target);
 
 struct rate_trial {

@@ -91,8 +91,8 @@ for replicas in (1, 3):
     for name in ("disk.per_record", "load.rate", "cpu.per_replica", "restart.per_record"):
         check(rows[name] > 0, "%s is positive in %s" % (name, rows))
 
-say("the feed, through bench/modes")
-result = run(os.path.join(ROOT, "bench", "modes"),
+say("the feed, through bench/goals")
+result = run(os.path.join(ROOT, "bench", "goals"),
              "--build", os.path.dirname(BIN), "--only", "feed", "--rounds", "1",
              "--records", "20000", "--rate", "200", "--seconds", "0.5", "--json", "-", within=120)
 check([row["name"] for row in result.json()["rows"] if row["result"] > 0] ==

@@ -23,6 +23,8 @@ static void targets(void **state)
     assert_true(t.percent == 99 && t.limit_us == 5000);
     assert_true(latency_target_parse("p999 < 1.5 s", &t));
     assert_true(t.percent > 99.89 && t.percent < 99.91 && t.limit_us == 1.5e6);
+    assert_true(latency_target_parse("p99.9<1ms", &t));
+    assert_true(t.percent > 99.89 && t.percent < 99.91 && t.limit_us == 1000);
     assert_true(latency_target_parse("max<250us", &t));
     for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++)
         assert_false(latency_target_parse(invalid[i], &t));
@@ -39,7 +41,8 @@ static void verdicts(void **state)
     } cases[] = {
         {{.latency_us = 5000, .due = 100, .completed = 100}, "too slow"},
         {{.latency_us = 1, .due = 100, .completed = 100, .errors = 1}, "records failed"},
-        {{.latency_us = 1, .due = 100, .completed = 99, .never_started = 1}, "calls never started"},
+        {{.latency_us = 1, .due = 100, .completed = 99, .never_started = 1},
+         "more calls were due than --inflight allows"},
         {{.latency_us = 1, .due = 100, .completed = 90}, "fell behind"},
         {{.latency_us = 0}, "fell behind"},
     };
