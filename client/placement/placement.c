@@ -12,11 +12,6 @@
  * The order of the rows and the tie-breaks come from a hash, not from indexes. Otherwise six nodes
  * would always form the same two triples, and the loss of one node would load only two others.
  *
- * In a new table for a large cluster, runs of rows in that order get the same nodes, so that each
- * node is in only about SETS_PER_NODE replica sets. Few combinations of failed nodes then hold all
- * replicas of a partition (A. Cidon et al., "Copysets", 2013). A donor gives away its cells in the
- * same order, so a later change splits few of the runs.
- *
  * A direct move may be impossible, because no node below its target is allowed in any row of the
  * overloaded node. The cell then passes through one intermediate node (a detour) or several (a
  * chain). If none is found, the table is valid but misses the targets by a cell or two. */
@@ -28,8 +23,6 @@
 #include "client/placement/balance.h"
 #include "client/placement/min_moves.h"
 #include "client/placement/placement_table.h"
-
-enum { SETS_PER_NODE = 8 };
 
 /* --- Emptying and filling --------------------------------------------------------------------- */
 
@@ -85,31 +78,10 @@ static void order_new_row(const struct placement *p, uint32_t row, uint32_t *pre
     }
 }
 
-/* Returns the number of consecutive rows that should get the same nodes. It is 1 if the cluster is
- * so small that SETS_PER_NODE replica sets may connect a node to all the others anyway. */
-static uint32_t rows_per_set(const struct placement *p)
-{
-    uint32_t nodes = p->targets.eligible_count;
-    if (p->current != NULL || p->width == 1 || nodes - 1 <= SETS_PER_NODE * (p->width - 1))
-        return 1;
-    return (uint32_t)kho_max((uint64_t)p->partitions * p->width / nodes / SETS_PER_NODE, 1);
-}
-
-/* Gives an empty row those nodes of the row `from` that are still below their targets. */
-static void repeat_row(struct placement *p, const uint16_t *from, uint16_t *cells)
-{
-    for (uint32_t k = 0; k < p->width; k++)
-        if (p->load[from[k]] < p->target[from[k]])
-            cell_set(p, &cells[k], from[k]);
-}
-
 static void fill_empty_cells(struct placement *p, uint32_t *prefix_counts)
 {
-    uint32_t run = rows_per_set(p);
     for (uint32_t i = 0; i < p->partitions; i++) {
         uint16_t *cells = row_of(p, p->order[i]);
-        if (i % run != 0)
-            repeat_row(p, row_of(p, p->order[i - 1]), cells);
         for (uint32_t k = 0; k < p->width; k++) {
             if (cells[k] != PLACEMENT_NONE)
                 continue;

@@ -10,7 +10,7 @@
 
 #include "client/placement/placement.h"
 
-enum { PARTITIONS = 1024, NODES_MAX = 49 };
+enum { PARTITIONS = 1024, NODES_MAX = 16 };
 
 struct fixture {
     struct map_node nodes[NODES_MAX];
@@ -116,52 +116,6 @@ static void test_many_partners(void **state)
         }
 }
 
-/* Returns the number of different replica sets in a table with three replicas. */
-static uint32_t count_replica_sets(const struct fixture *s)
-{
-    uint64_t sets[PARTITIONS] = {0};
-    uint32_t count = 0;
-    for (uint32_t p = 0; p < PARTITIONS; p++) {
-        for (uint32_t k = 0; k < 3; k++)
-            sets[p] |= UINT64_C(1) << s->table[p * 3 + k];
-        uint32_t first = 0;
-        while (sets[first] != sets[p])
-            first++;
-        count += first == p;
-    }
-    return count;
-}
-
-static uint32_t count_peers(const struct fixture *s, uint32_t node)
-{
-    uint64_t peers = 0;
-    for (const uint16_t *row = s->table; row < s->table + PARTITIONS * 3; row += 3)
-        if (row[0] == node || row[1] == node || row[2] == node)
-            peers |= UINT64_C(1) << row[0] | UINT64_C(1) << row[1] | UINT64_C(1) << row[2];
-    return (uint32_t)__builtin_popcountll(peers) - 1;
-}
-
-/* A new cluster of 48 nodes has eight replica sets per node, with or without zones. Each node still
- * has many peers to be rebuilt from, and a joining node adds at most one set per donor. */
-static void test_few_replica_sets(void **state)
-{
-    (void)state;
-    static struct fixture s;
-    for (uint32_t zones = 0; zones <= 3; zones += 3) {
-        fixture_nodes(&s, 49, zones);
-        assert_int_equal(placement_balance(s.nodes, 48, PARTITIONS, 3, NULL, s.table), 0);
-        assert_distinct(&s, 3);
-        assert_in_range(count_replica_sets(&s), 120, 128);
-        for (uint32_t i = 0; i < 48; i++) {
-            assert_in_range(count_peers(&s, i), 10, 16);
-            assert_int_equal(fixture_load(&s, 3, 3, i), PARTITIONS * 3 / 48);
-            assert_in_range(fixture_load(&s, 3, 1, i), PARTITIONS / 48 - 3, PARTITIONS / 48 + 3);
-        }
-        assert_int_equal(placement_balance(s.nodes, 49, PARTITIONS, 3, s.table, s.table), 0);
-        assert_in_range(count_replica_sets(&s), 120, 128 + 48);
-    }
-}
-
 /* The same input always gives the same table. */
 static void test_same_input_same_table(void **state)
 {
@@ -230,7 +184,6 @@ int main(void)
         cmocka_unit_test(test_targets_follow_weights),
         cmocka_unit_test(test_distinct_zones_while_they_last),
         cmocka_unit_test(test_many_partners),
-        cmocka_unit_test(test_few_replica_sets),
         cmocka_unit_test(test_same_input_same_table),
         cmocka_unit_test(test_leaving_nodes_hold_nothing),
         cmocka_unit_test(test_empty_entries_are_assigned),
