@@ -8,6 +8,8 @@ from systems import CASES, SATURATED
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
 BRIEF_CASES = ("put.1", "put.64", SATURATED, "get.64")
+BRIEF_SYSTEMS = ("kho", "kho-cas", "kafka", "bookkeeper", "redis", "etcd")
+CPU, DISK = ("CPU when saturated, µs per record", "cpu"), ("Disk, bytes per record", "disk")
 
 
 def _wrap(text, indent=""):
@@ -19,31 +21,31 @@ def _summary(results):
                    for one in results.comparisons())
 
 
-def _table(results, columns):
-    """Returns a table with a line per system. A column is (heading, case, row)."""
+def _table(results, systems, cases, costs):
+    """Returns a table with a line per system. It has a column with the rate of each case, and one
+    for each (heading, row) in `costs`, which come from the saturated case."""
+    columns = [(capitalise(CASES[case]), case, "rate") for case in cases]
+    columns += [(heading, SATURATED, row) for heading, row in costs]
     columns = [column for column in columns if column[1] in results.cases]
     lines = [["System", "Durable on", *(heading for heading, _, _ in columns)],
              ["---", "---", *["---:"] * len(columns)]]
-    for system in results.systems:
+    for system in systems:
         lines.append([results.title(system), system.durable_on,
                       *(number(results.median(system.name, case, row)) for _, case, row in columns)])
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
-def _overview(results, cases, costs):
-    columns = [(capitalise(CASES[case]), case, "rate") for case in cases]
-    columns += [(heading, SATURATED, row) for heading, row in costs]
-    return [_summary(results), _table(results, columns),
-            _wrap(f"Rates are in records per second. {results.provenance()}")]
+def _caption(results):
+    return _wrap(f"Rates are in records per second. {results.provenance()}")
 
 
 def brief(results):
-    return "\n".join(_overview(results, BRIEF_CASES, [("Disk, bytes per record", "disk")]))
+    systems = [system for system in results.systems if system.name in BRIEF_SYSTEMS]
+    return "\n".join([_table(results, systems, BRIEF_CASES, [DISK]), _caption(results)])
 
 
 def full(results):
-    parts = _overview(results, CASES, [("CPU when saturated, µs per record", "cpu"),
-                                       ("Disk, bytes per record", "disk")])
+    parts = [_summary(results), _table(results, results.systems, CASES, [CPU, DISK]), _caption(results)]
     reasons = [_wrap(f"- {reason}", "  ") + "".join(f"  - {win}\n" for win in wins)
                for reason, wins in results.wins().items()]
     if reasons:
