@@ -212,8 +212,11 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
         return result->status;
     bool kept = result->status == KHO_ECHANGED && !version_is_zero(version);
     entry->conditional = key_op_condition(key_op).kind != KHO_ALWAYS;
-    if (entry->conditional)
+    if (entry->conditional) {
         version = key_op->version;
+        /* A delete that was in doubt ends with the record that proves it, which may be a put. */
+        kept |= result->status == 0 && !key_op->tombstone;
+    }
     entry->version = (struct kho_version){version.counter, version.writer};
     if (kept)
         supersede(entry, version);

@@ -3,7 +3,7 @@
 #include "client/erasure/erase.h"
 #include "client/erasure/receipt.h"
 #include "client/erasure/verify.h"
-#include "tests/scenario/lib/story.h"
+#include "tests/scenario/cas/cas_story.h"
 
 enum { RECORDS = 1, REWRITE_MS = 3000 };
 
@@ -556,6 +556,36 @@ static void a_repeated_erasure_keeps_newer_records(void **state)
     end();
 }
 
+/* The delete reaches one node, and a put builds on it. The delete then learns from that put that it
+ * was applied, but no replica has its tombstone any more. */
+static void a_put_that_follows_a_delete_in_doubt_is_kept(void **state)
+{
+    struct call_result result = {0};
+    (void)state;
+    begin(true, 3);
+    const struct kho_item item = {"42/name", 7, .condition = KHO_IF_NEWER,
+                                  .version = {counter_in(s, 1), 0}};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    const struct queue *deletes = &officer->client->internal_calls;
+    int submitted = submit_erase(&result, officer, &erasure, 30000);
+    while (queue_empty(deletes) && !result.done)
+        cluster_run(s->cluster, 5 * SIM_US);
+    run_to_step(s, deletes, PROPOSER_PROPOSING);
+    reach(s, officer->index, N0);
+    story_run_ms(s, 30);
+    reach(s, s->client->index, N0 | N1);
+    story_put(s, "42/name", "An again");
+    reach(s, s->client->index, ALL_NODES);
+    story_flush(s);
+    reach(s, officer->index, ALL_NODES);
+    assert_int_equal(await(&result, officer, submitted), 0);
+    assert_int_equal(observed(s, officer->index)->cas_conflicts, 0);
+    assert_true(entry("42/name")->superseded);
+    complete();
+    story_expect(s, "42/name", "An again");
+    end();
+}
+
 static void a_repeated_erasure_of_a_group_keeps_newer_records(void **state)
 {
     (void)state;
@@ -622,6 +652,7 @@ int main(void)
         cmocka_unit_test(a_group_needs_a_quorum),
         cmocka_unit_test(a_large_group_is_erased_in_parts),
         cmocka_unit_test(a_repeated_erasure_keeps_newer_records),
+        cmocka_unit_test(a_put_that_follows_a_delete_in_doubt_is_kept),
         cmocka_unit_test(the_map_may_change_at_any_step),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
