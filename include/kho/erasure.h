@@ -78,7 +78,7 @@ struct kho_receipt_key {
      * `version` is then just below that record's. */
     int superseded;
     /* 1 if the key was deleted only on the condition that its record was older than the erasure.
-     * `version` may then be much later than the erasure, so it does not apply to a copy. */
+     * `version` may then be much later than the erasure, and above later writes in a copy. */
     int conditional;
 };
 
@@ -162,7 +162,7 @@ KHO_API void kho_receipt_free(struct kho_receipt *receipt);
 
 /* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. That is a
  * lower version of one of its keys, or a record of one of its groups from before `time_ms`. Pass
- * the version zero if it is unknown. */
+ * the version zero if it is unknown. Without groups, a `conditional` key may match later writes. */
 KHO_API int kho_receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
                                struct kho_version version);
 

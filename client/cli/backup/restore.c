@@ -287,7 +287,7 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
     if (rc != 0 || !args_flag(args, "erased"))
         return exit_code_for_status(rc);
     const struct erased_collection source = {collection, restore->chain.point.cluster,
-                                             restore->settings.id};
+                                             restore->settings.id, .has_versions = true};
     return erased_load(&restore->erased, args_text(args, "erased"), &source);
 }
 

@@ -43,6 +43,22 @@ static void add_entries(struct erased *erased, const struct kho_receipt *receipt
             (struct erased_entry){keys[i].key, keys[i].key_len, receipt};
 }
 
+/* Without groups, a receipt has no bound for a conditional key but its version, which may be much
+ * later than the erasure. The receipt is still used, because a restore that has left out too much
+ * can be repeated, whereas an erased record would be on the disks again. */
+static void warn_if_repeated(const struct receipt_file *file)
+{
+    const struct kho_receipt *receipt = file->receipt;
+    bool conditional = false;
+    for (size_t i = 0; i < receipt->key_count; i++)
+        conditional |= receipt->keys[i].conditional != 0;
+    if (conditional && receipt->group_count == 0)
+        report_message(
+            "warning: %s repeats another erasure, so records that were written between "
+            "the two may be left out too; to keep them, use the original receipt instead",
+            file->path);
+}
+
 int erased_load(struct erased *erased, const char *path, const struct erased_collection *collection)
 {
     size_t capacity = 1;
@@ -60,6 +76,8 @@ int erased_load(struct erased *erased, const char *path, const struct erased_col
         const struct kho_receipt *receipt = erased->files.files[i].receipt;
         if (!concerns(receipt, collection))
             continue;
+        if (collection->has_versions)
+            warn_if_repeated(&erased->files.files[i]);
         add_entries(erased, receipt, receipt->keys, receipt->key_count);
         add_entries(erased, receipt, receipt->groups, receipt->group_count);
         if (receipt->separator >= 0)

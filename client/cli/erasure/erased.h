@@ -14,6 +14,7 @@ struct erased_collection {
     const char *name;
     const uint8_t *cluster; /* 16 bytes, or NULL if it and the id are unknown */
     uint32_t id;
+    bool has_versions; /* the versions of its records are known, so later ones should be kept */
 };
 
 /* A zeroed struct erases nothing. */

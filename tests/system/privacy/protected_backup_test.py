@@ -122,11 +122,20 @@ check_equal(records(cluster, "old"), left, "exactly the collection's erased reco
 # An incremental point may repeat records that were written just before the previous one.
 counts, total = result.json(), listed[1]["records"] + listed[2]["records"]
 check(counts["erased"] >= 4 and counts["records"] + counts["erased"] == total, "they are counted: %s" % result)
-cluster.kho("restore", DIR, "people", "--as", "new", "--erased", RECEIPTS, *KEY)
+text = cluster.kho("restore", DIR, "people", "--as", "new", "--erased", RECEIPTS, *KEY).text
+check("warning" not in text, "the original receipts need no warning: " + text)
 check_equal(records(cluster, "new"), records(cluster, "people"), "a record from after the erasure is restored")
 result = cluster.kho("import", "imported", EXPORT, "--create", "--erased", RECEIPTS, "--erased-from", "people", "--json", *KEY)
 check(records(cluster, "imported").keys() == left.keys() and result.json()["erased"] == 4, "the import leaves them out")
 write(path("receipts", "damaged.receipt"), b"not a receipt")
 refused(cluster.kho("restore", DIR, "people", "--as", "x", "--erased", RECEIPTS, "--json", *KEY, expect=None), "ERECEIPT",
         "damaged.receipt")
+os.remove(path("receipts", "damaged.receipt"))
+
+say("the receipt of a repeated erasure also matches later records, so a restore warns")
+cluster.kho("put", "people", "citizen3/a", "changed after the backup")
+cluster.kho("erase", "people", "--from-receipt", RECEIPTS, "--receipt", path("repeated"))
+text = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "repeated", "--erased", path("repeated"), *KEY).text
+check_equal(records(cluster, "repeated"), left, "no erased record is restored")
+check(text.count("original receipt") == 1, "only the receipt without groups gets the warning: " + text)
 done()
