@@ -9,8 +9,8 @@
  * On a large cluster, the version queries of a call finish over many steps, and each step would
  * send a few writes to most nodes. A send costs as much CPU time as several records, and each one
  * causes a commit. A session therefore defers a call's writes until its last query has finished.
- * The call could not have ended before that anyway. A call that competes for promises is exempt,
- * because two such calls could wait for each other.
+ * The call could not have ended before that anyway. A call that has backed off is exempt, because
+ * two calls that compete for promises could wait for each other (ballot.c).
  *
  * The only possible failure is lack of memory. The session then breaks, and queued work stays
  * queued. */
@@ -32,8 +32,8 @@
  * block small requests. */
 #define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
 #define SEND_READS_MAX   1024u /* per frame; responses are larger than requests */
-/* A session defers fewer than this many writes, for at most this long. The time limit keeps a key
- * whose replicas are silent from blocking the other keys of its call. */
+/* A session stops deferring once this many writes wait, or after this time. The time limit keeps a
+ * key whose replicas are silent from blocking the other keys of its call. */
 #define SEND_DEFERRED_MAX 128u
 #define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
 
@@ -251,7 +251,7 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
 {
     const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
     const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
-    if (client->writes_due || call->querying_count == 0 || call->contended ||
+    if (client->writes_due || call->querying_count == 0 ||
         session->waiting_count[REPLICA_OP_WRITE] >= SEND_DEFERRED_MAX)
         return false;
     client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + SEND_DEFER_NS);

@@ -193,7 +193,7 @@ struct client {
     struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;
     /* Deferred writes (send.c) are sent in a step in which some call has finished its version
-     * queries, which sets `writes_due`, and at the latest at `writes_due_ns`. */
+     * queries or is exempt, which sets `writes_due`, and at the latest at `writes_due_ns`. */
     bool writes_due;
     uint64_t writes_due_ns;
     uint64_t inflight_bytes;

@@ -253,7 +253,8 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
     struct proposer *proposer = proposer_of(key_op);
     bool may_hold = proposer->step == PROPOSER_PREPARING && !key_op->attested;
     key_op_set_phase(client, key_op, KEY_OP_QUERY);
-    key_op->call->contended = true;
+    key_op->call->has_backed_off = true;
+    client->writes_due = true; /* the call may have deferred proposals for other keys */
     proposer->step = PROPOSER_BACKING_OFF;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (may_hold && (r->replied || r->stage == REPLICA_OP_SENT))
@@ -391,9 +392,10 @@ static bool ballot_key_exists(const struct key_op *key_op, const struct wire_pro
 }
 
 /* Notes that a replica's version is above the ballot's bound. A read may miss that version, or find
- * a lower one chosen with the help of a replica that has a far promise. Every ballot with the lower
- * bound would then lack the promises of both replicas. The next read must therefore wait for this
- * replica before it rewrites, and the read of a write must reach this replica's version. */
+ * a lower one chosen with the help of a replica that has a far promise. The replica with the far
+ * promise would then refuse the next ballot, and this replica would refuse its lower bound. The
+ * next read must therefore wait for this replica before it rewrites, and the read of a write must
+ * reach this replica's version. */
 static void ballot_note_newer(const struct replica_op *replica_op, struct version version)
 {
     struct proposer *proposer = proposer_of(replica_op->key_op);
@@ -478,6 +480,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     write_block_leave(client, key_op);
     key_op->standalone = key_op->attested; /* a write block has no room for attestations */
     key_op_set_phase(client, key_op, KEY_OP_WRITE);
+    client->writes_due |= key_op->call->has_backed_off;
     key_op->version = proposer->ballot;
     key_op->acks = 0;
     key_op->refusal = 0;

@@ -1,4 +1,4 @@
-/* contention_test.c: 64 clients that all write one key (R8). */
+/* contention_test.c: clients that compete for a key, up to 64 at once (R8). */
 #include "tests/scenario/cas/cas_story.h"
 
 enum { CLIENTS = VNET_CLIENTS_MAX, WRITES_PER_CLIENT = 8, WRITES = CLIENTS * WRITES_PER_CLIENT };
@@ -128,12 +128,61 @@ static void test_one_creator(void **state)
     story_end(s);
 }
 
+/* Returns a put of a new key whose replicas are the node `first` and the next two. */
+static struct kho_item item_at(struct story *s, unsigned first, char key[static 3])
+{
+    for (key[1] = 'a'; raw_partition(s->cluster, key) % s->cluster->options.nodes != first;)
+        assert_true(key[1]++ < 'z');
+    return (struct kho_item){.key = key, .key_len = 2, .value = "v", .value_len = 1};
+}
+
+/* Starts a call of two puts, and returns how many of them have ended after 4 ms. */
+static uint32_t puts_ended_soon(struct story *s, const struct kho_item items[static 2],
+                                struct call_result *call)
+{
+    assert_int_equal(submit_records(call, s->client, CLIENT_PUT, "records", items, 2, 0), 0);
+    story_run_ms(s, 4);
+    return KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link)->ended_count;
+}
+
+/* A call defers its write while its other key lacks promises (send.c). A call that backs off does
+ * not, even behind such a write. It may back off before or after it has proposed that write. */
+static void test_backing_off_ends_deferring(void **state)
+{
+    enum { REACHABLE = 0, UNREACHABLE = 1 }; /* whether the first replica's keys have a quorum */
+    (void)state;
+    for (unsigned before = 0; before < 2; before++) {
+        struct call_result calls[3] = {0};
+        char keys[4][3] = {"a", "b", "c", "d"};
+        struct story *s = cas_begin(4, 2);
+        const struct kho_item deferring[] = {item_at(s, REACHABLE, keys[0]),
+                                             item_at(s, UNREACHABLE, keys[1])};
+        const struct kho_item losing[] = {item_at(s, REACHABLE, keys[2]),
+                                          item_at(s, before ? UNREACHABLE : REACHABLE, keys[3])};
+        story_fill(s, "connect", 16);
+        story_flush(s);
+        for (unsigned node = 0; before && node < 2; node++) /* the first key loses one ballot */
+            assert_int_equal(raw_write(&s->nodes[node], keys[2], "v", counter_in(s, 500), true), 0);
+        if (!before) /* another client holds the second key */
+            propose_to(s, 1, losing[1], 0, 0, &calls[2]);
+        reach(s, 0, N0 | N1);
+        assert_int_equal(puts_ended_soon(s, deferring, &calls[0]), 0);
+        assert_int_equal(puts_ended_soon(s, losing, &calls[1]), 1);
+        vnet_heal(s->cluster->net);
+        assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
+        for (unsigned i = 0; i < 3; i++)
+            call_result_fini(&calls[i]);
+        story_end(s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_counter),
         cmocka_unit_test(test_plain_puts),
         cmocka_unit_test(test_one_creator),
+        cmocka_unit_test(test_backing_off_ends_deferring),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
