@@ -243,6 +243,20 @@ static void lookups_show(const struct audit_client *client, uint64_t time_ms, ui
     audit_check_collected(w, &node->shards[0], sim.now_ns);
 }
 
+/* Returns a response, sent now, that fits the first two entries of lookups_show(). */
+static struct access lookup_response(const struct audit_client *client, uint64_t time_ms)
+{
+    return (struct access){.client = responses_client_id(client),
+                           .kind = AUDIT_KEYS,
+                           .outcomes = 1 << AUDIT_OK,
+                           .actions = 1 << AUDIT_ACTION_PROBE,
+                           .collection = 1,
+                           .request_ns = sim.now_ns,
+                           .response_ns = sim.now_ns,
+                           .request_ms = time_ms,
+                           .response_ms = time_ms + 1};
+}
+
 /* A slow response fits both entries and chooses first. It must leave the earlier one to the
  * response that fits no other. A third response still gets no entry. */
 static void test_matching(void **state)
@@ -252,15 +266,7 @@ static void test_matching(void **state)
     for (uint64_t responses = 2; responses <= 3; responses++) {
         uint64_t time_ms = 1000 * responses;
         lookups_show(&client, time_ms, 2);
-        struct access access = {.client = responses_client_id(&client),
-                                .kind = AUDIT_KEYS,
-                                .outcomes = 1 << AUDIT_OK,
-                                .actions = 1 << AUDIT_ACTION_PROBE,
-                                .collection = 1,
-                                .request_ns = sim.now_ns,
-                                .response_ns = sim.now_ns,
-                                .request_ms = time_ms,
-                                .response_ms = time_ms + 1};
+        struct access access = lookup_response(&client, time_ms);
         audit_check_expect(w, &node->shards[0], &access);
         access.outcomes |= 1 << AUDIT_FAILED;
         access.response_ms = time_ms;
@@ -268,6 +274,27 @@ static void test_matching(void **state)
             audit_check_expect(w, &node->shards[0], &access);
         audit_check_verdict(w);
         assert_int_equal(sim.failed, responses == 3);
+    }
+    expect_failed("lacks a response");
+}
+
+/* A response whose entry was dropped also fits the entry of a later, equal request, and chooses
+ * first. The later response must get that entry. A third response has no excuse. */
+static void test_matching_after_hole(void **state)
+{
+    (void)state;
+    const struct audit_client client = {.role = KHO_ROLE_ADMIN, .name = "somebody"};
+    for (uint64_t responses = 2; responses <= 3; responses++) {
+        uint64_t time_ms = 1000 * responses, dropped = w->checked.audit_dropped;
+        struct access access = lookup_response(&client, time_ms);
+        audit_check_expect(w, &node->shards[0], &access);
+        lookups_show(&client, time_ms, 1);
+        access = lookup_response(&client, time_ms);
+        for (uint64_t i = 1; i < responses; i++)
+            audit_check_expect(w, &node->shards[0], &access);
+        audit_check_verdict(w);
+        assert_int_equal(sim.failed, responses == 3);
+        assert_int_equal(w->checked.audit_dropped, dropped + 1);
     }
     expect_failed("lacks a response");
 }
@@ -312,12 +339,16 @@ static void test_erased_values(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_checks_ran),      cmocka_unit_test(test_nonces),
-        cmocka_unit_test(test_image),           cmocka_unit_test(test_wrong_key),
-        cmocka_unit_test(test_missing_entries), cmocka_unit_test(test_wide_window),
-        cmocka_unit_test(test_chain),           cmocka_unit_test(test_matching),
+        cmocka_unit_test(test_checks_ran),
+        cmocka_unit_test(test_nonces),
+        cmocka_unit_test(test_image),
+        cmocka_unit_test(test_wrong_key),
+        cmocka_unit_test(test_missing_entries),
+        cmocka_unit_test(test_wide_window),
+        cmocka_unit_test(test_chain),
+        cmocka_unit_test(test_matching),
+        cmocka_unit_test(test_matching_after_hole),
         cmocka_unit_test(test_erased_values),
-
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);
 }

@@ -515,8 +515,8 @@ static void responses_rematch(struct audit_check *check, bool from_holes)
 /* Gives as many responses as possible an entry. They are in the order of their times, so taking the
  * earliest entry is optimal within a pass. But a response may take the only entry that fits one of
  * a later pass, which must then take it over. And a response whose own entry is in a hole may take
- * that of an equal request, if their times overlap or the clock was set back. It must give it back.
- */
+ * that of an equal request, if their times overlap or the clock was set back. The later request
+ * then takes that entry, and the first counts as dropped. */
 static void responses_match(struct audit_check *check)
 {
     for (int pass = 0; pass < 4; pass++)
