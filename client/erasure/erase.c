@@ -99,7 +99,8 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     int status = receipt_create(&client->heap, claim, &client->map, &receipt);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
-    /* The nodes without a boundary have left. Voiding one more makes the call renew them all. */
+    /* All nodes without a boundary have left the map. Discard one boundary, so that collecting it
+     * again renews all others (R14.8). */
     if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
         memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
     if (status == 0)
@@ -166,7 +167,8 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
 
 /* Returns true if a majority of the nodes has a boundary in the verified receipt. Only the nodes of
  * `map` count, because the receipt's own map could be an old one with keys that were stolen since.
- * Nodes that have joined since do not raise the majority, but one signer never outweighs them. */
+ * Nodes that have joined since do not raise the majority. At least two nodes must have signed,
+ * unless the cluster has only one. */
 static bool majority_has_signed(const struct receipt *receipt, const struct map *map)
 {
     uint32_t signers = 0;
@@ -436,7 +438,7 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
 }
 
 /* Returns why too few nodes have signed. */
-static int unsigned_cause(const struct erasure_call *call)
+static int missing_signatures_error(const struct erasure_call *call)
 {
     static const int refusals[] = {KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED};
     for (size_t i = 0; i < KHO_COUNT_OF(refusals); i++)
@@ -457,7 +459,7 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
         call->retries++;
     }
     if (status == 0 && !retry && !is_authentic(call->receipt, &call->receipt->map))
-        status = unsigned_cause(call);
+        status = missing_signatures_error(call);
     attempt_stop(client, call);
     if (retry)
         admin_call_retry(client, &call->base, retry_ns);
