@@ -118,6 +118,11 @@ static int check_capacity(struct collections *collections, struct connection *co
     int error = node_stats_read(connection, COLLECTIONS_CHECK_MS, &stats);
     if (error != 0)
         return report_error("cannot read the status of the nodes", error);
+    if (collections->needs_all_nodes &&
+        node_stats_report_failed(&stats, "nothing was written, because the records that this "
+                                         "benchmark loads must reach all replicas; start the node "
+                                         "and try again"))
+        return -1;
     warn_if_degraded(collections, &stats);
     collections->initial = capacity_of(&stats);
     if (collections->existing)

@@ -35,6 +35,8 @@ struct collections {
     /* Set for --loaded. There is then only one collection, into which an earlier run has put
      * `records` records. It is neither created nor dropped. */
     bool existing;
+    /* The run waits until its records are on all replicas, so it cannot start if a node is down. */
+    bool needs_all_nodes;
     /* The number of records that the run writes and their total size, before replication. Both are
      * 0 if they are not known in advance. */
     uint64_t records, bytes;

@@ -131,11 +131,7 @@ static int engine_run(struct engine *engine)
         error = groups[i](engine);
     engine_progress(engine, "%s", "");
     engine_remove(engine->dir);
-    if (interrupt_requested()) {
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", interrupt_signal());
-        error = -1;
-    }
-    return error;
+    return interrupt_report() ? -1 : error;
 }
 
 int engine_main(int argc, char **argv)

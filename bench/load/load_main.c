@@ -552,7 +552,8 @@ static int collection_prepare(struct bench *b)
                                          .mode = o->mode,
                                          .audit = o->security.audit,
                                          .zstd = o->zstd,
-                                         .existing = o->loaded};
+                                         .existing = o->loaded,
+                                         .needs_all_nodes = reads_records(o) && !o->loaded};
     if (o->cluster != NULL) {
         b->collection.records = o->records;
         b->collection.bytes = o->records * (VALUE_KEY + o->value_max);
@@ -569,12 +570,10 @@ static void run(struct bench *b)
         b->failures++;
     else
         clients_run(b);
-    if (interrupt_requested()) {
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", interrupt_signal());
+    if (interrupt_report())
         b->failures++;
-    } else if (b->reported.seconds > 0) {
+    else if (b->reported.seconds > 0)
         report_all(b);
-    }
 }
 
 static void run_and_report(struct bench *b)

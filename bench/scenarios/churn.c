@@ -24,9 +24,9 @@
 #include "bench/cluster/local_cluster.h"
 #include "bench/load/load.h"
 #include "bench/scenarios/churn_load.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/mode.h"
 #include "bench/util/report.h"
-#include "bench/util/signals.h"
 
 enum { NODES = 5, REPLICAS = 3, CHANGE_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
 #define FAILURE_DETECTION_S 2.5 /* seconds until clients consider a killed node unreachable */
@@ -113,13 +113,6 @@ struct churn {
     int failures;
 };
 
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int number)
-{
-    interrupted = number;
-}
-
 static int report_error(struct churn *c, const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
@@ -150,7 +143,7 @@ static void idle_for(struct churn *c, double seconds)
     double until = now_s() + seconds;
     uv_timer_init(&c->connection.loop, &timer);
     uv_timer_start(&timer, on_timer, 100, 100);
-    while (now_s() < until && interrupted == 0)
+    while (now_s() < until && !interrupt_requested())
         uv_run(&c->connection.loop, UV_RUN_DEFAULT);
     uv_close((uv_handle_t *)&timer, NULL);
     uv_run(&c->connection.loop, UV_RUN_NOWAIT);
@@ -222,7 +215,7 @@ static double records_written(struct churn *c, size_t node)
 static int repair(struct churn *c, uint64_t max_rate, struct kho_repair_result *sum)
 {
     int status = KHO_EUNAVAILABLE;
-    for (int i = 0; i < REPAIRS_MAX && status != 0 && interrupted == 0; i++) {
+    for (int i = 0; i < REPAIRS_MAX && status != 0 && !interrupt_requested(); i++) {
         status = repair_once(c, max_rate);
         sum->records_copied += c->repaired.records_copied;
         sum->bytes_copied += c->repaired.bytes_copied;
@@ -236,7 +229,7 @@ static int repair(struct churn *c, uint64_t max_rate, struct kho_repair_result *
 static int rebalance(struct churn *c, uint64_t max_rate, struct kho_repair_result *sum)
 {
     int status = KHO_EREBALANCING;
-    for (int i = 0; i < REPAIRS_MAX && interrupted == 0; i++) {
+    for (int i = 0; i < REPAIRS_MAX && !interrupt_requested(); i++) {
         status = repair_once(c, max_rate);
         sum->records_copied += c->repaired.records_copied;
         sum->bytes_copied += c->repaired.bytes_copied;
@@ -251,7 +244,7 @@ static int submit_change(struct churn *c, struct kho_node_change *change)
 {
     int status = KHO_EUNAVAILABLE;
     change->struct_size = sizeof *change;
-    for (int i = 0; i < REPAIRS_MAX && status == KHO_EUNAVAILABLE && interrupted == 0; i++) {
+    for (int i = 0; i < REPAIRS_MAX && status == KHO_EUNAVAILABLE && !interrupt_requested(); i++) {
         status = connection_wait(
             &c->connection, kho_node_change(c->connection.client, change, CHANGE_MS, on_change, c));
         if (status == KHO_EUNAVAILABLE)
@@ -585,9 +578,9 @@ int churn_main(int argc, char **argv)
     report_cluster(&c.report, NULL, NODES);
     mode_report(&c.report, options.mode);
     putchar('\n');
-    signals_catch(on_signal);
+    interrupt_catch();
     run(&c);
-    c.failures += interrupted != 0;
+    c.failures += interrupt_requested();
     c.failures += (int)churn_load_stop(&c.load);
     if (c.failures == 0)
         report_print(&c.report);

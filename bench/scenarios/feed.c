@@ -8,7 +8,6 @@
 #include "bench/scenarios/feed.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
@@ -19,8 +18,8 @@
 #include "bench/data/value.h"
 #include "bench/load/pipeline.h"
 #include "bench/scenarios/phase.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/mode.h"
-#include "bench/util/signals.h"
 
 #define COLLECTION "bench.feed"
 enum { NODES = 3, BATCH = 256, BATCHES = 8, WRITES_IN_FLIGHT = 4096 };
@@ -86,13 +85,6 @@ struct bench {
     } consumer;
 };
 
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int number)
-{
-    interrupted = number;
-}
-
 static bool has_correct_value(const struct bench *b, uint64_t number,
                               const struct kho_result *result)
 {
@@ -147,11 +139,11 @@ static int run_batches(struct bench *b, records_call call, double *ret_rate)
                                     .batch = BATCH,
                                     .inflight = BATCHES};
     struct connection *connection = &b->writer.connection;
-    int error = phase_run(connection->client, &connection->loop, &plan, &interrupted, &figures);
+    int error = phase_run(connection->client, &connection->loop, &plan, &figures);
     if (error != 0 || figures.call_error != 0)
         return error != 0 ? error : figures.call_error;
-    if (figures.failed > 0 || interrupted != 0)
-        return interrupted != 0 ? -EINTR : -EIO;
+    if (figures.failed > 0 || interrupt_requested())
+        return interrupt_requested() ? -EINTR : -EIO;
     *ret_rate = (double)figures.records / figures.seconds;
     return connection_flush(connection);
 }
@@ -184,8 +176,8 @@ static int consume_round(struct bench *b)
         error = connection_wait(&consumer->connection,
                                 kho_feed_next(consumer->connection.client, consumer->feed,
                                               CONNECTION_DEADLINE_MS, on_page, b, NULL));
-    } while (error == 0 && !consumer->caught_up && interrupted == 0);
-    return interrupted != 0 ? -EINTR : error;
+    } while (error == 0 && !consumer->caught_up && !interrupt_requested());
+    return interrupt_requested() ? -EINTR : error;
 }
 
 /* Ends with a round that has begun after the writer's last acknowledgement. */
@@ -226,7 +218,7 @@ static void on_written(struct kho *client, const struct kho_result *results, siz
 static bool write_prepare(struct pipeline_call *call)
 {
     const struct bench *b = call->pipeline->owner;
-    return b->writer.next < b->total && b->writer.error == 0 && interrupted == 0;
+    return b->writer.next < b->total && b->writer.error == 0 && !interrupt_requested();
 }
 
 static int write_submit(struct pipeline_call *call)
@@ -378,7 +370,7 @@ int feed_main(int argc, char **argv)
     report_cluster(&b.report, NULL, NODES);
     mode_report(&b.report, KHO_MODE_CAS);
     putchar('\n');
-    signals_catch(on_signal);
+    interrupt_catch();
     bool ok = run(&b);
     if (ok)
         report_print(&b.report);

@@ -17,6 +17,7 @@
 #include <base/hash.h>
 
 #include "bench/scenarios/population.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/mode.h"
 #include "bench/util/security.h"
 
@@ -240,7 +241,7 @@ static void phases_run(struct hanoi *h)
                                               .total = h->event_count,
                                               .generate = generate_key_activation,
                                               .check = check_activation}};
-    for (size_t i = 0; i < PHASES && !population_interrupted; i++) {
+    for (size_t i = 0; i < PHASES && !interrupt_requested(); i++) {
         if (i == LOAD_PHASES + 1 && h->population.failures > 0)
             fprintf(stderr, "kho-bench: a write phase failed; reading the records back anyway\n");
         population_measure(&h->population, plans[i]);
@@ -265,7 +266,7 @@ static void scan_citizens(struct hanoi *h)
     struct kho_scan *scan = NULL;
     uint64_t began_ns = uv_hrtime();
     int error = kho_scan_open(p->connection.client, POPULATION, 0, &scan);
-    while (error == 0 && !h->scan_done && !population_interrupted)
+    while (error == 0 && !h->scan_done && !interrupt_requested())
         error = connection_wait(&p->connection,
                                 kho_scan_next(p->connection.client, scan, 0, on_scanned, h, NULL));
     kho_scan_close(p->connection.client, scan);
@@ -334,7 +335,8 @@ static void run_scenario(struct hanoi *h)
                              .names = collection_names,
                              .count = COLLECTIONS,
                              .mode = h->options->mode,
-                             .audit = security->audit};
+                             .audit = security->audit,
+                             .needs_all_nodes = true};
     if (h->options->cluster != NULL) {
         p->collections.seeds = h->options->cluster;
         p->collections.records = record_count(h);
@@ -352,8 +354,7 @@ static void run_scenario(struct hanoi *h)
     }
     phases_run(h);
     scan_citizens(h);
-    if (population_interrupted) {
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", population_interrupted);
+    if (interrupt_report()) {
         p->failures++;
         return;
     }
@@ -405,7 +406,7 @@ static int hanoi_run(const struct hanoi_options *options)
     security_report(&p->report, &options->security);
     putchar('\n');
     report_row(&p->report, "scale", options->scale, "");
-    population_catch_signals();
+    interrupt_catch();
     if (options->cluster == NULL &&
         (local_cluster_memory_share(memory, (unsigned)options->local, 1, record_count(&h), 0) ==
              NULL ||

@@ -19,6 +19,7 @@
 #include <base/base.h>
 
 #include "bench/scenarios/population.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/mode.h"
 
 enum {
@@ -131,7 +132,7 @@ static unsigned replicas_choose(const struct national_options *options)
 
 static bool may_continue(const struct population *p)
 {
-    return p->failures == 0 && population_interrupted == 0;
+    return p->failures == 0 && !interrupt_requested();
 }
 
 static void client_open(struct population *p)
@@ -240,10 +241,7 @@ static void cluster_run(struct population *p, const struct national_options *opt
     }
     steps_run(p, options);
     local_cluster_down(&p->local, options->keep);
-    if (population_interrupted != 0) {
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", population_interrupted);
-        p->failures++;
-    }
+    p->failures += interrupt_report();
 }
 
 static int national_run(const struct national_options *options)
@@ -253,7 +251,7 @@ static int national_run(const struct national_options *options)
         .batch = options->batch, .inflight = options->inflight, .phases = phases};
     report_init(&p.report, "national");
     report_reserve_stdout(&p.report, options->json);
-    population_catch_signals();
+    interrupt_catch();
     int error = census_init(&p.census, options->seed, (double)options->citizens / HANOI_CITIZENS);
     if (error != 0)
         population_fail(&p, "cannot prepare the synthetic population", error);

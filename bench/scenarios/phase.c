@@ -12,6 +12,7 @@
 #include <base/base.h>
 
 #include "bench/load/pipeline.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/report.h"
 
 enum {
@@ -33,7 +34,6 @@ struct run {
     struct pipeline pipeline;
     const struct phase_plan *plan;
     struct phase_figures *figures;
-    const volatile int *interrupted;
     uint64_t next, began_ns, shown_ns;
     struct batch *batches;
     bool terminal;
@@ -102,7 +102,7 @@ static bool batch_prepare(struct pipeline_call *slot)
     const struct phase_plan *plan = run->plan;
     char *at = batch->bytes;
     uint64_t left = plan->total - run->next;
-    if (left == 0 || *run->interrupted)
+    if (left == 0 || interrupt_requested())
         return false;
     batch->first = run->next;
     batch->count = left < plan->batch ? (size_t)left : plan->batch;
@@ -141,7 +141,7 @@ static void batches_free(struct run *run)
 }
 
 int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
-              const volatile int *interrupted, struct phase_figures *ret_figures)
+              struct phase_figures *ret_figures)
 {
     struct run run = {.pipeline = {.client = client,
                                    .owner = &run,
@@ -149,7 +149,6 @@ int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan
                                    .submit = batch_submit},
                       .plan = plan,
                       .figures = ret_figures,
-                      .interrupted = interrupted,
                       .terminal = isatty(STDERR_FILENO) == 1};
     *ret_figures = (struct phase_figures){.name = plan->name};
     int error = batches_create(&run);

@@ -42,9 +42,9 @@ static inline double phase_per_record(double sum, uint64_t records)
     return records > 0 ? sum / (double)records : 0;
 }
 
-/* Runs `plan` on the client's loop until all calls have completed. It stops early if `*interrupted`
- * becomes nonzero. Returns 0 or -ENOMEM. */
+/* Runs `plan` on the client's loop until all calls have completed. It stops early after a signal
+ * (see interrupt.h). Returns 0 or -ENOMEM. */
 int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
-              const volatile int *interrupted, struct phase_figures *ret_figures);
+              struct phase_figures *ret_figures);
 
 #endif

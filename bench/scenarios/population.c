@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "bench/cluster/node_stats.h"
-#include "bench/util/signals.h"
 
 enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000, LOCAL_STATS_MS = 30000 };
 
@@ -15,18 +14,6 @@ static const struct {
     double percent;
     const char *name;
 } latencies[LATENCIES] = {{50, "p50"}, {99, "p99"}, {99.9, "p999"}};
-
-volatile int population_interrupted;
-
-static void on_signal(int number)
-{
-    population_interrupted = number;
-}
-
-void population_catch_signals(void)
-{
-    signals_catch(on_signal);
-}
 
 void population_fail(struct population *p, const char *what, int status)
 {
@@ -102,8 +89,7 @@ void population_measure(struct population *p, struct phase_plan plan)
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = p->batch;
     plan.inflight = p->inflight;
-    int error =
-        phase_run(p->connection.client, &p->connection.loop, &plan, &population_interrupted, f);
+    int error = phase_run(p->connection.client, &p->connection.loop, &plan, f);
     f->cpu_nodes = local_cluster_usage(&p->local).cpu_seconds - nodes;
     f->cpu_client = cpu_of_client() - client;
     if (error == 0)

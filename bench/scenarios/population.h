@@ -29,9 +29,6 @@ struct population {
     int failures;
 };
 
-/* The number of the signal that has stopped the run, or 0. */
-extern volatile int population_interrupted;
-void population_catch_signals(void);
 /* Prints `what` and the error `status`, and counts a failure. */
 void population_fail(struct population *p, const char *what, int status);
 

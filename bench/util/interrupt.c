@@ -1,7 +1,8 @@
 /* interrupt.c: the signal handler only stores the signal's number. */
 #include "bench/util/interrupt.h"
 
-#include "bench/util/signals.h"
+#include <signal.h>
+#include <stdio.h>
 
 static volatile sig_atomic_t received;
 
@@ -12,7 +13,12 @@ static void on_signal(int number)
 
 void interrupt_catch(void)
 {
-    signals_catch(on_signal);
+    struct sigaction action = {.sa_handler = on_signal}, hangup;
+    sigaction(SIGINT, &action, NULL);
+    sigaction(SIGTERM, &action, NULL);
+    if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN)
+        sigaction(SIGHUP, &action, NULL);
+    signal(SIGPIPE, SIG_IGN);
 }
 
 bool interrupt_requested(void)
@@ -20,7 +26,10 @@ bool interrupt_requested(void)
     return received != 0;
 }
 
-int interrupt_signal(void)
+bool interrupt_report(void)
 {
-    return received;
+    int number = received;
+    if (number != 0)
+        fprintf(stderr, "kho-bench: stopped by signal %d\n", number);
+    return number != 0;
 }

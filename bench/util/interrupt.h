@@ -1,14 +1,16 @@
-/* interrupt.h: records a signal that asks the program to stop, for loops that poll for it. */
+/* interrupt.h: records SIGINT, SIGTERM and SIGHUP for loops that poll for them. A benchmark can
+ * then stop its nodes and remove its directory before it exits, even if the signal is repeated. */
 #ifndef KHO_BENCH_UTIL_INTERRUPT_H
 #define KHO_BENCH_UTIL_INTERRUPT_H
 
 #include <stdbool.h>
 
-/* Installs the signal handler. Call this once, before the first measurement. */
+/* Installs the signal handler, and ignores SIGPIPE. If SIGHUP is ignored, as under nohup, it stays
+ * ignored. Call this once, before the first measurement. */
 void interrupt_catch(void);
 /* Returns true if a signal has asked the program to stop. */
 bool interrupt_requested(void);
-/* Returns the number of the last such signal, or 0 if there was none. */
-int interrupt_signal(void);
+/* Returns the same, and if it is true, says on standard error which signal has stopped the run. */
+bool interrupt_report(void);
 
 #endif

@@ -106,6 +106,9 @@ running = Program(BENCH, *ENDLESS, *TARGET, "--seconds", "5")
 read_until(running.process.stderr, b"node c does not respond")
 running.process.terminate()
 running.wait(expect=1)
+for command in (["get", *SHORT], ["mixed", *SHORT], ["hanoi"]):
+    result = run(BENCH, *command, *TARGET, expect=1)
+    check("node c does not respond; nothing was written" in result.text, str(result))
 
 say("no command starts if it could not write its report")
 for command in ("hanoi", "national", "put", "churn", "feed", "engine"):
