@@ -19,6 +19,8 @@ static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a victim is po
  * cost, which is a new segment and a second copy of the records that were packed already. */
 static const uint64_t SEAL_IDLE_NS = 30000000000ull;
 static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
+/* Clients have stopped writing if their last write was this long ago. */
+static const uint64_t WRITE_PAUSE_NS = 30000000000ull;
 enum {
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
@@ -127,6 +129,8 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->clients_idle = rate < IDLE_RECORDS_PER_S;
     if (!compaction->clients_idle || compaction->sampled_ns == 0)
         compaction->seal_ns = kho_max(compaction->seal_ns, now.mono_ns + SEAL_IDLE_NS);
+    if (compaction->log->bytes_accepted != compaction->sampled_write_bytes)
+        compaction->writing_until_ns = now.mono_ns + WRITE_PAUSE_NS;
     compaction->write_rate =
         (uint64_t)((double)(compaction->log->bytes_accepted - compaction->sampled_write_bytes) /
                    seconds);
@@ -174,7 +178,8 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
     if (compaction->clients_busy || state_disk_low(shared) || shared->options.recluster_rate == 0 ||
         shared->options.compact_rate == 0)
         return MANIFEST_NO_SLOT;
-    uint32_t victim = victim_choose_for_reclustering(shared, now);
+    uint32_t victim =
+        victim_choose_for_reclustering(shared, now.mono_ns < compaction->writing_until_ns, now);
     if (victim != MANIFEST_NO_SLOT || now.mono_ns < compaction->seal_ns ||
         compaction->log->current == LOG_NO_SEGMENT)
         return victim;

@@ -95,6 +95,7 @@ struct compaction {
     uint64_t choose_ns;          /* when to choose the next victim */
     uint32_t newest_at_choice;   /* the newest segment at the last choice */
     uint64_t seal_ns;            /* from when the current segment may be sealed early */
+    uint64_t writing_until_ns;   /* until when clients count as writing, after their last write */
     uint64_t next_ns;            /* when the next slice may be processed */
     uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */

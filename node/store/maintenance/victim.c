@@ -43,11 +43,16 @@ static bool has_small_records(const struct segment *s)
            usage_live_bytes(s) / s->live_records < SMALL_RECORD_BYTES;
 }
 
-bool victim_is_loose(const struct segment *s)
+static bool is_loose(const struct segment *s, uint32_t percent)
 {
     uint64_t used = s->sealed ? s->end : s->written_end;
-    return has_small_records(s) && s->loose_bytes * 100 >= used * LOOSE_PERCENT &&
+    return has_small_records(s) && s->loose_bytes * 100 >= used * percent &&
            (s->sealed || s->loose_bytes >= s->size / OPEN_LOOSE_DIVISOR);
+}
+
+bool victim_is_loose(const struct segment *s)
+{
+    return is_loose(s, LOOSE_PERCENT);
 }
 
 uint64_t victim_loose_bytes(const struct store_state *shared)
@@ -204,14 +209,16 @@ uint64_t victim_unclustered_bytes(const struct store_state *shared)
     return bytes;
 }
 
-uint32_t victim_choose_for_reclustering(const struct store_state *shared, struct kho_now now)
+uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
+                                        struct kho_now now)
 {
+    const uint32_t percent = clients_write ? LOOSE_PERCENT_WHILE_WRITING : LOOSE_PERCENT;
     const struct manifest *manifest = &shared->manifest;
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->sealed && (is_unclustered(s) || victim_is_loose(s)) && !held_for_repair(shared, s) &&
-            now.mono_ns >= s->retry_ns)
+        if (s->sealed && (is_unclustered(s) || is_loose(s, percent)) &&
+            !held_for_repair(shared, s) && now.mono_ns >= s->retry_ns)
             return i;
     }
     return MANIFEST_NO_SLOT;

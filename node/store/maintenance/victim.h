@@ -24,8 +24,10 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
 uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
 /* Returns the bytes of small live records that have not been reclustered yet. */
 uint64_t victim_unclustered_bytes(const struct store_state *shared);
-/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none. */
-uint32_t victim_choose_for_reclustering(const struct store_state *shared, struct kho_now now);
+/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none. If
+ * `clients_write`, it passes over segments that are only slightly loose (usage.h). */
+uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
+                                        struct kho_now now);
 /* Returns true if packing the records of a segment again is worth the effort (usage.h). */
 bool victim_is_loose(const struct segment *s);
 /* Returns the bytes of live records in such segments, including the one that is being written. */

@@ -24,8 +24,13 @@
 #include "node/store/format/location.h"
 #include "node/store/state/state.h"
 
-/* A segment is worth packing again if at least this percentage of it is loose. */
-enum { LOOSE_PERCENT = 5 };
+enum {
+    /* A segment is worth packing again if at least this percentage of it is loose. */
+    LOOSE_PERCENT = 5,
+    /* While clients write, it must be this loose. Their commits would get between the copies and
+     * make the new segment loose too, so that the same records would be packed again and again. */
+    LOOSE_PERCENT_WHILE_WRITING = 20
+};
 
 static inline uint64_t usage_logical_size(uint32_t value_bytes)
 {
@@ -65,7 +70,8 @@ void usage_recount(struct store_state *shared);
 /* Subtracts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL) from the live
  * counts of their segments. Call this before dropping them from the index. */
 void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
-/* Makes every segment that has records just loose enough to be packed again. */
+/* Makes every segment that has records loose enough to be packed again, even while clients
+ * write. */
 void usage_mark_all_loose(struct manifest *manifest);
 /* Estimates the stored bytes of a segment's live records. */
 uint64_t usage_live_bytes(const struct segment *segment);

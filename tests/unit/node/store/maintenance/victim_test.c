@@ -76,6 +76,39 @@ static void very_loose_segments_do_not_wait(void **state)
     assert_in_range(rig_stat(rig, STAT_segment_bytes), 1, rig_stat(rig, STAT_commit_bytes) / 2);
 }
 
+/* Writes 200 new records per second, one at a time. Returns the bytes that compaction has copied
+ * meanwhile. */
+static uint64_t write_slowly(struct rig *rig, uint32_t first, uint32_t count)
+{
+    uint64_t before = rig_stat(rig, STAT_compaction_copied_bytes);
+    for (uint32_t i = first; i < first + count; i++) {
+        struct rig_key key = rig_key(1, i);
+        assert_int_equal(rig_put(rig, &key, T0, i, LEN, false, NULL), 0);
+        rig_pass(rig, 5);
+    }
+    return rig_stat(rig, STAT_compaction_copied_bytes) - before;
+}
+
+/* Single writes get between the copies, and make the segments that compaction fills slightly loose.
+ * Packing those again would only fill further such segments, so it waits until the writes stop. */
+static void light_writes_do_not_keep_compaction_running(void **state)
+{
+    struct rig *rig = *state;
+    start(rig);
+    compaction_set_rates(&rig->store->compaction, rig->options.compact_rate, 16u << 20);
+    for (uint32_t i = 0; i < 6 * RECORDS; i++) {
+        struct rig_key key = rig_key(2, i);
+        assert_int_equal(rig_put(rig, &key, T0, i, LEN, false, NULL), 0);
+        if (i % 500 == 499)
+            rig_run(rig);
+    }
+    const uint64_t all_records_bytes = 8 * RECORDS * (KHO_RECORD_HEADER + LEN + 16);
+    write_slowly(rig, 0, RECORDS);
+    assert_in_range(write_slowly(rig, RECORDS, RECORDS), 1, 2 * all_records_bytes);
+    settled_bytes(rig);
+    check_records(rig);
+}
+
 static void set_compression(struct rig *rig, uint64_t epoch, bool zstd)
 {
     rig->zstd = zstd;
@@ -146,8 +179,11 @@ int main(void)
 {
 #define VICTIM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        VICTIM_TEST(single_writes_are_packed), VICTIM_TEST(very_loose_segments_do_not_wait),
-        VICTIM_TEST(compression_changes),      VICTIM_TEST(compression_changes_if_encrypted),
+        VICTIM_TEST(single_writes_are_packed),
+        VICTIM_TEST(very_loose_segments_do_not_wait),
+        VICTIM_TEST(compression_changes),
+        VICTIM_TEST(compression_changes_if_encrypted),
+        VICTIM_TEST(light_writes_do_not_keep_compaction_running),
         VICTIM_TEST(small_zstd_blocks_settle),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
