@@ -101,6 +101,7 @@ with open(glob.glob(path("dying", "*", "b", "pid"))[0], encoding="ascii") as fil
     os.kill(int(file.read()), signal.SIGKILL)
 result = running.wait(expect=1)
 check("node b does not respond" in result.text and "majority" not in result.text, str(result))
+cluster.kho("collection", "drop", "bench.eid", "--yes")
 cluster.kill("c")
 running = Program(BENCH, *ENDLESS, *TARGET, "--seconds", "5")
 read_until(running.process.stderr, b"node c does not respond")

@@ -137,5 +137,7 @@ cluster.kho("put", "people", "citizen3/a", "changed after the backup")
 cluster.kho("erase", "people", "--from-receipt", RECEIPTS, "--receipt", path("repeated"))
 text = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "repeated", "--erased", path("repeated"), *KEY).text
 check_equal(records(cluster, "repeated"), left, "no erased record is restored")
-check(text.count("original receipt") == 1, "only the receipt without groups gets the warning: " + text)
+# Repeating a group's erasure makes one receipt for its known keys, and one for the group.
+check(len(os.listdir(path("repeated"))) == 3 and text.count("original receipt") == 2,
+      "only the two receipts without groups get the warning: " + text)
 done()
