@@ -72,13 +72,23 @@ static inline void extendible_hash_prefetch(const struct slab_allocator *allocat
         kho_prefetch(extendible_hash_slot(allocator, tree, fingerprint));
 }
 
-/* Returns the bucket for a fingerprint, without reading the bucket. */
-static inline slab_ref extendible_hash_bucket(const struct slab_allocator *allocator,
-                                              const struct extendible_hash *tree,
-                                              struct key_fingerprint fingerprint)
+/* The first half of extendible_hash_bucket(). Returns the bucket, or the directory on the way to it
+ * if the table is so large that it has a second level. That directory is prefetched. */
+static inline slab_ref extendible_hash_enter(const struct slab_allocator *allocator,
+                                             const struct extendible_hash *tree,
+                                             struct key_fingerprint fingerprint)
 {
     const uint8_t *slot = extendible_hash_slot(allocator, tree, fingerprint);
     slab_ref ref = slot != NULL ? kho_load32(slot) : tree->root;
+    if ((ref & EXTENDIBLE_HASH_DIRECTORY) != 0)
+        kho_prefetch(slab_object(allocator, ref & ~EXTENDIBLE_HASH_DIRECTORY) + DIRECTORY_SLOTS);
+    return ref;
+}
+
+/* The second half. `ref` is the result of extendible_hash_enter(). */
+static inline slab_ref extendible_hash_descend(const struct slab_allocator *allocator, slab_ref ref,
+                                               struct key_fingerprint fingerprint)
+{
     while ((ref & EXTENDIBLE_HASH_DIRECTORY) != 0) {
         const uint8_t *directory = slab_object(allocator, ref & ~EXTENDIBLE_HASH_DIRECTORY);
         uint32_t at = fingerprint_bits(fingerprint, directory[DIRECTORY_BASE]) >>
@@ -86,6 +96,15 @@ static inline slab_ref extendible_hash_bucket(const struct slab_allocator *alloc
         ref = kho_load32(directory + DIRECTORY_SLOTS + 4 * (size_t)at);
     }
     return ref;
+}
+
+/* Returns the bucket for a fingerprint, without reading the bucket. */
+static inline slab_ref extendible_hash_bucket(const struct slab_allocator *allocator,
+                                              const struct extendible_hash *tree,
+                                              struct key_fingerprint fingerprint)
+{
+    return extendible_hash_descend(allocator, extendible_hash_enter(allocator, tree, fingerprint),
+                                   fingerprint);
 }
 
 /* Gives an empty tree its first bucket. `table` becomes the bucket's owner: the table's number with

@@ -407,9 +407,11 @@ static void lookup_entries(const struct index *index, const struct index_key *ke
     lookup_tables(index, keys, count, ret_lookup);
     for (uint32_t i = 0; i < count; i++)
         extendible_hash_prefetch(allocator, &ret_lookup->tables[i]->tree, keys[i].fingerprint);
+    for (uint32_t i = 0; i < count; i++)
+        ret_lookup->refs[i] =
+            extendible_hash_enter(allocator, &ret_lookup->tables[i]->tree, keys[i].fingerprint);
     for (uint32_t i = 0; i < count; i++) {
-        slab_ref ref =
-            extendible_hash_bucket(allocator, &ret_lookup->tables[i]->tree, keys[i].fingerprint);
+        slab_ref ref = extendible_hash_descend(allocator, ret_lookup->refs[i], keys[i].fingerprint);
         ret_lookup->refs[i] = ref;
         ret_lookup->buckets[i] = ref != 0 ? slab_object(allocator, ref) : NO_BUCKET;
     }
