@@ -129,12 +129,13 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->clients_idle = rate < IDLE_RECORDS_PER_S;
     if (!compaction->clients_idle || compaction->sampled_ns == 0)
         compaction->seal_ns = kho_max(compaction->seal_ns, now.mono_ns + SEAL_IDLE_NS);
-    if (compaction->log->bytes_accepted != compaction->sampled_write_bytes)
+    if (compaction->log->records_accepted != compaction->sampled_writes)
         compaction->writing_until_ns = now.mono_ns + WRITE_PAUSE_NS;
     compaction->write_rate =
         (uint64_t)((double)(compaction->log->bytes_accepted - compaction->sampled_write_bytes) /
                    seconds);
     compaction->sampled_records = requested;
+    compaction->sampled_writes = compaction->log->records_accepted;
     compaction->sampled_write_bytes = compaction->log->bytes_accepted;
     compaction->sampled_ns = now.mono_ns;
 }
@@ -178,13 +179,13 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
     if (compaction->clients_busy || state_disk_low(shared) || shared->options.recluster_rate == 0 ||
         shared->options.compact_rate == 0)
         return MANIFEST_NO_SLOT;
-    uint32_t victim =
-        victim_choose_for_reclustering(shared, now.mono_ns < compaction->writing_until_ns, now);
+    bool clients_write = now.mono_ns < compaction->writing_until_ns;
+    uint32_t victim = victim_choose_for_reclustering(shared, clients_write, now);
     if (victim != MANIFEST_NO_SLOT || now.mono_ns < compaction->seal_ns ||
         compaction->log->current == LOG_NO_SEGMENT)
         return victim;
     struct segment *current = manifest_segment(&shared->manifest, compaction->log->current);
-    if (victim_is_loose(current)) {
+    if (victim_is_loose(current, clients_write)) {
         current->seal_early = true;
         compaction->seal_ns = now.mono_ns + SEAL_INTERVAL_NS;
     }

@@ -43,16 +43,12 @@ static bool has_small_records(const struct segment *s)
            usage_live_bytes(s) / s->live_records < SMALL_RECORD_BYTES;
 }
 
-static bool is_loose(const struct segment *s, uint32_t percent)
+bool victim_is_loose(const struct segment *s, bool clients_write)
 {
+    uint32_t percent = clients_write ? LOOSE_PERCENT_WHILE_WRITING : LOOSE_PERCENT;
     uint64_t used = s->sealed ? s->end : s->written_end;
     return has_small_records(s) && s->loose_bytes * 100 >= used * percent &&
            (s->sealed || s->loose_bytes >= s->size / OPEN_LOOSE_DIVISOR);
-}
-
-bool victim_is_loose(const struct segment *s)
-{
-    return is_loose(s, LOOSE_PERCENT);
 }
 
 uint64_t victim_loose_bytes(const struct store_state *shared)
@@ -61,7 +57,7 @@ uint64_t victim_loose_bytes(const struct store_state *shared)
     uint64_t bytes = 0;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        bytes += victim_is_loose(s) ? usage_live_bytes(s) : 0;
+        bytes += victim_is_loose(s, false) ? usage_live_bytes(s) : 0;
     }
     return bytes;
 }
@@ -212,12 +208,11 @@ uint64_t victim_unclustered_bytes(const struct store_state *shared)
 uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
                                         struct kho_now now)
 {
-    const uint32_t percent = clients_write ? LOOSE_PERCENT_WHILE_WRITING : LOOSE_PERCENT;
     const struct manifest *manifest = &shared->manifest;
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->sealed && (is_unclustered(s) || is_loose(s, percent)) &&
+        if (s->sealed && (is_unclustered(s) || victim_is_loose(s, clients_write)) &&
             !held_for_repair(shared, s) && now.mono_ns >= s->retry_ns)
             return i;
     }

@@ -29,8 +29,9 @@ uint64_t victim_unclustered_bytes(const struct store_state *shared);
 uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
                                         struct kho_now now);
 /* Returns true if packing the records of a segment again is worth the effort (usage.h). */
-bool victim_is_loose(const struct segment *s);
-/* Returns the bytes of live records in such segments, including the one that is being written. */
+bool victim_is_loose(const struct segment *s, bool clients_write);
+/* Returns the bytes of live records in the segments that are loose if clients do not write,
+ * including the one that is being written. */
 uint64_t victim_loose_bytes(const struct store_state *shared);
 
 #endif

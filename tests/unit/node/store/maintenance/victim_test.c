@@ -105,7 +105,9 @@ static void light_writes_do_not_keep_compaction_running(void **state)
     const uint64_t all_records_bytes = 8 * RECORDS * (KHO_RECORD_HEADER + LEN + 16);
     write_slowly(rig, 0, RECORDS);
     assert_in_range(write_slowly(rig, RECORDS, RECORDS), 1, 2 * all_records_bytes);
-    settled_bytes(rig);
+    for (uint32_t i = 0; i < 4500; i++) /* one pause of 30 s is enough for all segments */
+        rig_pass(rig, 10);
+    assert_int_equal(rig_stat(rig, STAT_loose_bytes), 0);
     check_records(rig);
 }
 
