@@ -251,7 +251,7 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
 {
     const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
     const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
-    if (client->writes_due || call->querying_count == 0 ||
+    if (client->writes_due || call->querying_count == 0 || call->has_backed_off ||
         session->waiting_count[REPLICA_OP_WRITE] >= SEND_DEFERRED_MAX)
         return false;
     client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + SEND_DEFER_NS);
