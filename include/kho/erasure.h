@@ -78,7 +78,8 @@ struct kho_receipt_key {
      * `version` is then just below that record's. */
     int superseded;
     /* 1 if the key was deleted only on the condition that its record was older than the erasure.
-     * `version` may then be much later than the erasure, and above later writes in a copy. */
+     * `version` may then exceed the versions of records that were written after the erasure, for
+     * example in a backup. */
     int conditional;
 };
 

@@ -149,7 +149,8 @@ static uint32_t puts_ended_soon(struct story *s, const struct kho_item items[sta
  * not, even behind such a write. It may back off before or after it has proposed that write. */
 static void test_backing_off_ends_deferring(void **state)
 {
-    enum { REACHABLE = 0, UNREACHABLE = 1 }; /* whether the first replica's keys have a quorum */
+    /* The first replica of a key whose quorum is reachable, and of one whose quorum is not. */
+    enum { REACHABLE = 0, UNREACHABLE = 1 };
     (void)state;
     for (unsigned before = 0; before < 2; before++) {
         struct call_result calls[3] = {0};
