@@ -51,6 +51,7 @@ struct bench {
     struct load_round round;    /* the current or last round */
     struct load_round reported; /* the round that the rows describe; `seconds` is 0 without one */
     double generator_seconds;   /* CPU time per record of the load generator itself */
+    double steal_at_start;      /* the machine's steal time when the current window began */
     bool target_missed;         /* --find-rate has found no rate */
     int failures;
 };
@@ -256,6 +257,7 @@ static void point_add(struct bench *b, double seconds)
 {
     const struct load_figures *f = &b->round.figures;
     b->totals.seconds = seconds;
+    b->totals.steal_seconds = machine_steal_seconds() - b->steal_at_start;
     b->totals.records = load_figures_records(f);
     b->totals.errors = f->failed + f->missing + f->wrong;
     b->totals.nodes = b->round.after;
@@ -299,6 +301,7 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
     round->client_seconds = -cpu_of_clients(b);
     nodes_read(b, END_STATS_MS, &round->before);
     timeline_start(&b->timeline, &round->before);
+    b->steal_at_start = machine_steal_seconds();
     if (charted && !is_stopped(b))
         intervals_watch(b, order.window);
     wait_until(b, order.window.end_ns);

@@ -36,6 +36,7 @@ const json_t *timeline_add(struct timeline *timeline, const struct timeline_tota
     }
     json_object_set_new(point, "errors",
                         json_integer((json_int_t)(totals->errors - previous->errors)));
+    point_set(point, "steal_cores", (totals->steal_seconds - previous->steal_seconds) / seconds);
     if (after->complete)
         point_set(point, "nodes_rss", after->resident_bytes / 1e6);
     if (node_stats_continue(before, after)) {
@@ -64,6 +65,15 @@ static int compare_doubles(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+/* Returns the steal time per second of the first interval that has this p99. */
+static double steal_at_p99(const json_t *points, double p99)
+{
+    size_t i = 0;
+    while (member_number(json_array_get(points, i), "p99") != p99)
+        i++;
+    return member_number(json_array_get(points, i), "steal_cores");
+}
+
 void timeline_report(const struct timeline *timeline, struct report *report)
 {
     double *values = calloc(json_array_size(timeline->points) + 1, sizeof *values);
@@ -75,6 +85,8 @@ void timeline_report(const struct timeline *timeline, struct report *report)
         report_row(report, "interval.p99.median", (values[(count - 1) / 2] + values[count / 2]) / 2,
                    "us");
         report_row(report, "interval.p99.worst", values[count - 1], "us");
+        report_row(report, "interval.steal", steal_at_p99(timeline->points, values[count - 1]),
+                   "cores");
     }
     count = values_collect(timeline->points, "nodes_rss", values);
     if (count >= INTERVALS_MIN) {

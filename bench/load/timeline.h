@@ -9,6 +9,7 @@
  *   nodes_cores     CPU time of all nodes per second
  *   nodes_rss       resident memory of all nodes, in MB
  *   compaction      MB per second that compaction read on all nodes
+ *   steal_cores     CPU time per second that the hypervisor withheld from the clients' machine
  */
 #ifndef KHO_BENCH_LOAD_TIMELINE_H
 #define KHO_BENCH_LOAD_TIMELINE_H
@@ -19,7 +20,7 @@
 
 /* The totals of all clients since the start of a measurement window, and the nodes' statistics. */
 struct timeline_totals {
-    double seconds;
+    double seconds, steal_seconds;
     uint64_t records, errors;
     struct histogram latency; /* in ns */
     struct node_stats nodes;

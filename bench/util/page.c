@@ -40,6 +40,8 @@ static const struct chart charts[] = {
     {"CPU cores that all nodes use", OVER_TIME, .lines = {{"nodes_cores", "blue"}}},
     {"Resident memory of all nodes, in MB", OVER_TIME, .lines = {{"nodes_rss", "blue"}}},
     {"MB per second that compaction reads", OVER_TIME, .lines = {{"compaction", "blue"}}},
+    {"CPU cores that the hypervisor withheld from the clients' machine", OVER_TIME,
+     .lines = {{"steal_cores", "grey"}}},
 };
 
 static const char style[] =
@@ -212,7 +214,7 @@ static void put_chart(FILE *out, const struct report *report, const struct chart
                         .target = trials ? member_number(target, "below_us") / 1e3 : NAN};
     if (!plot_fit(&plot))
         return;
-    fprintf(out, "<h2>%s", chart->title);
+    fprintf(out, "<h2>%s%s", chart->title, plot.y.logarithmic ? ", on a logarithmic scale" : "");
     if (trials)
         fputs("<span class='blue'>● met</span><span class='orange'>● missed</span>"
               "<span>╌ target</span>",
@@ -220,7 +222,7 @@ static void put_chart(FILE *out, const struct report *report, const struct chart
     for (const struct line *line = chart->lines;
          chart->lines[1].member != NULL && line->member != NULL; line++)
         fprintf(out, "<span class='%s'>● %s</span>", line->colour, line->member);
-    fprintf(out, "</h2>\n<svg viewBox='0 0 %d %d' role='img' aria-label='%s'>\n", WIDTH, HEIGHT,
+    fprintf(out, "</h2>\n<svg viewBox='0 0 %d %d' role='img' aria-label=\"%s\">\n", WIDTH, HEIGHT,
             chart->title);
     plot_axes(&plot);
     if (trials) {

@@ -4,6 +4,7 @@
 #include "bench/util/proc_stats.h"
 
 #include <errno.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,4 +41,21 @@ int process_usage(pid_t pid, struct process_usage *ret_usage)
         (struct process_usage){.cpu_seconds = (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9,
                                .rss_bytes = fields[FIELD_RSS] * (uint64_t)sysconf(_SC_PAGESIZE)};
     return 0;
+}
+
+/* The steal time is the eighth number after "cpu" in the first line of /proc/stat. */
+double machine_steal_seconds(void)
+{
+    enum { FIELD_STEAL = 8 };
+    char line[256] = "";
+    FILE *file = fopen("/proc/stat", "re");
+    if (file == NULL)
+        return 0;
+    bool valid = fgets(line, sizeof line, file) != NULL && strncmp(line, "cpu ", 4) == 0;
+    fclose(file);
+    unsigned long long ticks = 0;
+    char *at = line + 4;
+    for (int field = 1; valid && field <= FIELD_STEAL; field++)
+        ticks = strtoull(at, &at, 10);
+    return (double)ticks / (double)sysconf(_SC_CLK_TCK);
 }

@@ -74,7 +74,8 @@ static void nodes_that_fail(void **state)
     assert_non_null(json_object_get(interval(1, 1), "nodes_cores"));
 }
 
-/* The rows have the median and the worst p99, and the first and the highest resident memory. */
+/* The rows have the median and the worst p99, the steal time during the worst, and the first and
+ * the highest resident memory. */
 static void rows(void **state)
 {
     static const struct {
@@ -85,12 +86,14 @@ static void rows(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof intervals / sizeof intervals[0]; i++) {
         totals.nodes.resident_bytes = intervals[i].resident_mb * 1e6;
+        totals.steal_seconds += (double)(i + 2);
         interval(100, intervals[i].us);
     }
     report_init(&report, "test");
     timeline_report(&timeline, &report);
     assert_true(near(report_ratio_or_value(&report, "interval.p99.median"), 3000));
     assert_true(near(report_ratio_or_value(&report, "interval.p99.worst"), 9000));
+    assert_true(report_ratio_or_value(&report, "interval.steal") == 1.5);
     assert_true(report_ratio_or_value(&report, "memory.rss.first") == 50);
     assert_true(report_ratio_or_value(&report, "memory.rss.max") == 70);
     report_fini(&report);
