@@ -196,7 +196,8 @@ static int change_submit(struct grants *g, struct sim_client *admin,
     return rc;
 }
 
-/* Returns the call's status. */
+/* Returns the call's status. The result owns no memory, and is not cleared here, because
+ * grants_restore() may be waiting for its `done` flag. */
 static int change_end(struct grants *g)
 {
     int status = g->result.crashed ? KHO_ECLOSED : g->result.status;
@@ -204,7 +205,6 @@ static int change_end(struct grants *g)
     g->w->checked.access_changes += status == 0;
     if (status == 0)
         g->pending &= ~(1u << g->step);
-    call_result_fini(&g->result);
     return status;
 }
 
