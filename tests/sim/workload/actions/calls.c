@@ -312,13 +312,14 @@ static struct access_need job_need(const struct job *job)
  *
  * In a run at the memory limit, retries stop when the faults end. A write of a new key to a full
  * replica stays in doubt until the limit is raised, and that happens only after all calls have
- * ended, so the retries would go on forever. The same applies to a client that has lost its grant.
+ * ended, so the retries would go on forever. The same applies to a client that has lost its grant,
+ * and to an unsurvivable run, in which a key may have no quorum until the admin accepts the loss.
  */
 static bool job_keep_retries(struct job *job)
 {
     const struct call_result *result = &job->result;
     size_t kept = 0;
-    if (job->w->faults_stopped && (job->w->plan.at_memory_limit ||
+    if (job->w->faults_stopped && (job->w->plan.at_memory_limit || job->w->plan.unsurvivable ||
                                    access_may_deny(job->w, job->client, result, job_need(job))))
         return false;
     for (size_t i = 0; i < job->count; i++) {
