@@ -104,9 +104,9 @@ static void state_save(struct audit_log *log)
     KHO_ASSERT(to != NULL); /* audit_log_create() has prepared the largest size */
     audit_state_encode(&log->state, options, to);
     log->saving =
-        (struct audit_saved){.next = log->state.next,
-                             .last_file = log->state.file_count > 0 ? last_file(log)->id : 0,
-                             .key_id = options->keyring.keys[0].id};
+        (struct audit_saved){.next = log->state.next, .key_id = options->keyring.keys[0].id};
+    if (is_active(log) && log->state.file_count > 0)
+        log->saving.last_file = last_file(log)->id;
     if (kho_id_is_zero(&log->saved.key_id))
         log->saved.key_id = log->saving.key_id;
     log->saved.key_in_doubt |= !key_is_current(log);
@@ -120,6 +120,10 @@ static void state_completed(struct audit_log *log, struct op *op, struct kho_now
     if (status == 0) {
         log->saved = log->saving;
         log->state_retry = (struct audit_retry){0};
+        if (log->phase == AUDIT_ENCRYPTING)
+            log->phase = AUDIT_IDLE;
+    } else if (status < 0 && log->phase == AUDIT_ENCRYPTING) {
+        audit_recovery_fail(log, "the file 'audit-state' cannot be encrypted", status);
     } else if (status < 0) {
         log->state_dirty = true;
         retry_failed(log, &log->state_retry, "replacing the file 'audit-state'", status, now);
@@ -587,6 +591,14 @@ void audit_log_start(struct audit_log *log, const struct file_found *files, size
     audit_recovery_start(log, files, count);
 }
 
+void audit_log_encrypt_state(struct audit_log *log)
+{
+    if (log->phase != AUDIT_PLAINTEXT)
+        return;
+    log->phase = AUDIT_ENCRYPTING;
+    state_save(log);
+}
+
 void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now)
 {
     if (op == &log->write_op) {
@@ -646,7 +658,7 @@ uint64_t audit_log_deadline(const struct audit_log *log)
 
 void audit_log_stop(struct audit_log *log, struct kho_now now)
 {
-    if (log->phase == AUDIT_IDLE)
+    if (log->phase == AUDIT_IDLE || log->phase == AUDIT_PLAINTEXT)
         log->phase = AUDIT_STOPPED;
     if (log->phase != AUDIT_RUNNING)
         return;

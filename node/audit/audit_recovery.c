@@ -11,7 +11,7 @@
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
 
-static void fail(struct audit_log *log, const char *what, int error)
+void audit_recovery_fail(struct audit_log *log, const char *what, int error)
 {
     char text[160];
     const char *remedy = "; " DISK_REMEDY;
@@ -19,6 +19,8 @@ static void fail(struct audit_log *log, const char *what, int error)
         remedy = "";
     else if (error == KHO_EVERSION)
         remedy = "; run the version of kho-node that wrote it, or a newer one";
+    else if (error == -ENOSPC)
+        remedy = "; free some disk space";
     else if (env_open_error_transient(error) || error == -EACCES || error == -EPERM)
         remedy = "; give the node the missing permissions, file descriptors or memory";
     env_log(log->env, EVENT_ERROR, "cannot start: %s: %s%s", what,
@@ -57,8 +59,9 @@ static void files_match(struct audit_log *log)
         const struct file_found *stray = &log->found[i];
         if (stray->name.id >= AUDIT_NUMBER_MAX ||
             (stray->name.id >= next_file && stray->size > 0)) {
-            fail(log, "the file 'audit-state' is missing, or older than the audit files",
-                 KHO_EDAMAGED);
+            audit_recovery_fail(log,
+                                "the file 'audit-state' is missing, or older than the audit files",
+                                KHO_EDAMAGED);
             return;
         }
         state->next_file = kho_max(state->next_file, stray->name.id + 1);
@@ -76,20 +79,21 @@ static void state_loaded(struct audit_log *log)
     struct audit_reader *reader = &log->reader;
     int status = reader->error != 0 ? reader->error : reader->result;
     if (status < 0) {
-        fail(log, "the file 'audit-state' cannot be read", status);
+        audit_recovery_fail(log, "the file 'audit-state' cannot be read", status);
         return;
     }
     int encrypted = audit_state_key_id(reader->window, (size_t)status, &log->saved.key_id);
     status = audit_state_decode(&log->state, options, reader->window, (size_t)status);
     env_wipe(reader->window, (size_t)reader->result);
     if (status != 0) {
-        fail(log, "the file 'audit-state' cannot be used", status);
+        audit_recovery_fail(log, "the file 'audit-state' cannot be used", status);
     } else if (encrypted == 0 && options->keyring.count > 0 && !options->encrypt_existing) {
         env_log(log->env, EVENT_ERROR,
                 "cannot start: the file 'audit-state' is not encrypted, but the node has a master "
                 "key; start it with --encrypt-existing");
         log->phase = AUDIT_UNUSABLE;
     } else {
+        log->state_dirty = encrypted == 0 && options->keyring.count > 0;
         files_match(log);
     }
 }
@@ -126,9 +130,9 @@ static void scan(struct audit_log *log)
     }
     if (status == 0) {
         log->reader.sync_first = false;
-        log->phase = AUDIT_IDLE;
+        log->phase = log->state_dirty ? AUDIT_PLAINTEXT : AUDIT_IDLE;
     } else if (status != -EAGAIN) {
-        fail(log, "the last audit file cannot be read", status);
+        audit_recovery_fail(log, "the last audit file cannot be read", status);
     }
 }
 
@@ -148,7 +152,7 @@ void audit_recovery_start(struct audit_log *log, const struct file_found *files,
     if (log->found_capacity > 0)
         log->found = env_allocate(log->env, log->found_capacity * sizeof *log->found, 0);
     if (log->found_capacity > 0 && log->found == NULL) {
-        fail(log, "listing the audit files", -ENOMEM);
+        audit_recovery_fail(log, "listing the audit files", -ENOMEM);
         return;
     }
     for (size_t i = 0; i < count; i++) {

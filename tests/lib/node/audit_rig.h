@@ -152,6 +152,8 @@ static inline bool audit_rig_recover(struct audit_rig *rig)
     KHO_ASSERT(audit_log_create(&rig->options, &rig->env, &rig->log) == 0);
     audit_log_start(rig->log, files, memory_disk_list(&rig->disk, files, MEMORY_FILES));
     audit_rig_step(rig);
+    audit_log_encrypt_state(rig->log);
+    audit_rig_step(rig);
     if (rig->log->phase != AUDIT_IDLE) {
         audit_rig_kill(rig);
         return false;

@@ -549,6 +549,51 @@ static void an_existing_log_is_encrypted(void **state)
     audit_rig_destroy(rig);
 }
 
+static int fail_renames(struct audit_rig *rig, const struct op *op)
+{
+    (void)rig;
+    return op->kind == OP_RENAME ? -EIO : 0;
+}
+
+/* The admin removes encrypt_existing as soon as the node serves. A start therefore succeeds only
+ * once the state file is encrypted, even without a map. The earlier crash is still reported. */
+static void only_the_first_start_needs_encrypt_existing(void **state)
+{
+    struct audit_rig *rig = begin("a", false);
+    (void)state;
+    audit_rig_write(rig, "earlier", 2);
+    audit_rig_power_cut(rig);
+    fake_keyring_add(&rig->options.keyring, 1);
+    rig->options.encrypt_existing = true;
+    rig->filter = fail_renames;
+    assert_false(audit_rig_recover(rig));
+    assert_non_null(strstr(last_message(rig), "'audit-state' cannot be encrypted"));
+    rig->filter = NULL;
+    assert_true(audit_rig_recover(rig));
+    audit_rig_power_cut(rig);
+    rig->options.encrypt_existing = false;
+    assert_true(audit_rig_start(rig));
+    assert_int_equal(chain_count(rig, 1, "earlier"), 2);
+    assert_int_equal(chain_count(rig, 1, "after a crash"), 1);
+    audit_rig_destroy(rig);
+}
+
+/* The state file that a start encrypts still shows the clean stop, so it admits no requests. */
+static void encrypting_the_state_file_admits_no_requests(void **state)
+{
+    struct audit_rig *rig = begin("a", false);
+    (void)state;
+    audit_rig_stop(rig);
+    fake_keyring_add(&rig->options.keyring, 1);
+    rig->options.encrypt_existing = true;
+    assert_true(audit_rig_recover(rig));
+    audit_log_apply_map(rig->log, &rig->map, rig->now);
+    assert_false(audit_log_ready(rig->log, 1, rig->now));
+    audit_rig_step(rig);
+    assert_true(audit_log_ready(rig->log, 1, rig->now));
+    audit_rig_destroy(rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -570,6 +615,8 @@ int main(void)
         cmocka_unit_test(a_reverted_rotation_waits_for_the_state_file),
         cmocka_unit_test(a_rotation_waits_for_a_log_without_a_map),
         cmocka_unit_test(an_existing_log_is_encrypted),
+        cmocka_unit_test(only_the_first_start_needs_encrypt_existing),
+        cmocka_unit_test(encrypting_the_state_file_admits_no_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
