@@ -147,7 +147,7 @@ uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medi
 
 /* --- Footers ---------------------------------------------------------------------------------- */
 
-static bool is_valid_footer(const uint8_t *bytes, uint64_t segment, uint64_t offset)
+bool medium_is_footer_header(const uint8_t *bytes, uint64_t segment, uint64_t offset)
 {
     return memcmp(bytes, footer_magic, 4) == 0 && kho_load64(bytes + F_SEGMENT) == segment &&
            kho_load64(bytes + F_OFFSET) == offset &&
@@ -166,7 +166,7 @@ static bool pick_footer_of_segment(const struct vdisk *disk, const uint8_t *segm
     size_t len;
     uint8_t *bytes = medium_read_file(disk, name, F_HEADER, &len);
     for (uint64_t at = 0; bytes != NULL && at < len && at < end; at += 512) {
-        if (!is_valid_footer(bytes + at, name.id, at))
+        if (!medium_is_footer_header(bytes + at, name.id, at))
             continue;
         last = at;
         earlier = kho_load32(bytes + at + F_FOOTERS);

@@ -75,5 +75,7 @@ struct medium_footer {
  * segment already has a damaged footer. */
 bool medium_pick_footer(const struct vdisk *disk, const struct medium_owner *owner,
                         struct kho_random *rng, struct medium_footer *ret_footer);
+/* Returns true if the 192 bytes at `bytes` are an intact footer header for this location. */
+bool medium_is_footer_header(const uint8_t *bytes, uint64_t segment, uint64_t offset);
 
 #endif

@@ -51,6 +51,7 @@ enum {
     C_EPOCH = 80,
     C_SEQUENCE = 8,
     C_CHECKSUM = 176,
+    F_EPOCH = 88, /* in the footer header, which follows the commits that it covers */
 
     CODEC_LZ4 = 1,
     CODEC_ZSTD = 2,
@@ -320,12 +321,15 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
     for (size_t at = FIRST_BLOCK; at < len && at < end && whole - at >= B_HEADER;) {
         uint32_t stored_len = kho_load32(bytes + at + B_STORED);
         size_t before = scan->count;
-        if (is_commit_header(bytes + at, id, at)) {
-            epoch = kho_load64(bytes + at + C_EPOCH);
+        bool is_commit = is_commit_header(bytes + at, id, at);
+        if (is_commit)
             sequence = kho_load64(bytes + at + C_SEQUENCE);
-            /* Give records of unknown epoch the epoch of this commit, the next intact one. That is
-             * the better estimate: every commit is soon followed by another one or by an empty
-             * commit, whereas the previous commit may be much older. */
+        if (is_commit || medium_is_footer_header(bytes + at, id, at)) {
+            epoch = kho_load64(bytes + at + (is_commit ? C_EPOCH : F_EPOCH));
+            /* Give records of unknown epoch the epoch of this header, the next intact one. A footer
+             * states the epoch of the commits that it covers, and recovery loads them without
+             * reading their headers. A commit gives an estimate: every commit is soon followed by
+             * another one or by an empty commit, whereas the previous commit may be much older. */
             while (without_header < scan->count)
                 scan->records[without_header++].epoch = epoch;
         }
