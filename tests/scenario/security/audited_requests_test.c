@@ -667,6 +667,26 @@ static void a_tombstone_in_a_damaged_partition_is_logged_as_absent(void **state)
     scene_end(t);
 }
 
+/* The admin removes encrypt_existing as soon as the node serves, and then the power fails. */
+static void only_the_first_start_with_a_key_needs_consent(void **state)
+{
+    struct story *s = begin(KHO_SECURITY_ENFORCED, 1);
+    struct node *node = &s->nodes[0];
+    (void)state;
+    story_run_ms(s, 100);
+    node_kill(node);
+    fake_keyring_add(&node->keys.keyring, 1);
+    node->keys.encrypt_existing = true;
+    vdisk_faults(node->disk)->write_ns = 10 * SIM_MS;
+    node_start(node);
+    assert_true(node_wait_serving(node, 60 * SIM_S));
+    node->keys.encrypt_existing = false;
+    node_power_cut(node);
+    node_start(node);
+    assert_true(node_wait_serving(node, 60 * SIM_S));
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -685,6 +705,7 @@ int main(void)
         cmocka_unit_test(a_full_disk_serves_nothing_audited),
         cmocka_unit_test(a_hung_disk_does_not_widen_the_window),
         cmocka_unit_test(a_crash_leaves_a_declared_gap),
+        cmocka_unit_test(only_the_first_start_with_a_key_needs_consent),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
