@@ -802,7 +802,7 @@ static int map_update_prepare(struct client *client, const struct map_update *up
         lost += name_list_contains(update->lost_names, node.name);
     }
     /* `lost_names` omits the authority, which is lost too if that list is not empty. */
-    return signing_prepare(client, lost + (lost > 0), update->unconfirmed, now);
+    return signing_prepare(client, lost + (lost > 0), update->unconfirmed, update->started_ns, now);
 }
 
 /* Starts an attempt, with a new or a repeated proposal. If it returns an error, the attempt has not
@@ -855,6 +855,7 @@ int map_update_start(struct client *client, struct map_update *update, struct kh
 {
     KHO_ASSERT(update->phase == MAP_UPDATE_IDLE && client_has_map(client));
     update->tries = 0;
+    update->started_ns = now.mono_ns;
     update->already_applied_epoch = 0;
     update->in_doubt = update->map_conflict = update->authority_unreachable = update->sealing =
         false;

@@ -95,6 +95,7 @@ struct map_update {
     uint32_t body_len;
     uint64_t hash; /* hash of the map in `body` */
     uint32_t tries;
+    uint64_t started_ns;
     struct map_push push;
     bool has_majority; /* a majority has the map; the other nodes get a grace period */
     bool busy;         /* nodes were storing another client's push, so ours is repeated */

@@ -87,7 +87,24 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
            (ends_soon || strcmp(self->name, signer.name) == 0);
 }
 
-int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho_now now)
+/* Probes the connected nodes that last reported an older epoch before `since_ns`, because an idle
+ * session does not learn that its node has stored a map. Returns the number of these nodes. */
+static uint32_t signing_probe_outdated(struct client *client, uint64_t since_ns, struct kho_now now)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < client->map.node_count; i++) {
+        struct epoch_view view = epoch_view(client, i, now);
+        if (view.session == NULL || view.session->incarnation_mismatch ||
+            view.epoch >= client->map.epoch || view.session->wall_received_ns >= since_ns)
+            continue;
+        session_query_epoch(client, view.session, now);
+        count++;
+    }
+    return count;
+}
+
+int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t since_ns,
+                    struct kho_now now)
 {
     const struct map *map = &client->map;
     uint32_t connected = 0, connecting = 0, holders = 0;
@@ -108,7 +125,8 @@ int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho
     int status = signing_check_current(client, signing_time_ms(client, now) / 1000, &signer);
     if (status == 0 || status == -ENOMEM)
         return status;
-    return connecting > 0 ? -EAGAIN : KHO_EUNSIGNED;
+    uint32_t probed = signing_probe_outdated(client, since_ns, now);
+    return connecting + probed > 0 ? -EAGAIN : KHO_EUNSIGNED;
 }
 
 /* --- The next map ----------------------------------------------------------------------------- */

@@ -36,8 +36,10 @@ int signing_check_node(const struct wire_hello_node *hello);
 bool signing_renewal_due(const struct client *client, struct kho_now now);
 /* Connects to the nodes, and decides whether this client can sign a successor of the current map
  * now. `lost` nodes are known to be lost. With `force`, the nodes need not confirm the current map.
+ * Before it refuses, it probes the nodes whose report of an older epoch precedes `since_ns`.
  * Returns 0, -EAGAIN while it waits for nodes, KHO_EUNSIGNED or -ENOMEM. */
-int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho_now now);
+int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t since_ns,
+                    struct kho_now now);
 /* Gives `parts` the security section of the current map, before an edit. The caller releases
  * ret_entries->grants. Returns 0 or -ENOMEM. */
 int signing_unpack(struct client *client, struct map_parts *parts,

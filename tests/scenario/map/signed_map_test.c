@@ -446,12 +446,30 @@ static void test_backdated_map_is_not_signed(void **state)
     story_run_ms(s, 5000);
     uint64_t epoch = node_map(s, 1)->epoch;
     compromise(s, 0, forge(node_map(s, 1), (struct forgery){.signer = &other, .epochs = 1}));
+    uint64_t began_ms = node_now(&s->nodes[0]).wall_ms;
     assert_int_equal(create(s->client, "new"), KHO_EUNSIGNED);
     assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), KHO_EUNSIGNED);
+    assert_in_range(node_now(&s->nodes[0]).wall_ms - began_ms, 0, 500); /* simulated time */
     assert_int_equal(node_map(s, 1)->epoch, epoch);
     struct kho_security_change forced = {
         .action = KHO_SECURITY_SIGN, .level = KHO_SECURITY_ENFORCED, .force = 1};
     assert_int_equal(story_security_change(s->client, forced), 0);
+    story_end(s);
+}
+
+/* All nodes hold a map that the admin has learned from the authority alone. Its idle sessions to
+ * the other nodes still show the previous epoch, which must not prevent it from signing. */
+static void test_outdated_epoch_report(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    struct story *s = begin_with(options, 55);
+    assert_int_equal(create(s->client, "first"), 0);
+    assert_int_equal(create(second_client(s, &other), "second"), 0);
+    story_run_ms(s, 1400);
+    assert_int_equal(sign(s->client, KHO_SECURITY_PERMISSIVE), 0);
+    assert_int_equal(node_map(s, 2)->security.level, KHO_SECURITY_PERMISSIVE);
     story_end(s);
 }
 
@@ -819,6 +837,7 @@ int main(void)
         cmocka_unit_test(test_forged_map_from_etcd),
         cmocka_unit_test(test_revocation_expires),
         cmocka_unit_test(test_backdated_map_is_not_signed),
+        cmocka_unit_test(test_outdated_epoch_report),
         cmocka_unit_test(test_signer_expires),
         cmocka_unit_test(test_renewal),
         cmocka_unit_test(test_wrong_admin_clock),
