@@ -87,7 +87,8 @@ static bool drain_log_events(struct node_shard *s)
         recovered |= strstr(event.text, " is ready: ") != NULL;
         if (event.level != EVENT_ERROR)
             continue;
-        snprintf(node->failure, sizeof node->failure, "%s", event.text);
+        if (strstr(node->failure, "cannot start") == NULL) /* later errors would hide the cause */
+            snprintf(node->failure, sizeof node->failure, "%s", event.text);
         snprintf(s->failure, sizeof s->failure, "%s", event.text);
     }
     return recovered;
