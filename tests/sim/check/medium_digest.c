@@ -137,9 +137,11 @@ static bool digest_equal(const struct digest *a, const struct digest *b)
 /* Searches by backtracking for a choice of one stored version per key that produces the digest
  * `wanted`, and returns true if it finds one. `so_far` is the digest of the choices for the keys
  * before index `k`. No chosen version may be older than one that a client saw. A key may be omitted
- * if no client saw any version of it. */
+ * if no client saw any version of it. At most `older_max` of the remaining keys may be omitted or
+ * have a version other than their newest. */
 static bool some_versions_match_digest(struct workload *w, struct table *t, size_t k,
-                                       struct digest so_far, const struct digest *wanted)
+                                       size_t older_max, struct digest so_far,
+                                       const struct digest *wanted)
 {
     if (k == t->key_count)
         return digest_equal(&so_far, wanted);
@@ -153,15 +155,17 @@ static bool some_versions_match_digest(struct workload *w, struct table *t, size
     XXH128_hash_t hash = key_hash_of(w, t->scan, newest);
     for (size_t i = t->key_ends[k]; i-- > 0;) {
         const struct medium_record *r = &t->scan->records[i];
-        if ((i + 1 < t->key_ends[k] && medium_scan_is_newest(t->scan, i)) ||
+        bool older = r != newest;
+        if ((older && (older_max == 0 || medium_scan_is_newest(t->scan, i))) ||
             version_compare(r->version, least) < 0)
             break;
         struct digest extended = so_far;
         digest_add(&extended, w, r, hash);
-        if (some_versions_match_digest(w, t, k + 1, extended, wanted))
+        if (some_versions_match_digest(w, t, k + 1, older_max - older, extended, wanted))
             return true;
     }
-    return version_is_zero(least) && some_versions_match_digest(w, t, k + 1, so_far, wanted);
+    return version_is_zero(least) && older_max > 0 &&
+           some_versions_match_digest(w, t, k + 1, older_max - 1, so_far, wanted);
 }
 
 /* The digest of the unobserved records in one block. A record is unobserved if no client has seen
@@ -233,8 +237,13 @@ static bool digest_difference_is_legitimate(struct workload *w, const struct med
         if (scan->records[i].collection == t.collection && medium_scan_is_newest(scan, i) &&
             partition_of(w, scan, &scan->records[i]) == t.partition)
             t.key_ends[t.key_count++] = i + 1;
-    bool explained = matches_without_some_blocks(w, &t, reported) ||
-                     some_versions_match_digest(w, &t, 0, (struct digest){0}, reported);
+    bool explained = matches_without_some_blocks(w, &t, reported);
+    /* There can be too many choices to try them all. A shard discards the versions of few keys, so
+     * the search starts with the choices in which the fewest keys have an older version. */
+    for (size_t older_max = 1; older_max <= t.key_count && !explained; older_max++) {
+        t.tries = 0;
+        explained = some_versions_match_digest(w, &t, 0, older_max, (struct digest){0}, reported);
+    }
     known_fini(&known);
     free(t.key_ends);
     return explained;
