@@ -292,7 +292,8 @@ const struct tracked_key *workload_tracked_key(const struct workload *workload, 
                                                size_t len);
 /* Returns true if the disks of the node may be damaged in this round. */
 bool node_is_weak(const struct workload *workload, const struct node *node);
-/* Returns the newest map that a running node holds, or NULL if there is none. */
+/* Returns the newest map that a running node holds, or NULL if there is none. That node owns the
+ * map, so the map is valid only until a node is killed or the simulation advances. */
 const struct map *workload_newest_map(const struct workload *workload);
 /* Returns true if the key may have been deleted at version `newest` or later, with a counter at or
  * below the map's purge watermark. Replicas may have purged such a tombstone. */

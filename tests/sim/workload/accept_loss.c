@@ -58,9 +58,9 @@ static void readmit_if_needed(struct workload *w, struct sim_client *sim_client,
     struct map_node entry;
     if (map == NULL || index < 0)
         return;
+    map_node(map, (uint32_t)index, &entry);
     if (!node_serving(node))
         reinitialise(w, node);
-    map_node(map, (uint32_t)index, &entry);
     if (!w->sim->failed && !kho_id_equal(&entry.incarnation, &node->incarnation))
         readmit(w, sim_client, node);
 }

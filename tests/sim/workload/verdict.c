@@ -580,11 +580,11 @@ static uint32_t count_voting_replicas(struct workload *w, const struct tracked_k
     uint32_t count = 0, partition = medium_partition(w, tracked);
     for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
         struct node *node = workload_replica(w, partition, k);
-        const struct map *map = workload_newest_map(w);
         struct wire_probe_response probed;
         struct raw raw;
         int rc = raw_open_shard(&raw, node, partition % o->shards, &w->cluster->id, 0);
         raw_close(&raw);
+        const struct map *map = workload_newest_map(w);
         count += rc == 0 && raw.hello.status == 0 && map != NULL && raw.hello.epoch == map->epoch &&
                  (raw.hello.flags & KHO_HELLO_SUSPECT) == 0 &&
                  verdict_probe(w, tracked, k, &probed) == 0 && probed.state != WIRE_UNKNOWN;

@@ -85,12 +85,17 @@ void membership_update(struct workload *w)
     if (map == NULL || map->epoch < w->member_mask_epoch || authority_change_pending(w))
         return;
     w->member_mask_epoch = map->epoch;
+    /* A bit per node in the map. The set is collected before any node is killed, because `map` may
+     * be owned by a node that has left and would be freed with it. */
+    uint32_t listed_mask = 0;
+    for (uint32_t n = 0; n < w->cluster->options.nodes; n++)
+        if (workload_map_index(w, map, &w->cluster->nodes[n]) >= 0)
+            listed_mask |= 1u << n;
+    w->member_mask |= listed_mask;
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
         struct node *node = &w->cluster->nodes[n];
-        if (workload_map_index(w, map, node) >= 0) {
-            w->member_mask |= 1u << n;
+        if ((listed_mask >> n & 1) != 0)
             continue;
-        }
         if (w->readmit_pending && (int32_t)n == w->weak_node)
             w->readmit_pending = false;
         /* Do not wipe the node while data directories are swapped or cloned, because it may be
@@ -223,10 +228,10 @@ static struct kho_node_change pick_change(struct workload *w, const struct map *
 void admin_random_membership_change(struct workload *w)
 {
     struct sim_client *sim_client = admin_pick_client(w);
-    const struct map *map = workload_newest_map(w);
     const struct cluster_options *o = &w->cluster->options;
     char address[32] = "";
     membership_update(w);
+    const struct map *map = workload_newest_map(w);
     if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admin_calls_max ||
         w->plan.unsurvivable || o->nodes <= o->replicas || o->filler_collections > 0)
         return;
