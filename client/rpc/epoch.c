@@ -2,7 +2,8 @@
  *
  * Every response carries its node's epoch, so ordinary traffic provides most of the information.
  * While a newer map is saved, nodes not known to have it occasionally get an empty PROBE. A refusal
- * shows that the node is ahead too, and further nodes are then probed at once. */
+ * shows that the node is ahead too, and further nodes are then probed at once. The client also
+ * connects to nodes that no call has needed yet, because their HELLO reports their epoch. */
 #include "client/rpc/epoch.h"
 
 #include "client/rpc/hooks.h"
@@ -66,6 +67,34 @@ static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
 }
 
 /* --- Adopting a newer map --------------------------------------------------------------------- */
+
+static bool epoch_has_session(const struct endpoint *endpoint)
+{
+    for (uint32_t i = 0; i < endpoint->shards; i++)
+        if (endpoint->sessions[i] != NULL)
+            return true;
+    return false;
+}
+
+/* Connects to a few nodes of the saved map that have no session yet. The replicas that the calls
+ * use may be too few to decide: a removed node and a lost one outnumber the third replica. Nodes
+ * that the saved map omits are skipped, because nobody relays that map to them. If memory runs out,
+ * the next round of probes tries again. */
+static void epoch_connect_more(struct client *client, struct kho_now now)
+{
+    struct map newer;
+    int status = map_decode(client->newer_map.bytes, client->newer_map.len, &newer);
+    KHO_ASSERT(status == 0);
+    uint32_t opened = 0;
+    for (uint32_t i = 0; i < client->endpoint_count && opened < EPOCH_PROBES_MAX; i++) {
+        const struct endpoint *endpoint = client->endpoints[i];
+        if (epoch_has_session(endpoint) ||
+            map_node_by_incarnation(&newer, &endpoint->incarnation) < 0)
+            continue;
+        (void)routing_session(client, i, 0, now);
+        opened++;
+    }
+}
 
 /* Examines `count` nodes, starting at `first`. Returns how many are connected and hold the map with
  * this `epoch` and `hash`, or a later one. *ret_others counts those that hold another map or may
@@ -283,6 +312,7 @@ void epoch_tick(struct client *client, struct kho_now now)
         now.mono_ns < client->newer_map.probe_ns)
         return;
     epoch_probe(client, true, now);
+    epoch_connect_more(client, now);
     client->newer_map.probe_ns = now.mono_ns + client->newer_map.wait_ns;
     client->newer_map.wait_ns = kho_min(2 * client->newer_map.wait_ns, EPOCH_WAIT_MAX);
 }

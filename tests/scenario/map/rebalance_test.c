@@ -123,6 +123,36 @@ static void test_idle_client_with_removed_replicas(void **state)
     story_end(s);
 }
 
+/* A node is removed while it is down, and then runs again with its old map. A new client gets that
+ * map from it. Of the three replicas of a key in that map, one is the removed node, one is lost,
+ * and only one has the current map. The client asks another node for its epoch, instead of waiting
+ * until the lost node counts as unreachable. */
+static void test_first_map_from_removed_node(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    const struct cluster_options *options = &s->cluster->options;
+    char key[16];
+    unsigned number = 0;
+    do /* find a key whose replicas are n1, n2 and n3 */
+        snprintf(key, sizeof key, "k%u", number++);
+    while (cluster_map_replica(options, raw_partition(s->cluster, key), 0) != 1);
+    node_kill(&s->nodes[3]);
+    drain(s, "n3");
+    (void)story_repair(s, NULL); /* it moves the replicas, but reports that n3 is down */
+    assert_int_equal(change_node(s, KHO_NODE_REMOVE, "n3", NULL), 0);
+    story_run_ms(s, 1000);
+    sim_client_crash(s->client);
+    story_start(s, 3);
+    assert_int_equal(node_stat(&s->nodes[3], STAT_epoch), 1);
+    node_power_cut(&s->nodes[1]);
+    snprintf(s->cluster->seeds, sizeof s->cluster->seeds, "n3:%u", VNET_PORT + 3u);
+    sim_client_start(s->client);
+    assert_int_equal(story_write(s, s->client, CLIENT_PUT, key, "value", NULL, 1000).status, 0);
+    story_expect(s, key, "value");
+    story_end(s);
+}
+
 static void test_progress(void **state)
 {
     (void)state;
@@ -236,6 +266,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_joins),
         cmocka_unit_test(test_idle_client_with_removed_replicas),
+        cmocka_unit_test(test_first_map_from_removed_node),
         cmocka_unit_test(test_progress),
         cmocka_unit_test(test_blocked),
         cmocka_unit_test(test_damaged),
