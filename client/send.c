@@ -245,7 +245,8 @@ static bool send_has_compression_batch(const struct client *client, const struct
 }
 
 /* Returns true if the session's waiting writes should wait for the rest of their call, and starts
- * the timer that limits the wait. */
+ * the timer that limits the wait. Only the first write is examined. If the session was full when
+ * the writes behind it became due, they may wait for that timer too. */
 static bool send_defer_writes(struct client *client, const struct session *session,
                               struct kho_now now)
 {

@@ -224,7 +224,7 @@ static void summary_speed(struct report *r, const struct load_options *o)
                     "the worst interval of %s has a p99 of %s ms, %.1f times the median",
                     duration(o->interval).s, milliseconds(worst).s, worst / median);
     if (row(r, "interval.steal") >= 0.05)
-        report_line(r, "", "in that interval, the hypervisor withheld %.2f of this machine's cores",
+        report_line(r, "", "in that interval, the hypervisor withheld %.2f cores from this machine",
                     row(r, "interval.steal"));
     if (o->connect > 0)
         report_line(r, "Connects", "%s new clients/s were served, and %s failed",

@@ -174,7 +174,7 @@ struct kv_call {
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
     bool needs_cas;        /* some item has a condition or an expiry time */
-    bool has_backed_off;   /* a key op has backed off, so its writes are not deferred (send.c) */
+    bool has_backed_off;   /* a key op has backed off, so its writes are due at once (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
     int unresolved_error;  /* why the current map does not resolve the call */
     uint32_t collection;

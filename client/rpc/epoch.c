@@ -76,7 +76,7 @@ static bool epoch_has_session(const struct endpoint *endpoint)
     return false;
 }
 
-/* Connects to a few nodes of the saved map that have no session yet. The replicas that the calls
+/* Connects to a few nodes of the current map that have no session yet. The replicas that the calls
  * use may be too few to decide: a removed node and a lost one outnumber the third replica. Nodes
  * that the saved map omits are skipped, because nobody relays that map to them. If memory runs out,
  * the next round of probes tries again. */

@@ -73,7 +73,7 @@ static inline void extendible_hash_prefetch(const struct slab_allocator *allocat
 }
 
 /* The first half of extendible_hash_bucket(). Returns the bucket, or the directory on the way to it
- * if the table is so large that it has a second level. Its first slots are prefetched. */
+ * if the table is so large that it has a second level. That directory is prefetched. */
 static inline slab_ref extendible_hash_enter(const struct slab_allocator *allocator,
                                              const struct extendible_hash *tree,
                                              struct key_fingerprint fingerprint)

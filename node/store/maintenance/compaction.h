@@ -100,7 +100,7 @@ struct compaction {
     uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
     /* The last load sample: its time, and the totals at that time of the records that clients had
-     * read or written, and of the bytes that they had written. */
+     * read or written, and of the records and the bytes that they had written. */
     uint64_t sampled_ns, sampled_records, sampled_writes, sampled_write_bytes;
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
     /* Bytes of the victim that were read to fill `recluster`, including dead records. */

@@ -30,8 +30,8 @@ uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool c
                                         struct kho_now now);
 /* Returns true if packing the records of a segment again is worth the effort (usage.h). */
 bool victim_is_loose(const struct segment *s, bool clients_write);
-/* Returns the bytes of live records in the segments that are loose if clients do not write,
- * including the one that is being written. */
+/* Returns the bytes of live records in the segments that would count as loose without client
+ * writes, including the segment that is being written. */
 uint64_t victim_loose_bytes(const struct store_state *shared);
 
 #endif

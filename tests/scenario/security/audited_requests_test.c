@@ -668,7 +668,7 @@ static void a_tombstone_in_a_damaged_partition_is_logged_as_absent(void **state)
 }
 
 /* The admin removes encrypt_existing as soon as the node serves, and then the power fails. */
-static void only_the_first_start_with_a_key_needs_consent(void **state)
+static void only_the_first_start_with_a_key_needs_encrypt_existing(void **state)
 {
     struct story *s = begin(KHO_SECURITY_ENFORCED, 1);
     struct node *node = &s->nodes[0];
@@ -705,7 +705,7 @@ int main(void)
         cmocka_unit_test(a_full_disk_serves_nothing_audited),
         cmocka_unit_test(a_hung_disk_does_not_widen_the_window),
         cmocka_unit_test(a_crash_leaves_a_declared_gap),
-        cmocka_unit_test(only_the_first_start_with_a_key_needs_consent),
+        cmocka_unit_test(only_the_first_start_with_a_key_needs_encrypt_existing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

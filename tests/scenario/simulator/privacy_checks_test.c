@@ -278,9 +278,9 @@ static void test_matching(void **state)
     expect_failed("lacks a response");
 }
 
-/* A response whose entry was dropped also fits the entry of a later, equal request, and chooses
- * first. The later response must get that entry. A third response fits neither an entry nor the
- * hole, so the check fails. */
+/* A response whose entry was dropped also fits the entry of a later, equal request, and is
+ * matched first. The later response must get that entry. A third response fits neither an entry nor
+ * the hole, so the check fails. */
 static void test_matching_after_hole(void **state)
 {
     (void)state;

@@ -166,7 +166,7 @@ struct node {
     uint64_t clock_changes; /* how often a fault has changed `skew_ms` */
     bool step_scheduled;
     uint64_t tick_at;
-    char failure[320];      /* the last error that the node logged */
+    char failure[320];      /* why the node cannot start, or else its last error */
     uint64_t failed_starts; /* number of starts that failed */
     struct kho_random rng;
     /* These fields are set while the node runs on a copy of another node's data directory. */
