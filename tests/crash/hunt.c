@@ -132,25 +132,24 @@ static void choose(struct items *items, uint64_t choice, uint64_t seed)
         choose_random(items, seed + choice);
 }
 
-/* Returns true if bytes of a commit or footer survive without its header. Such a write is neither
- * torn nor complete, so recovery may report a suspect tail (R3). */
-static bool header_lost(const struct items *items, const struct disk *disk)
+/* Describes the sectors of the log that survive a power cut. */
+struct survivors {
+    uint64_t op;     /* the write of the last surviving sector */
+    bool has_header; /* the first sector of that write has survived */
+    /* Bytes of a commit or footer have survived without its header. Such a write is neither torn
+     * nor complete, so recovery may report a suspect tail (R3). */
+    bool header_lost;
+};
+
+/* Lets a pending unit survive into the image. Pass the units in the order of their ops. */
+static void survive(struct survivors *survivors, const struct unit *unit, struct image *image)
 {
-    uint64_t op = 0;
-    bool header = false, found = false;
-    for (uint32_t i = 0; i < items->count && !found; i++) {
-        for (uint32_t u = items->at[i].first; u < items->at[i].first + items->at[i].count; u++) {
-            const struct unit *unit = &disk->pending[u];
-            if (unit->kind != UNIT_SECTOR || !unit->log || !items->chosen[i])
-                continue;
-            if (unit->op != op)
-                header = false;
-            op = unit->op;
-            header = header || unit->first;
-            found = found || (!header && !unit->zero);
-        }
-    }
-    return found;
+    disk_apply(unit, image);
+    if (unit->kind != UNIT_SECTOR || !unit->log)
+        return;
+    survivors->has_header = unit->first || (survivors->has_header && unit->op == survivors->op);
+    survivors->op = unit->op;
+    survivors->header_lost |= !survivors->has_header && !unit->zero;
 }
 
 /* --- Known states ----------------------------------------------------------------------------- */
@@ -272,13 +271,14 @@ static bool twice_moment(struct runner *runner, void *argument)
     struct image image = {0};
     image_copy(&image, &runner->disk.stable);
     uint64_t share = kho_random_next(&twice->rng) % 5;
+    struct survivors survivors = {0};
     for (uint32_t i = 0; i < runner->disk.count; i++)
         if (kho_random_next(&twice->rng) % 4 < share)
-            disk_apply(&runner->disk.pending[i], &image);
+            survive(&survivors, &runner->disk.pending[i], &image);
     hunt->tries++;
     hunt->twice++;
     if (state_new(hunt, image_hash(&image)))
-        image_check(hunt, &image, twice->may_suspect);
+        image_check(hunt, &image, twice->may_suspect || survivors.header_lost);
     image_clear(&image);
     return true;
 }
@@ -367,11 +367,12 @@ static void state_try(struct hunt *hunt, struct items *items, const struct disk 
     uint64_t seed =
         hunt->seed * 1000003 + hunt->at.round * 7919 + hunt->at.moment * 31 + hunt->at.grain;
     choose(items, hunt->at.choice, seed);
-    bool may_suspect = header_lost(items, disk);
+    struct survivors survivors = {0};
     image_copy(&image, &disk->stable);
     for (uint32_t i = 0; i < items->count; i++)
         for (uint32_t u = 0; items->chosen[i] && u < items->at[i].count; u++)
-            disk_apply(&disk->pending[items->at[i].first + u], &image);
+            survive(&survivors, &disk->pending[items->at[i].first + u], &image);
+    bool may_suspect = survivors.header_lost;
     uint64_t hash = image_hash(&image);
     hunt->tries++;
     if (state_new(hunt, hash)) {
