@@ -136,13 +136,13 @@ static void choose(struct items *items, uint64_t choice, uint64_t seed)
 struct survivors {
     uint64_t op;     /* the write of the last surviving sector */
     bool has_header; /* the first sector of that write has survived */
-    /* Bytes of a commit or footer have survived without its header. Such a write is neither torn
-     * nor complete, so recovery may report a suspect tail (R3). */
+    /* Bytes of a commit or footer have survived without its header. Recovery cannot tell that
+     * from damage, so it may report a suspect tail (R3). */
     bool header_lost;
 };
 
-/* Lets a pending unit survive into the image. Pass the units in the order of their ops. */
-static void survive(struct survivors *survivors, const struct unit *unit, struct image *image)
+/* Applies a pending unit to the image. Pass the units in the order of their ops. */
+static void survivors_add(struct survivors *survivors, const struct unit *unit, struct image *image)
 {
     disk_apply(unit, image);
     if (unit->kind != UNIT_SECTOR || !unit->log)
@@ -274,11 +274,14 @@ static bool twice_moment(struct runner *runner, void *argument)
     struct survivors survivors = {0};
     for (uint32_t i = 0; i < runner->disk.count; i++)
         if (kho_random_next(&twice->rng) % 4 < share)
-            survive(&survivors, &runner->disk.pending[i], &image);
+            survivors_add(&survivors, &runner->disk.pending[i], &image);
     hunt->tries++;
     hunt->twice++;
+    /* runner_recover() also waits for the audit log, so the store may already be writing its log.
+     * A write of the recovery itself must never leave a suspect tail. */
+    bool header_lost = survivors.header_lost && store_phase(runner->store) == STORE_READY;
     if (state_new(hunt, image_hash(&image)))
-        image_check(hunt, &image, twice->may_suspect || survivors.header_lost);
+        image_check(hunt, &image, twice->may_suspect || header_lost);
     image_clear(&image);
     return true;
 }
@@ -371,7 +374,7 @@ static void state_try(struct hunt *hunt, struct items *items, const struct disk 
     image_copy(&image, &disk->stable);
     for (uint32_t i = 0; i < items->count; i++)
         for (uint32_t u = 0; items->chosen[i] && u < items->at[i].count; u++)
-            survive(&survivors, &disk->pending[items->at[i].first + u], &image);
+            survivors_add(&survivors, &disk->pending[items->at[i].first + u], &image);
     bool may_suspect = survivors.header_lost;
     uint64_t hash = image_hash(&image);
     hunt->tries++;
