@@ -8,6 +8,7 @@
 #include "bench/scenarios/hanoi.h"
 
 #include <errno.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -315,7 +316,7 @@ static void report_phases(struct hanoi *h)
     report_row(&p->report, "readback.wrong", (double)p->wrong, "records");
     report_row(&p->report, "readback.missing", (double)p->missing, "records");
     /* The CPU time per record covers only the load phases. */
-    if (p->local.up)
+    if (!isnan(load.cpu_nodes))
         report_row(&p->report, "cpu.nodes", phase_per_record(load.cpu_nodes * 1e6, load.records),
                    "us/record");
     report_row(&p->report, "cpu.client", phase_per_record(load.cpu_client * 1e6, load.records),

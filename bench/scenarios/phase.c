@@ -1,6 +1,6 @@
 /* phase.c: sends a fixed number of records through a pipeline. Each batch has its own buffer. A
  * call that the library rejects ends the phase. A failed record is counted. Progress is shown on
- * stderr: in place on a terminal, and otherwise as a line every ten seconds. */
+ * stderr: in place on a terminal, and otherwise as a line per second. */
 #include "bench/scenarios/phase.h"
 
 #include <errno.h>
@@ -17,7 +17,7 @@
 
 enum {
     PROGRESS_TERMINAL_MS = 200,
-    PROGRESS_LINE_MS = 10000,
+    PROGRESS_LINE_MS = 1000,
     DEADLINE_MS = 60000,
     FAILURES_SHOWN = 5
 };

@@ -32,9 +32,10 @@ struct phase_plan {
 struct phase_figures {
     const char *name;
     uint64_t records, failed, bytes;
-    int call_error;                        /* the error that stopped further calls, or 0 */
-    double seconds, cpu_nodes, cpu_client; /* in seconds; the caller sets the CPU times */
-    struct histogram latency;              /* call latencies in ns, counted once per record */
+    int call_error; /* the error that stopped further calls, or 0 */
+    /* In seconds. The caller sets the CPU times, and `cpu_nodes` to NAN if it is unknown. */
+    double seconds, cpu_nodes, cpu_client;
+    struct histogram latency; /* call latencies in ns, counted once per record */
 };
 
 static inline double phase_per_record(double sum, uint64_t records)

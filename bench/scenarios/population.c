@@ -2,13 +2,19 @@
  * record that is read is compared with a regenerated copy. */
 #include "bench/scenarios/population.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "bench/cluster/node_stats.h"
 
-enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000, LOCAL_STATS_MS = 30000 };
+enum {
+    LATENCIES = 3,
+    MEMORY_ROW_RECORDS_MIN = 1000000,
+    LOCAL_STATS_MS = 30000,
+    CLUSTER_STATS_MS = 2000
+};
 
 static const struct {
     double percent;
@@ -81,17 +87,32 @@ static double cpu_of_client(void)
     return process_usage(getpid(), &usage) == 0 ? usage.cpu_seconds : 0;
 }
 
+/* Reads the nodes' CPU time. For local nodes it asks the operating system, because the client may
+ * be a service, which may not read the statistics. */
+static struct node_stats cpu_of_nodes(struct population *p)
+{
+    struct node_stats stats = {.complete = true};
+    if (p->local.up)
+        stats.cpu_us = local_cluster_usage(&p->local).cpu_seconds * 1e6;
+    else
+        (void)node_stats_read(&p->connection, CLUSTER_STATS_MS, &stats);
+    return stats;
+}
+
 void population_measure(struct population *p, struct phase_plan plan)
 {
     struct phase_figures *f = &p->phases[p->phase_count++];
-    double nodes = local_cluster_usage(&p->local).cpu_seconds, client = cpu_of_client();
+    struct node_stats before = cpu_of_nodes(p);
+    double client = cpu_of_client();
     plan.owner = p;
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = p->batch;
     plan.inflight = p->inflight;
     int error = phase_run(p->connection.client, &p->connection.loop, &plan, f);
-    f->cpu_nodes = local_cluster_usage(&p->local).cpu_seconds - nodes;
     f->cpu_client = cpu_of_client() - client;
+    struct node_stats after = cpu_of_nodes(p);
+    f->cpu_nodes =
+        node_stats_continue(&before, &after) ? (after.cpu_us - before.cpu_us) / 1e6 : NAN;
     if (error == 0)
         error = f->call_error;
     if (error != 0)
@@ -171,7 +192,7 @@ static void report_phase(struct population *p, const struct phase_figures *f)
         report_prefixed_row(p, f->name, latencies[i].name,
                             (double)histogram_percentile(&f->latency, latencies[i].percent) / 1e6,
                             "ms");
-    if (p->local.up)
+    if (!isnan(f->cpu_nodes))
         report_prefixed_row(p, f->name, "cpu.nodes",
                             phase_per_record(f->cpu_nodes * 1e6, f->records), "us/record");
     report_prefixed_row(p, f->name, "cpu.client", phase_per_record(f->cpu_client * 1e6, f->records),
@@ -246,7 +267,10 @@ static void print_phase_cpu(const struct population *p)
     printf("\n%-20s %23s %25s\n", "phase", "node CPU, us/record", "client CPU, us/record");
     for (size_t i = 0; i < p->phase_count; i++) {
         const struct phase_figures *f = &p->phases[i];
-        printf("%-20s %23.2f %25.2f\n", f->name, phase_per_record(f->cpu_nodes * 1e6, f->records),
+        char nodes[32] = "unknown";
+        if (!isnan(f->cpu_nodes))
+            snprintf(nodes, sizeof nodes, "%.2f", phase_per_record(f->cpu_nodes * 1e6, f->records));
+        printf("%-20s %23s %25.2f\n", f->name, nodes,
                phase_per_record(f->cpu_client * 1e6, f->records));
     }
     putchar('\n');

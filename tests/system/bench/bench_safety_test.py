@@ -32,7 +32,9 @@ def epoch():
 
 
 say("a run succeeds beside real data and leaves nothing behind")
-run(BENCH, *HANOI, within=120)
+report = run(BENCH, *HANOI, "--json", "-", within=120).json()
+check(any(row["name"] == "cpu.nodes" and row["value"] > 0 for row in report["rows"]),
+      "the nodes of a running cluster report their CPU time: %s" % report)
 result = run(BENCH, "put", *TARGET, *SHORT)
 check("per stored copy in all collections" in result.text, str(result))
 expect_collections()
