@@ -68,7 +68,8 @@ def _rates(results):
     cases = sorted(results.cases, key=lambda case: case != SATURATED)
     return _charts(
         "Throughput", "A record is in flight from the client's call until its acknowledgement. In the saturated "
-        "case, each system has as many records in flight as suit it. Every axis is linear and starts at zero.",
+        "case, each system has thousands of records in flight, and Kafka has the best of several settings. Some "
+        "peers are faster with fewer, so see the other charts too. Every axis is linear and starts at zero.",
         [_chart(capitalise(CASES[case]), "records per second; more is better", _bars(results, case, "rate"))
          for case in cases])
 
