@@ -20,6 +20,20 @@ set(KHO_TEST_CODE -O0)
 if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
   list(APPEND KHO_TEST_CODE --param=asan-use-after-return=0)
 endif()
+
+# Adds a test that runs the program `target` with the remaining arguments, and limits each of its
+# processes to `cpu_seconds` of CPU time. A process that exceeds the limit is ended by SIGXCPU.
+#
+# Use it for every test that tests/run --full runs in the background. Such a test has the lowest
+# priority, so its elapsed time depends mostly on the other tests. The limit on elapsed time only
+# ends a test that is blocked, and therefore adds the 30 minutes that a full run may take.
+find_program(KHO_PRLIMIT prlimit REQUIRED)
+function(kho_cpu_limited_test name labels cpu_seconds target)
+  add_test(NAME ${name} COMMAND ${KHO_PRLIMIT} --cpu=${cpu_seconds}: $<TARGET_FILE:${target}> ${ARGN})
+  math(EXPR elapsed_seconds "${cpu_seconds} + 30 * 60")
+  set_tests_properties(${name} PROPERTIES LABELS "${labels}" TIMEOUT ${elapsed_seconds})
+endfunction()
+
 foreach(kind lib unit sim scenario failure crash system bindings fuzz)
   add_subdirectory(${kind})
 endforeach()

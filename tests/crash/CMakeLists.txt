@@ -5,7 +5,7 @@ target_link_libraries(kho-crash-states PRIVATE kho_flags kho_test_lib kho_node_c
   PkgConfig::XXHASH)
 
 # This many states take about a minute with sanitizers. A story that does not reach them fails.
-add_test(NAME crash.states COMMAND kho-crash-states --states 300)
+kho_cpu_limited_test(crash.states crash 600 kho-crash-states --states 300)
 # On a disk that ignores some syncs, every story must find violations.
-add_test(NAME crash.lies COMMAND kho-crash-states --lies --states 100)
-set_tests_properties(crash.states crash.lies PROPERTIES LABELS crash TIMEOUT 600 COST 50)
+kho_cpu_limited_test(crash.lies crash 600 kho-crash-states --lies --states 100)
+set_tests_properties(crash.states crash.lies PROPERTIES COST 50)

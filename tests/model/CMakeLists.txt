@@ -8,9 +8,8 @@ target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 # A model must hold with all its clauses, and must be violated if any one of them is disabled.
 foreach(model register limits damage watermarks mapchange authority ballots ballots-large copies
     rewrites erasure erasure-groups)
-  add_test(NAME model.${model} COMMAND kho-models --model ${model})
-  set_tests_properties(model.${model} PROPERTIES LABELS model TIMEOUT 600)
+  kho_cpu_limited_test(model.${model} model 600 kho-models --model ${model})
 endforeach()
-# These take up to two minutes each, so only tests/run --full runs them.
+# These take up to three minutes each, so only tests/run --full runs them.
 set_tests_properties(model.watermarks model.mapchange model.ballots-large
   PROPERTIES LABELS "model;long")

@@ -35,8 +35,7 @@ foreach(name ${programs})
   set_target_properties(mutated_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
   add_dependencies(kho-mutations mutated_${name})
   # The control: the program must pass while no mutation is enabled.
-  add_test(NAME mutation.control.${name} COMMAND mutated_${name})
-  set_tests_properties(mutation.control.${name} PROPERTIES LABELS "mutation;long" TIMEOUT 120)
+  kho_cpu_limited_test(mutation.control.${name} "mutation;long" 120 mutated_${name})
 endforeach()
 foreach(name encrypted_store erased_store)
   target_sources(mutated_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
@@ -45,15 +44,13 @@ endforeach()
 target_sources(mutated_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 
 # Every mutation must be detected (its known seed is tried first), and unmutated runs must pass.
-add_test(NAME mutation.found COMMAND kho-mutations --known --jobs 2)
+kho_cpu_limited_test(mutation.found "mutation;long" 900 kho-mutations --known --jobs 2)
 # The libraries that ship must contain no mutation.
 add_test(NAME mutation.absent COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/absent
   $<TARGET_FILE:kho_node_core> $<TARGET_FILE:kho_client_core>
   --there $<TARGET_FILE:kho_mutation_node> $<TARGET_FILE:kho_mutation_client>)
 # The default test run tries one mutation in each core.
 foreach(name commit_not_synced read_quorum_one)
-  add_test(NAME mutation.${name} COMMAND kho-mutations --known --bug ${name} --control 2)
-  set_tests_properties(mutation.${name} PROPERTIES LABELS mutation TIMEOUT 900)
+  kho_cpu_limited_test(mutation.${name} mutation 900 kho-mutations --known --bug ${name} --control 2)
 endforeach()
 set_tests_properties(mutation.absent PROPERTIES LABELS mutation)
-set_tests_properties(mutation.found PROPERTIES LABELS "mutation;long" TIMEOUT 900)

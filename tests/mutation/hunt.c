@@ -35,6 +35,14 @@ static void clock_start(void)
     KHO_ASSERT(setitimer(ITIMER_PROF, &limit, NULL) == 0);
 }
 
+/* If a child has exceeded the CPU time limit of the whole test, ends this process in the same way.
+ * That child has not detected its mutation, so its death must not count as a crash. */
+static void cpu_limit_propagate(int status)
+{
+    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGXCPU)
+        KHO_ASSERT(raise(SIGXCPU) == 0);
+}
+
 static _Noreturn void scenario_exec(const struct hunt *hunt)
 {
     char path[4096], number[16];
@@ -56,6 +64,7 @@ static bool scenario_run(const struct hunt *hunt)
     if (pid == 0)
         scenario_exec(hunt);
     KHO_ASSERT(waitpid(pid, &status, 0) == pid);
+    cpu_limit_propagate(status);
     hunt->state->tried++;
     hunt->state->found = status != 0;
     if (hunt->state->found)
@@ -124,6 +133,7 @@ void hunt_ended(struct hunt *hunt, int status)
     hunt->ended = true;
     if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
         return;
+    cpu_limit_propagate(status);
     state->found = true;
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF)
         snprintf(state->message, sizeof state->message, "the run did not finish within %d s",

@@ -9,8 +9,7 @@ foreach(source ${KHO_SCENARIOS})
   add_executable(scenario_${name} ${source})
   target_link_libraries(scenario_${name} PRIVATE kho_flags kho_story kho_sim_lib PkgConfig::CMOCKA)
   target_compile_options(scenario_${name} PRIVATE ${KHO_TEST_CODE})
-  add_test(NAME scenario.${name} COMMAND scenario_${name})
-  set_tests_properties(scenario.${name} PROPERTIES LABELS scenario TIMEOUT 120)
+  kho_cpu_limited_test(scenario.${name} scenario 120 scenario_${name})
 endforeach()
 
 # These scenarios drive a store or an audit log on an in-memory disk instead.

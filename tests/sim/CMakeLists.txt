@@ -6,8 +6,8 @@ target_link_libraries(kho_sim_lib PRIVATE kho_flags PUBLIC kho_node_core kho_cli
 add_subdirectory(hunt)
 
 # Two runs of the same seed must have the same hash.
-add_test(NAME sim.replay COMMAND kho-sim --replay 7)
+kho_cpu_limited_test(sim.replay sim 900 kho-sim --replay 7)
 # This many seeds take about a minute on two CPUs with sanitizers.
-add_test(NAME sim.seeds COMMAND kho-sim --seeds 1..30 --jobs 2)
-set_tests_properties(sim.replay sim.seeds PROPERTIES LABELS sim TIMEOUT 900 COST 50)
+kho_cpu_limited_test(sim.seeds sim 900 kho-sim --seeds 1..30 --jobs 2)
+set_tests_properties(sim.replay sim.seeds PROPERTIES COST 50)
 set_tests_properties(sim.seeds PROPERTIES PROCESSORS 2)
