@@ -88,7 +88,7 @@ static double cpu_of_client(void)
 }
 
 /* Reads the nodes' CPU time. For local nodes it asks the operating system, because the client may
- * be a service, which may not read the statistics. */
+ * have the role `service`, which is not allowed to read the statistics. */
 static struct node_stats cpu_of_nodes(struct population *p)
 {
     struct node_stats stats = {.complete = true};

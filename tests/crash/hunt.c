@@ -277,7 +277,7 @@ static bool twice_moment(struct runner *runner, void *argument)
             survivors_add(&survivors, &runner->disk.pending[i], &image);
     hunt->tries++;
     hunt->twice++;
-    /* runner_recover() also waits for the audit log, so the store may already be writing its log.
+    /* runner_recover() also waits for the audit log, so the store may already be writing commits.
      * A write of the recovery itself must never leave a suspect tail. */
     bool header_lost = survivors.header_lost && store_phase(runner->store) == STORE_READY;
     if (state_new(hunt, image_hash(&image)))
