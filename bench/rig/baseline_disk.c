@@ -116,8 +116,10 @@ static int run_init(struct run *run)
 {
     const struct baseline_plan *plan = run->plan;
     struct iovec iovecs[DEPTH_MAX];
-    struct io_uring_params params = {.flags =
-                                         IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN};
+    struct io_uring_params params = {0};
+#ifdef IORING_SETUP_DEFER_TASKRUN /* liburing 2.3 */
+    params.flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN;
+#endif
     kho_random_init(&run->random, plan->seed);
     int error = -io_uring_queue_init_params(DEPTH_MAX, &run->ring, &params);
     if (error == EINVAL) {

@@ -1,7 +1,7 @@
 /* shard_rig.c: the event loop of one shard without sockets, modelled on node/io/loop.c.
  *
  * The core's warnings and errors go to stderr, as in kho-node. The benchmark ends if startup fails,
- * the ring fails or the store becomes read-only, because results from a broken node are
+ * the engine fails or the store becomes read-only, because results from a broken node are
  * meaningless. */
 #include "bench/rig/shard_rig.h"
 
@@ -15,7 +15,7 @@
 #include "node/io/logger.h"
 
 enum { TASKS = 4096, BUSY_POLL_NS = 50000 /* the default of kho-node's --busy-poll-us */ };
-static_assert((int)URING_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
+static_assert((int)IO_ENGINE_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
               "one buffer holds both kinds of error");
 
 static const struct kho_id CLUSTER = {{'b', 'e', 'n', 'c', 'h'}};
@@ -43,7 +43,7 @@ void shard_rig_step_begin(struct shard_rig *node)
 {
     struct queue ended, *link;
     node->now = time_read();
-    uring_reap(node->uring);
+    io_engine_reap(node->engine);
     disk_take_completed(&node->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
@@ -131,7 +131,7 @@ int shard_rig_step_end(struct shard_rig *node, bool wait)
         store_step_end(node->store, node->now);
     outputs_perform(node);
     bool idle = node->in_flight > 0 && queue_empty(&node->done) && queue_empty(&node->sockets);
-    int code = uring_wait(node->uring, wait && idle ? wait_ns(node) : 0);
+    int code = io_engine_wait(node->engine, wait && idle ? wait_ns(node) : 0);
     return code != 0 ? report_error("cannot wait for io_uring completions", strerror(-code))
                      : node_check_failure(node);
 }
@@ -255,11 +255,12 @@ static int start_await(struct shard_rig *node, const char *path, double *ret_sec
     return shard_rig_wait_idle(node);
 }
 
-/* Opens the data directory, the ring and the disk driver. */
+/* Opens the data directory, the engine and the disk driver. */
 static int driver_open(struct shard_rig *node, const char *path)
 {
     char error[DATADIR_ERROR_MAX];
-    bool refused;
+    const struct io_engine_options io = {
+        .kind = IO_ENGINE_URING, .tasks_max = TASKS, .busy_poll_ns = BUSY_POLL_NS};
     *node = (struct shard_rig){.dir = {.fd = -1, .lock_fd = -1}};
     queue_init(&node->done);
     queue_init(&node->sockets);
@@ -267,13 +268,11 @@ static int driver_open(struct shard_rig *node, const char *path)
         fprintf(stderr, "kho-bench: %s\n", error);
         return -1;
     }
-    node->uring = uring_create(TASKS, error, &refused);
-    if (node->uring == NULL) {
+    if (io_engine_create(&io, &node->engine, error) != 0) {
         datadir_close(&node->dir);
-        return report_error("cannot set up io_uring", error);
+        return report_error("this benchmark needs io_uring", error);
     }
-    uring_set_busy_poll(node->uring, BUSY_POLL_NS);
-    node->disk = disk_create(node->uring, &node->dir.shards[0], &node->done);
+    node->disk = disk_create(node->engine, &node->dir.shards[0], &node->done);
     if (node->disk == NULL) {
         shard_rig_crash(node);
         return report_error("cannot create the disk driver", strerror(ENOMEM));
@@ -284,14 +283,14 @@ static int driver_open(struct shard_rig *node, const char *path)
 /* The kind of core to open. */
 enum core { CORE_STORE, CORE_STORE_NO_COMPACTION, CORE_STORE_UNTHROTTLED, CORE_SHARD };
 
-/* Registers the I/O buffers with the ring. Like a real node, it continues with plain buffers if
+/* Registers the I/O buffers with the engine. Like a real node, it continues with plain buffers if
  * that fails. */
 static void areas_register(struct shard_rig *node)
 {
     struct io_area areas[IO_AREAS_MAX];
     uint32_t count =
         node->shard != NULL ? shard_areas(node->shard, areas) : store_areas(node->store, areas);
-    uring_register(node->uring, areas, count);
+    io_engine_register(node->engine, areas, count);
 }
 
 static int core_open(struct shard_rig *node, const char *path, uint64_t memory, enum core core,
@@ -352,12 +351,12 @@ void shard_rig_crash(struct shard_rig *node)
     for (;;) {
         while (queue_pop(&node->done) != NULL)
             node->in_flight--;
-        if (node->in_flight == 0 || uring_wait(node->uring, UINT64_MAX) != 0)
+        if (node->in_flight == 0 || io_engine_wait(node->engine, UINT64_MAX) != 0)
             break;
         disk_tick(node->disk, time_read());
-        uring_reap(node->uring);
+        io_engine_reap(node->engine);
     }
-    uring_destroy(node->uring);
+    io_engine_destroy(node->engine);
     disk_destroy(node->disk);
     store_destroy(node->store);
     shard_destroy(node->shard);

@@ -10,7 +10,7 @@
 #include "bench/rig/record_set.h"
 #include "node/io/datadir.h"
 #include "node/io/disk.h"
-#include "node/io/uring.h"
+#include "node/io/engine/io_engine.h"
 #include "node/shard.h"
 #include "node/store/store.h"
 
@@ -19,7 +19,7 @@ enum { NODE_PARTITIONS = KHO_PARTITIONS_DEFAULT };
 
 struct shard_rig {
     struct datadir dir;
-    struct uring *uring;
+    struct io_engine *engine;
     struct disk *disk;
     struct queue done;  /* completed ops not yet delivered to the core */
     uint64_t in_flight; /* ops taken from the core and not yet returned */

@@ -578,8 +578,9 @@ enum wire_marker_kind {
     X(old_key_files, "files that still need a master key other than the current one")              \
     X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
     X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")                   \
-    X(cpu_us, "CPU time of the node's process since start, including io_uring's workers")          \
+    X(cpu_us, "CPU time of the node's process since start, including its I/O workers")             \
     X(resident_bytes, "resident memory of the node's process")                                     \
+    X(uring_refused, "1 if the kernel refuses io_uring, so that the node uses the posix engine")   \
     X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")
 
 enum wire_stat {

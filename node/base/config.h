@@ -54,7 +54,7 @@ struct shard_options {
     /* Asks the kernel for huge pages, for memory that is aligned to them and not yet written. The
      * driver supplies it, because the core makes no system calls. NULL is allowed. */
     void (*advise_huge_pages)(void *memory, size_t bytes);
-    /* Sets the statistics `cpu_us` and `resident_bytes` among the STAT_COUNT of `stats`. The driver
+    /* Sets the statistics that describe the process among the STAT_COUNT of `stats`. The driver
      * supplies it for the same reason. NULL is allowed. */
     void (*process_stats)(uint64_t *stats);
     /* The node's credentials, or NULL if it has no certificate. They are borrowed until

@@ -53,7 +53,8 @@ struct check {
     bool absent;   /* new_fd is the parent */
     struct keyring keyring;
     struct shard_options shard;
-    struct uring *uring; /* NULL if io_uring is not usable */
+    struct io_engine *engine; /* NULL if it cannot be created */
+    bool write_hangs;         /* the engine has a write in flight that has timed out */
 };
 
 /* --- Output ----------------------------------------------------------------------------------- */
@@ -91,8 +92,11 @@ report(struct check *check, const char *name, enum result result, const char *fo
                                         "message", logger_json_string(message)));
         return;
     }
-    snprintf(label, sizeof label, "%s", strcmp(name, "direct_io") == 0 ? "direct I/O" : name);
-    if (strcmp(name, "io_uring") != 0 && strchr(label, '_') != NULL)
+    snprintf(label, sizeof label, "%s",
+             strcmp(name, "direct_io") == 0   ? "direct I/O"
+             : strcmp(name, "io_engine") == 0 ? "I/O engine"
+                                              : name);
+    if (strchr(label, '_') != NULL)
         *strchr(label, '_') = ' ';
     printf("%-9s%-15s", results[result], label);
     message_print(message);
@@ -249,15 +253,16 @@ static void kernel_check(struct check *check)
                system.release);
 }
 
-static void uring_check(struct check *check)
+static void engine_check(struct check *check)
 {
-    char error[URING_ERROR_MAX];
-    bool refused;
-    check->uring = uring_create(loop_tasks_max(&check->shard), error, &refused);
-    if (check->uring == NULL)
-        report(check, "io_uring", RESULT_FAILURE, "%s", error);
+    char error[IO_ENGINE_ERROR_MAX];
+    struct io_engine_options options = options_engine(check->options, &check->shard);
+    if (io_engine_create(&options, &check->engine, error) != 0)
+        report(check, "io_engine", RESULT_FAILURE, "%s", error);
+    else if (io_engine_fallback(check->engine) != NULL)
+        report(check, "io_engine", RESULT_WARNING, "%s", io_engine_fallback(check->engine));
     else
-        report(check, "io_uring", RESULT_OK, "%s", uring_mode(check->uring));
+        report(check, "io_engine", RESULT_OK, "%s", io_engine_description(check->engine));
 }
 
 static void memory_check(struct check *check)
@@ -299,7 +304,9 @@ static void locked_memory_check(struct check *check)
     shard_destroy(shard);
     getrlimit(RLIMIT_MEMLOCK, &limit);
     units_format_size(needed, needed_text);
-    if (limit.rlim_cur >= needed || may_lock_any_amount())
+    if (check->engine != NULL && io_engine_kind(check->engine) == IO_ENGINE_POSIX)
+        report(check, "locked_memory", RESULT_OK, "the posix I/O engine locks no memory");
+    else if (limit.rlim_cur >= needed || may_lock_any_amount())
         report(check, "locked_memory", RESULT_OK, "the I/O buffers of %s can be locked",
                needed_text);
     else
@@ -491,7 +498,7 @@ static void space_check(struct check *check, const char *path, int fd, uint32_t 
 
 static void latency_check(struct check *check, struct sync_probe *probe)
 {
-    int code = sync_probe_measure(probe, check->uring);
+    int code = sync_probe_measure(probe, check->engine);
     bool slow = probe->median_ns > SYNC_SLOW_MS * 1000000ull;
     if (code == 0) {
         report(check, "sync_latency", slow ? RESULT_WARNING : RESULT_OK,
@@ -505,10 +512,7 @@ static void latency_check(struct check *check, struct sync_probe *probe)
            code == -ENOSPC || code == -EDQUOT
                ? datadir_create_remedy(-code)
                : "; check the device, the file system and the kernel log");
-    if (code == -ETIMEDOUT) {
-        uring_destroy(check->uring);
-        check->uring = NULL;
-    }
+    check->write_hangs = code == -ETIMEDOUT;
 }
 
 /* Checks the volume of the directory `fd`, which holds `shard` or will hold all shards. */
@@ -538,7 +542,7 @@ static void volume_check(struct check *check, const char *path, int fd, uint32_t
     else
         report(check, "direct_io", RESULT_WARNING,
                "not supported, so writes use the page cache, which is slower; use ext4 or XFS");
-    if (check->uring != NULL)
+    if (check->engine != NULL && !check->write_hangs)
         latency_check(check, &probe);
     close(probe.fd);
 }
@@ -576,7 +580,7 @@ bool check_run(const struct options *options, const char *file_error)
         options_shard(options, shard_count(&check), &check.shard, files_warning);
         address_check(&check);
         kernel_check(&check);
-        uring_check(&check);
+        engine_check(&check);
         directory_check(&check, status, error);
         ownership_check(&check);
         if ((options->certs[0] != '\0' || options_encrypted(options)) && check.initialised &&
@@ -594,7 +598,8 @@ bool check_run(const struct options *options, const char *file_error)
     }
     summary_print(&check);
     OPENSSL_cleanse(&check.keyring, sizeof check.keyring);
-    uring_destroy(check.uring);
+    if (!check.write_hangs)
+        io_engine_destroy(check.engine);
     if (check.initialised)
         datadir_close(&check.datadir);
     if (check.new_fd >= 0)

@@ -58,7 +58,7 @@ static const char help_setup[] =
     "\n"
     "CHECK\n"
     "  Check that this machine can run a node in DIR: the configuration, the\n"
-    "  certificate, the master keys, the listen address, the kernel and io_uring,\n"
+    "  certificate, the master keys, the listen address, the kernel, the I/O engine,\n"
     "  the directory and its owner, the node key, the file system, free space,\n"
     "  direct I/O, the latency of a synced write, memory, the limits on locked\n"
     "  memory and open files, and the clock. Each line says ok, warning or failure,\n"
@@ -158,9 +158,12 @@ static const char help_tuning[] =
     "                       the log. It lets recovery tell corruption of the last\n"
     "                       write from a torn write. 1 to 60000. Default: 50.\n"
     "  --commits N          Concurrent log writes per shard, 1 to 16. Default: 4.\n"
+    "  --io-engine ENGINE   uring, posix or auto. posix needs no io_uring, and is\n"
+    "                       equally durable but slower. auto uses it, with a warning,\n"
+    "                       only if the kernel refuses io_uring. Default: auto.\n"
     "  --busy-poll-us N     Poll for up to N microseconds before sleeping, 0 to\n"
     "                       1000. This lowers the latency of single requests and\n"
-    "                       uses more CPU. Default: 50.\n"
+    "                       uses more CPU. Only uring polls. Default: 50.\n"
     "  --log-level LEVEL    info, warning or error. Default: info.\n"
     "  --log-format FORMAT  text, or json for one object per line, with \"time\",\n"
     "                       \"level\" and \"message\". Default: text.\n"
@@ -177,6 +180,7 @@ static const char help_end[] =
     "  \"serving on HOST:PORT\" it accepts clients, and its systemd unit is ready.\n"
     "\n"
     "ENVIRONMENT\n"
+    "  KHO_IO_ENGINE   The default of --io-engine.\n"
     "  NOTIFY_SOCKET   Set by systemd. The node reports its readiness there.\n"
     "  WATCHDOG_USEC   Set by systemd. The node notifies the watchdog unless its\n"
     "                  main thread hangs or a shard spins. It goes on doing so if\n"
@@ -192,7 +196,7 @@ static const char help_end[] =
     "  1  Failure. The last log line gives the cause.\n"
     "  2  Invalid command, option, configuration file or certificate directory, or\n"
     "     a master key is missing.\n"
-    "  3  io_uring is required but not available. The log gives the remedy.\n"
+    "  3  The kernel refuses --io-engine uring. The log gives the remedy.\n"
     "  4  The data directory is missing or unusable. The log gives the remedy.\n";
 
 static int usage_refuse(const char *error)
@@ -271,7 +275,6 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
     char incarnation[33], memory[UNITS_TEXT_SIZE], serving[OPTIONS_PATH_MAX + 128];
     char warning[CAPACITY_TEXT_MAX];
     struct threads_options shards = {.datadir = datadir,
-                                     .busy_poll_ns = options->busy_poll_us * 1000,
                                      .listen_fd = listen_fd,
                                      .address = address,
                                      .description = serving,
@@ -286,6 +289,7 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
     options_shard(options, settings->shards, shard, warning);
     if (warning[0] != '\0')
         logger_write(EVENT_WARNING, "%s", warning);
+    shards.engine = options_engine(options, shard);
     shard->incarnation = datadir->identity.incarnation;
     shard->segment_bytes = datadir->identity.segment_bytes;
     if (getrandom(shard->boot.bytes, sizeof shard->boot.bytes, 0) !=

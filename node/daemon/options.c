@@ -21,6 +21,7 @@
 #include "node/daemon/capacity.h"
 #include "node/io/datadir.h"
 #include "node/io/logger.h"
+#include "node/io/loop.h"
 #include "node/io/sockets.h"
 #include "node/shard.h"
 
@@ -32,15 +33,25 @@ enum kind {
     KIND_DURATION,
     KIND_SWITCH,
     KIND_LEVEL,
-    KIND_FORMAT
+    KIND_FORMAT,
+    KIND_ENGINE
 };
 
 /* Where an option may be given, and whether a reload can change it. */
 enum scope { COMMAND_LINE, FILE_AT_START, FILE_RELOADED };
 
-static const char *const level_names[] = {
-    [EVENT_INFO] = "info", [EVENT_WARNING] = "warning", [EVENT_ERROR] = "error"};
-static const char *const format_names[] = {[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json"};
+/* The values of each kind that is a choice, and their list for an error message. */
+static const struct {
+    const char *names[4];
+    const char *list;
+} choices[] = {
+    [KIND_LEVEL] = {{[EVENT_INFO] = "info", [EVENT_WARNING] = "warning", [EVENT_ERROR] = "error"},
+                    "info, warning or error"},
+    [KIND_FORMAT] = {{[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json"}, "text or json"},
+    [KIND_ENGINE] =
+        {{[IO_ENGINE_AUTO] = "auto", [IO_ENGINE_URING] = "uring", [IO_ENGINE_POSIX] = "posix"},
+         "auto, uring or posix"},
+};
 
 struct spec {
     const char *name;
@@ -54,7 +65,7 @@ struct spec {
 #define MIB    ((uint64_t)1 << 20)
 #define GIB    ((uint64_t)1 << 30)
 #define DAY_MS ((uint64_t)24 * 3600 * 1000)
-/* The memory that the driver needs per shard, for its receive buffer and its io_uring. */
+/* The memory that the driver needs per shard, for its receive buffer and its I/O engine. */
 #define DRIVER_BYTES ((uint64_t)2 << 20)
 /* The least memory with which the core of a shard works. */
 #define CORE_BYTES_MIN (64 * MIB)
@@ -82,6 +93,7 @@ static const struct spec run_specs[] = {
     {"erasure-period", KIND_DURATION, FILE_RELOADED, FIELD(erasure_period_ms), 0, 2 * DAY_MS},
     {"empty-commit-ms", KIND_NUMBER, FILE_AT_START, FIELD(empty_commit_ms), 1, 60000},
     {"commits", KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
+    {"io-engine", KIND_ENGINE, FILE_AT_START, FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX},
     {"busy-poll-us", KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
     {"log-level", KIND_LEVEL, FILE_RELOADED, FIELD(log_level), EVENT_INFO, EVENT_ERROR},
     {"log-format", KIND_FORMAT, FILE_RELOADED, FIELD(log_format), LOGGER_TEXT, LOGGER_JSON},
@@ -178,7 +190,7 @@ static bool switch_set(struct reader *reader, const struct spec *spec, const cha
 
 static const char *choice_name(const struct spec *spec, uint64_t choice)
 {
-    return spec->kind == KIND_LEVEL ? level_names[choice] : format_names[choice];
+    return choices[spec->kind].names[choice];
 }
 
 static bool choice_set(struct reader *reader, const struct spec *spec, const char *value,
@@ -190,8 +202,7 @@ static bool choice_set(struct reader *reader, const struct spec *spec, const cha
             return true;
         }
     }
-    refuse(reader, spec, value,
-           spec->kind == KIND_LEVEL ? "info, warning or error" : "text or json");
+    refuse(reader, spec, value, choices[spec->kind].list);
     return false;
 }
 
@@ -237,6 +248,7 @@ static bool option_set(struct reader *reader, const struct spec *spec, const cha
         return switch_set(reader, spec, value, to);
     case KIND_LEVEL:
     case KIND_FORMAT:
+    case KIND_ENGINE:
         return choice_set(reader, spec, value, to);
     }
     return false;
@@ -451,6 +463,14 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->erasure_period_ms = tuning.erasure_period_ms;
 }
 
+struct io_engine_options options_engine(const struct options *options,
+                                        const struct shard_options *shard)
+{
+    return (struct io_engine_options){.kind = (enum io_engine_kind)options->io_engine,
+                                      .tasks_max = loop_tasks_max(shard),
+                                      .busy_poll_ns = options->busy_poll_us * 1000};
+}
+
 /* The default number of clients always passes, so that --certs alone never stops a node. */
 static int tls_memory_check(const struct options *options, uint32_t shards, char *error)
 {
@@ -517,6 +537,17 @@ static void run_defaults(struct options *options)
                                 .log_level = EVENT_INFO};
 }
 
+/* Takes the default of --io-engine from the environment, which also reaches the nodes that
+ * `kho local up` and kho-bench start. */
+static bool environment_read(struct options *options, char *error)
+{
+    static const struct spec spec = {"KHO_IO_ENGINE",  KIND_ENGINE,    FILE_AT_START,
+                                     FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX};
+    struct reader reader = {.options = options, .in_file = true, .error = error};
+    const char *value = getenv(spec.name);
+    return value == NULL || value[0] == '\0' || option_set(&reader, &spec, value);
+}
+
 int options_read_run(int argc, char **argv, struct options *ret_options, char *error)
 {
     struct options options;
@@ -526,7 +557,7 @@ int options_read_run(int argc, char **argv, struct options *ret_options, char *e
                             .error = error};
     run_defaults(&options);
     error[0] = '\0';
-    if (!flags_read(&reader, argc, argv))
+    if (!environment_read(&options, error) || !flags_read(&reader, argc, argv))
         return -1;
     if (!options.help) {
         if (options.config[0] != '\0' && !file_read(&reader))
@@ -546,7 +577,7 @@ int options_read_check(int argc, char **argv, struct options *ret_options, char 
         .specs = run_specs, .count = KHO_COUNT_OF(run_specs), .options = &options, .error = error};
     run_defaults(&options);
     error[0] = '\0';
-    if (!flags_read(&reader, argc, argv))
+    if (!environment_read(&options, error) || !flags_read(&reader, argc, argv))
         return -1;
     if (!options.help && (options.config[0] == '\0' || file_read(&reader)) &&
         !data_given(&options, "check", error))
@@ -565,7 +596,7 @@ static const char *value_text(const struct spec *spec, const void *field, char *
     uint64_t value = *(const uint64_t *)field;
     if (spec->kind == KIND_SWITCH)
         return value != 0 ? "yes" : "no";
-    if (spec->kind == KIND_LEVEL || spec->kind == KIND_FORMAT)
+    if (choices[spec->kind].list != NULL)
         return choice_name(spec, value);
     if (spec->kind == KIND_DURATION)
         return units_format_duration((double)value / 1000, buffer);

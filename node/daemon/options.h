@@ -9,6 +9,7 @@
 #include <kho/kho.h>
 
 #include "node/base/config.h"
+#include "node/io/engine/io_engine.h"
 
 enum { OPTIONS_PATH_MAX = 4096, OPTIONS_NAME_MAX = 256, OPTIONS_ERROR_MAX = 1024 };
 
@@ -31,6 +32,7 @@ struct options {
     uint64_t erasure_period_ms;
     uint64_t empty_commit_ms;
     uint64_t commits;
+    uint64_t io_engine; /* enum io_engine_kind */
     uint64_t busy_poll_us;
     uint64_t log_level;  /* enum event_level */
     uint64_t log_format; /* enum logger_format */
@@ -77,5 +79,8 @@ struct shard_tuning options_tuning(const struct options *options, uint32_t shard
  * which has CAPACITY_TEXT_MAX bytes. Otherwise that is empty. */
 void options_shard(const struct options *options, uint32_t shards, struct shard_options *ret_shard,
                    char *ret_warning);
+/* Returns the options of the I/O engine for a shard that options_shard() has described. */
+struct io_engine_options options_engine(const struct options *options,
+                                        const struct shard_options *shard);
 
 #endif

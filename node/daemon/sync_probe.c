@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -54,18 +55,24 @@ static void write_ended(struct task *task, int result)
     write->result = result;
 }
 
-static int write_durably(struct uring *uring, int fd, const uint8_t *bytes, uint32_t len,
+static int write_durably(struct io_engine *engine, int fd, const uint8_t *bytes, uint32_t len,
                          uint64_t offset)
 {
     uint64_t deadline_ns = mono_ns() + KHO_STALL_MS * 1000000ull;
     current = (struct write){.task = {.ended = write_ended}};
-    uring_write(uring, &current.task, fd, bytes, len, offset, true);
+    struct io_request request = {.kind = IO_WRITE,
+                                 .fd = fd,
+                                 .from = bytes,
+                                 .len = len,
+                                 .offset = offset,
+                                 .flags = RWF_DSYNC};
+    io_engine_start(engine, &current.task, request);
     while (!current.ended) {
         uint64_t now_ns = mono_ns();
-        int code = now_ns < deadline_ns ? uring_wait(uring, deadline_ns - now_ns) : -ETIMEDOUT;
+        int code = now_ns < deadline_ns ? io_engine_wait(engine, deadline_ns - now_ns) : -ETIMEDOUT;
         if (code != 0)
             return code;
-        uring_reap(uring);
+        io_engine_reap(engine);
     }
     return current.result < 0 ? current.result : current.result < (int)len ? -ENOSPC : 0;
 }
@@ -76,17 +83,17 @@ static int duration_order(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-int sync_probe_measure(struct sync_probe *probe, struct uring *uring)
+int sync_probe_measure(struct sync_probe *probe, struct io_engine *engine)
 {
     uint32_t len = (uint32_t)kho_max(WRITE_BYTES, probe->alignment), count = 0;
     uint8_t *bytes = memory + (len - (uintptr_t)memory % len) % len;
     uint64_t durations[WRITES_MAX];
     memset(bytes, 0xA5, FILE_BYTES); /* some devices skip writes of zeros */
-    int code = write_durably(uring, probe->fd, bytes, FILE_BYTES, 0);
+    int code = write_durably(engine, probe->fd, bytes, FILE_BYTES, 0);
     uint64_t end_ns = mono_ns() + DURATION_MS * 1000000ull;
     while (code == 0 && count < WRITES_MAX && (count == 0 || mono_ns() < end_ns)) {
         uint64_t begun_ns = mono_ns();
-        code = write_durably(uring, probe->fd, bytes, len, (uint64_t)count * len % FILE_BYTES);
+        code = write_durably(engine, probe->fd, bytes, len, (uint64_t)count * len % FILE_BYTES);
         durations[count++] = mono_ns() - begun_ns;
     }
     if (code != 0)

@@ -2,7 +2,7 @@
 #ifndef KHO_NODE_DAEMON_SYNC_PROBE_H
 #define KHO_NODE_DAEMON_SYNC_PROBE_H
 
-#include "node/io/uring.h"
+#include "node/io/engine/io_engine.h"
 
 struct sync_probe {
     int fd;      /* a temporary file without a name; the caller closes it */
@@ -16,7 +16,8 @@ struct sync_probe {
 /* Creates the file on the volume of the directory `dir_fd`. Returns 0 or -errno. */
 int sync_probe_open(int dir_fd, struct sync_probe *ret_probe);
 /* Times up to 200 synced writes, for about a second at most. Returns 0 or -errno. -ETIMEDOUT means
- * that a write is still in flight after KHO_STALL_MS; the ring may then only be destroyed. */
-int sync_probe_measure(struct sync_probe *probe, struct uring *uring);
+ * that a write is still in flight after KHO_STALL_MS; the engine can then be neither used nor
+ * destroyed. */
+int sync_probe_measure(struct sync_probe *probe, struct io_engine *engine);
 
 #endif

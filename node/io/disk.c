@@ -1,7 +1,7 @@
-/* disk.c: executes the core's file ops with io_uring.
+/* disk.c: executes the core's file ops with the I/O engine.
  *
- * Each op gets a job, a pooled struct that contains the ring's task. Most jobs need one request. A
- * short read or write continues where it stopped, rounded down to the direct I/O alignment.
+ * Each op gets a job, a pooled struct that contains the engine's task. Most jobs need one request.
+ * A short read or write continues where it stopped, rounded down to the direct I/O alignment.
  * Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE waits for all other ops
  * of its file. OP_SPACE calls fstatvfs() directly, because that does not wait for the disk.
  *
@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/statvfs.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 enum { RETRIES_MAX = 10, FILES_MAX = 1 << 20 };
@@ -24,7 +25,7 @@ struct job {
     struct op *op;
     struct queue link; /* in disk->waiting or disk->pool */
     uint64_t retry_ns; /* the time of the next attempt, while waiting */
-    /* READ, WRITE: where the ring request in flight starts, relative to op->data. */
+    /* READ, WRITE: where the request in flight starts, relative to op->data. */
     uint32_t request_offset;
     uint32_t transferred; /* READ, WRITE: the bytes transferred so far */
     uint32_t tries;
@@ -40,7 +41,7 @@ struct file {
 };
 
 struct disk {
-    struct uring *uring;
+    struct io_engine *engine;
     const struct shard_dir *dir;
     struct queue *done;
     struct file *files;
@@ -52,12 +53,12 @@ struct disk {
 
 static void job_ended(struct task *task, int result);
 
-struct disk *disk_create(struct uring *uring, const struct shard_dir *dir, struct queue *done)
+struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, struct queue *done)
 {
     struct disk *disk = calloc(1, sizeof *disk);
     if (disk == NULL)
         return NULL;
-    disk->uring = uring;
+    disk->engine = engine;
     disk->dir = dir;
     disk->done = done;
     queue_init(&disk->pool);
@@ -172,49 +173,61 @@ static int open_flags(const struct job *job)
     return flags;
 }
 
-/* Queues the job's next request on the ring. */
-static void job_submit(struct job *job)
+/* Returns the request for the part of an OP_READ or OP_WRITE that remains. */
+static struct io_request transfer_request(const struct job *job, int fd)
 {
-    struct uring *uring = job->disk->uring;
+    const struct op *op = job->op;
+    struct io_request request = {
+        .fd = fd, .len = op->len - job->request_offset, .offset = op->offset + job->request_offset};
+    if (op->kind == OP_READ) {
+        request.kind = IO_READ;
+        request.to = op->data + job->request_offset;
+    } else {
+        request.kind = IO_WRITE;
+        request.from = op->data + job->request_offset;
+        request.flags = (op->flags & OP_WRITE_DURABLE) != 0 ? RWF_DSYNC : 0;
+    }
+    return request;
+}
+
+static struct io_request job_next_request(const struct job *job)
+{
+    const struct op *op = job->op;
     int dir_fd = job->disk->dir->fd;
-    struct op *op = job->op;
     int fd = op_has_file(op) ? file_of(job->disk, op->file)->fd : -1;
     switch (op->kind) {
     case OP_OPEN:
         if ((op->flags & OP_OPEN_CREATE) != 0 && !job->old_file_removed)
-            uring_unlink(uring, &job->task, dir_fd, job->name);
-        else
-            uring_open(uring, &job->task, dir_fd, job->name, open_flags(job));
-        break;
-    case OP_ALLOCATE:
-        uring_allocate(uring, &job->task, fd, op->len, (op->flags & OP_ALLOCATE_ZEROS) != 0);
-        break;
+            return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = job->name};
+        return (struct io_request){
+            .kind = IO_OPEN, .fd = dir_fd, .name = job->name, .flags = open_flags(job)};
+    case OP_ALLOCATE: {
+        int mode = (op->flags & OP_ALLOCATE_ZEROS) != 0 ? FALLOC_FL_ZERO_RANGE : 0;
+        return (struct io_request){.kind = IO_ALLOCATE, .fd = fd, .len = op->len, .flags = mode};
+    }
     case OP_READ:
-        uring_read(uring, &job->task, fd, op->data + job->request_offset,
-                   op->len - job->request_offset, op->offset + job->request_offset);
-        break;
     case OP_WRITE:
-        uring_write(uring, &job->task, fd, op->data + job->request_offset,
-                    op->len - job->request_offset, op->offset + job->request_offset,
-                    (op->flags & OP_WRITE_DURABLE) != 0);
-        break;
+        return transfer_request(job, fd);
     case OP_SYNC:
-        uring_sync(uring, &job->task, fd);
-        break;
+        return (struct io_request){.kind = IO_SYNC, .fd = fd};
     case OP_SYNC_DIR:
-        uring_sync(uring, &job->task, dir_fd);
-        break;
+        return (struct io_request){.kind = IO_SYNC, .fd = dir_fd};
     case OP_RENAME:
-        uring_rename(uring, &job->task, dir_fd, job->name, job->target);
-        break;
+        return (struct io_request){
+            .kind = IO_RENAME, .fd = dir_fd, .name = job->name, .target = job->target};
     default:
         KHO_ASSERT(op->kind == OP_UNLINK);
-        uring_unlink(uring, &job->task, dir_fd, job->name);
+        return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = job->name};
     }
 }
 
+static void job_submit(struct job *job)
+{
+    io_engine_start(job->disk->engine, &job->task, job_next_request(job));
+}
+
 /* Schedules a retry if the error is transient, and returns true if it did. A sync is retried only
- * after -ECANCELED. That error means that the kernel had no worker thread and never started the
+ * after -ECANCELED. That error means that io_uring had no worker thread and never started the
  * sync, so no write error can have been lost. */
 static bool job_retry(struct job *job, int result)
 {

@@ -1,10 +1,10 @@
-/* disk.h: executes the core's file ops with io_uring. */
+/* disk.h: executes the core's file ops with the I/O engine. */
 #ifndef KHO_NODE_IO_DISK_H
 #define KHO_NODE_IO_DISK_H
 
 #include "node/base/op.h"
 #include "node/io/datadir.h"
-#include "node/io/uring.h"
+#include "node/io/engine/io_engine.h"
 
 /* The maximum number of completed disk reads that the driver returns to the core per step. The core
  * decompresses each block as soon as it receives it, but its next reads are submitted only at the
@@ -15,10 +15,10 @@ enum { DISK_READS_PER_STEP = 12 };
 
 struct disk;
 
-/* Returns NULL if there is no memory. The ring and the directory are borrowed until disk_destroy().
- * Completed ops are appended to `done` by op.link, with their results set. */
-struct disk *disk_create(struct uring *uring, const struct shard_dir *dir, struct queue *done);
-/* NULL is allowed. Destroy the ring first, or the kernel could still access buffers in flight. */
+/* Returns NULL if there is no memory. The engine and the directory are borrowed until
+ * disk_destroy(). Completed ops are appended to `done` by op.link, with their results set. */
+struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, struct queue *done);
+/* NULL is allowed. Destroy the engine first, or the kernel could still access buffers in flight. */
 void disk_destroy(struct disk *disk);
 /* Starts a file op (OP_OPEN to OP_SPACE). */
 void disk_start(struct disk *disk, struct op *op, struct kho_now now);

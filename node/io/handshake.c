@@ -47,7 +47,7 @@ struct handshake {
 };
 
 struct acceptor {
-    struct uring *uring;
+    struct io_engine *engine;
     struct sockets *sockets;
     struct mailboxes *mailboxes;
     uint32_t shard;
@@ -68,14 +68,14 @@ static void hello_ended(struct task *task, int result);
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
-struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
+struct acceptor *handshake_create(struct io_engine *engine, struct sockets *sockets,
                                   struct mailboxes *mailboxes, uint32_t shard,
                                   const struct acceptor_options *options)
 {
     struct acceptor *acceptor = calloc(1, sizeof *acceptor);
     if (acceptor == NULL)
         return NULL;
-    acceptor->uring = uring;
+    acceptor->engine = engine;
     acceptor->sockets = sockets;
     acceptor->mailboxes = mailboxes;
     acceptor->shard = shard;
@@ -146,9 +146,11 @@ static struct handshake *hello_oldest(const struct acceptor *acceptor)
 
 static void hello_receive(struct handshake *handshake)
 {
-    uring_receive(handshake->acceptor->uring, &handshake->task, handshake->fd,
-                  handshake->hello + handshake->received_len,
-                  (uint32_t)(sizeof handshake->hello - handshake->received_len));
+    struct io_request request = {.kind = IO_RECEIVE,
+                                 .fd = handshake->fd,
+                                 .to = handshake->hello + handshake->received_len,
+                                 .len = KHO_HELLO_CLIENT_SIZE - handshake->received_len};
+    io_engine_start(handshake->acceptor->engine, &handshake->task, request);
 }
 
 /* Disables Nagle's algorithm, and enables keepalive so that a vanished client frees its connection
@@ -276,7 +278,8 @@ static void accept_arm(struct acceptor *acceptor)
     KHO_ASSERT(!acceptor->accepting);
     acceptor->accept_retry_ns = UINT64_MAX;
     acceptor->accepting = true;
-    uring_accept(acceptor->uring, &acceptor->accept, acceptor->options.listen_fd);
+    io_engine_start(acceptor->engine, &acceptor->accept,
+                    (struct io_request){.kind = IO_ACCEPT, .fd = acceptor->options.listen_fd});
 }
 
 void handshake_accept(struct acceptor *acceptor)
@@ -294,7 +297,7 @@ static void accept_queued(struct acceptor *acceptor)
     for (int i = 1; i < ACCEPTS_PER_STEP && poll(&listener, 1, 0) == 1; i++) {
         int fd = accept4(acceptor->options.listen_fd, NULL, NULL, SOCK_CLOEXEC);
         if (fd < 0)
-            return; /* the next accept on the ring reports the error if it persists */
+            return; /* the next IO_ACCEPT reports the error if it persists */
         hello_begin(acceptor, fd);
     }
 }

@@ -17,10 +17,10 @@ struct acceptor_options {
 };
 
 /* Returns NULL if there is no memory. All arguments are borrowed until handshake_destroy(). */
-struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
+struct acceptor *handshake_create(struct io_engine *engine, struct sockets *sockets,
                                   struct mailboxes *mailboxes, uint32_t shard,
                                   const struct acceptor_options *options);
-/* NULL is allowed. Destroy the ring first. */
+/* NULL is allowed. Destroy the engine first. */
 void handshake_destroy(struct acceptor *acceptor);
 /* Starts accepting. listen_start() must have been called on the socket. */
 void handshake_accept(struct acceptor *acceptor);

@@ -1,13 +1,13 @@
 /* loop.c: the event loop of one shard.
  *
- * Each step reads the time once and collects the completions from the ring (the shard's io_uring).
+ * Each step reads the time once and collects the completions from the shard's I/O engine.
  * Received bytes and new connections go directly to the shard, and completed ops are queued and
  * then returned to it. The step calls shard_tick() if it is due, calls shard_step_end(), starts the
- * new ops and logs the events. One system call then submits all requests and waits for the next
+ * new ops and logs the events. The engine then starts all requests and waits for the next
  * completion. The loop exits when the shard has stopped and every socket is closed.
  *
  * Other threads send sockets, credentials, master keys and the accept, tune and stop commands
- * through the shard's mailbox, whose eventfd the ring polls. The shard publishes each new cluster
+ * through the shard's mailbox, whose eventfd the engine polls. The shard publishes each new cluster
  * map there, and adopts newer maps from other shards; if it cannot store one now, it retries later.
  * A stop command during recovery ends the loop immediately, because nothing has been acknowledged
  * yet. */
@@ -24,12 +24,12 @@
 #include <security/openssl_cipher.h>
 
 #include "node/io/disk.h"
+#include "node/io/engine/io_engine.h"
 #include "node/io/logger.h"
-#include "node/io/uring.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
 
-/* NON_CONNECTION_TASKS is the io_uring capacity for file ops, handshakes and everything else that
+/* NON_CONNECTION_TASKS is the engine's capacity for file ops, handshakes and everything else that
  * is not a connection. */
 enum {
     NON_CONNECTION_TASKS = 4096,
@@ -41,7 +41,7 @@ enum {
 struct driver {
     const struct loop_options *options;
     struct shard *shard;
-    struct uring *uring;
+    struct io_engine *engine;
     struct disk *disk;
     struct sockets *sockets;
     struct acceptor *acceptor;
@@ -62,6 +62,9 @@ struct driver {
     bool stopping;       /* shard_stop() has been called */
 };
 
+/* A shard of this process has fallen back to the posix engine. */
+static atomic_bool uring_refused;
+
 static struct kho_now time_read(void)
 {
     struct timespec mono, wall;
@@ -71,6 +74,15 @@ static struct kho_now time_read(void)
         .mono_ns = (uint64_t)mono.tv_sec * SECOND_NS + (uint64_t)mono.tv_nsec,
         .wall_ms = (uint64_t)wall.tv_sec * 1000 + (uint64_t)wall.tv_nsec / 1000000,
     };
+}
+
+static _Noreturn void engine_failed(int code)
+{
+    logger_write(EVENT_ERROR,
+                 "the I/O engine failed: %s; exiting immediately, and the next start will recover "
+                 "as after a crash",
+                 strerror(-code));
+    _exit(LOOP_FAILED);
 }
 
 /* --- Mailbox ---------------------------------------------------------------------------------- */
@@ -117,18 +129,25 @@ static void mailbox_read(struct driver *driver)
     driver->stop_requested = driver->stop_requested || commands.stop;
 }
 
+static void mailbox_watch(struct driver *driver)
+{
+    int fd = mailbox_eventfd(driver->options->mailboxes, driver->options->shard.shard);
+    io_engine_start(driver->engine, &driver->wakeup,
+                    (struct io_request){.kind = IO_READABLE, .fd = fd});
+}
+
 static void mailbox_readable(struct task *task, int result)
 {
     struct driver *driver = KHO_CONTAINER_OF(task, struct driver, wakeup);
     int wakeup = mailbox_eventfd(driver->options->mailboxes, driver->options->shard.shard);
     uint64_t wakeups;
     if (result < 0 && result != -EINTR && result != -EAGAIN)
-        return; /* the ring is being destroyed */
+        engine_failed(result); /* the shard would never hear from other threads again */
     /* Reset the eventfd before reading the mailbox, so that no later message is missed. */
     ssize_t len = read(wakeup, &wakeups, sizeof wakeups);
     (void)len;
     mailbox_read(driver);
-    uring_readable(driver->uring, &driver->wakeup, wakeup);
+    mailbox_watch(driver);
 }
 
 /* Returns true if another shard has a newer map, and this shard is serving and can therefore adopt
@@ -256,7 +275,7 @@ static void inputs_feed(struct driver *driver)
             shard_report_tls(driver->shard, mailbox_failed_handshakes(mailboxes),
                              mailbox_certificate_rejected(mailboxes));
     }
-    uring_reap(driver->uring);
+    io_engine_reap(driver->engine);
     disk_take_completed(&driver->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
         KHO_ASSERT(driver->ops_in_flight > 0);
@@ -340,14 +359,9 @@ static enum loop_exit loop(struct driver *driver)
         uint64_t wait = wait_ns(driver);
         atomic_store_explicit(due_ns, wait == UINT64_MAX ? wait : driver->now.mono_ns + wait,
                               memory_order_relaxed);
-        int code = uring_wait(driver->uring, wait);
-        if (code != 0) {
-            logger_write(EVENT_ERROR,
-                         "io_uring failed: %s; exiting immediately, and the next start will "
-                         "recover as after a crash",
-                         strerror(-code));
-            _exit(LOOP_FAILED);
-        }
+        int code = io_engine_wait(driver->engine, wait);
+        if (code != 0)
+            engine_failed(code);
     }
 }
 
@@ -364,12 +378,13 @@ static void await_pending_ops(struct driver *driver)
             return;
         /* An op that waits for a retry produces no completion, so the wait needs a timeout. */
         uint64_t retry_ns = disk_deadline(driver->disk), now = time_read().mono_ns;
-        if (uring_wait(driver->uring,
-                       retry_ns == UINT64_MAX ? retry_ns : retry_ns - kho_min(retry_ns, now)) != 0)
+        if (io_engine_wait(driver->engine,
+                           retry_ns == UINT64_MAX ? retry_ns : retry_ns - kho_min(retry_ns, now)) !=
+            0)
             _exit(LOOP_FAILED);
         driver->now = time_read();
         disk_tick(driver->disk, driver->now);
-        uring_reap(driver->uring);
+        io_engine_reap(driver->engine);
     }
 }
 
@@ -381,7 +396,7 @@ static void areas_register(const struct driver *driver)
 {
     struct io_area areas[IO_AREAS_MAX];
     uint32_t count = shard_areas(driver->shard, areas);
-    int code = uring_register(driver->uring, areas, count);
+    int code = io_engine_register(driver->engine, areas, count);
     if (code == 0)
         return;
     uint64_t bytes = 0;
@@ -403,12 +418,13 @@ static void advise_huge_pages(void *memory, size_t bytes)
     (void)madvise(memory, bytes, MADV_HUGEPAGE); /* If this fails, the memory is only slower. */
 }
 
-/* io_uring's workers are threads of the process, so its clock includes them. The second field of
+/* The engine's workers are threads of the process, so its clock includes them. The second field of
  * statm is the number of resident pages. A figure that cannot be read stays 0. */
 static void process_stats(uint64_t *stats)
 {
     struct timespec cpu;
     char text[128] = "";
+    stats[STAT_uring_refused] = atomic_load(&uring_refused);
     if (clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu) == 0)
         stats[STAT_cpu_us] = (uint64_t)cpu.tv_sec * 1000000 + (uint64_t)cpu.tv_nsec / 1000;
     int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
@@ -423,32 +439,33 @@ static void process_stats(uint64_t *stats)
 static enum loop_exit driver_open(struct driver *driver)
 {
     const struct loop_options *options = driver->options;
-    char error[URING_ERROR_MAX];
-    bool refused = false;
-    driver->uring = uring_create(loop_tasks_max(&options->shard), error, &refused);
-    if (driver->uring == NULL) {
+    char error[IO_ENGINE_ERROR_MAX];
+    int code = io_engine_create(&options->engine, &driver->engine, error);
+    if (code != 0) {
         logger_write(EVENT_ERROR, "%s", error);
-        return refused ? LOOP_NO_URING : LOOP_FAILED;
+        return code == -ENOSYS ? LOOP_NO_URING : LOOP_FAILED;
     }
-    uring_set_busy_poll(driver->uring, options->busy_poll_ns);
+    const char *fallback = io_engine_fallback(driver->engine);
+    if (fallback != NULL && !atomic_exchange(&uring_refused, true))
+        logger_write(EVENT_WARNING, "%s", fallback);
     struct shard_options shard = options->shard;
     driver->credentials = mailbox_credentials(options->mailboxes);
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
     shard.advise_huge_pages = advise_huge_pages;
     shard.process_stats = process_stats;
     mailbox_keyring(options->mailboxes, &shard.keyring);
-    int code = shard.keyring.count > 0 ? openssl_cipher_create(&driver->cipher) : 0;
+    code = shard.keyring.count > 0 ? openssl_cipher_create(&driver->cipher) : 0;
     shard.cipher = driver->cipher;
     if (code == 0)
         code = shard_create(&shard, &driver->shard);
     explicit_bzero(&shard.keyring, sizeof shard.keyring);
     if (code == 0) {
-        driver->disk = disk_create(driver->uring, options->dir, &driver->done);
-        driver->sockets = sockets_create(driver->uring, driver->shard,
+        driver->disk = disk_create(driver->engine, options->dir, &driver->done);
+        driver->sockets = sockets_create(driver->engine, driver->shard,
                                          options->shard.connections_max, &driver->done);
     }
     if (driver->sockets != NULL)
-        driver->acceptor = handshake_create(driver->uring, driver->sockets, options->mailboxes,
+        driver->acceptor = handshake_create(driver->engine, driver->sockets, options->mailboxes,
                                             options->shard.shard, &options->acceptor);
     if (driver->disk == NULL || driver->acceptor == NULL) {
         logger_write(EVENT_ERROR, "cannot create shard %u: %s", options->shard.shard,
@@ -468,19 +485,18 @@ enum loop_exit loop_run(const struct loop_options *options)
     enum loop_exit result = driver_open(&driver);
     if (result == LOOP_DONE) {
         if (options->shard.shard == 0)
-            logger_write(EVENT_INFO,
-                         "io_uring: %s; direct I/O %s, with an alignment of %u bytes, on %s",
-                         uring_mode(driver.uring), dir->direct ? "enabled" : "not supported",
-                         dir->alignment, dir->file_system_name);
-        uring_readable(driver.uring, &driver.wakeup,
-                       mailbox_eventfd(options->mailboxes, options->shard.shard));
+            logger_write(
+                EVENT_INFO, "I/O engine: %s; direct I/O %s, with an alignment of %u bytes, on %s",
+                io_engine_description(driver.engine), dir->direct ? "enabled" : "not supported",
+                dir->alignment, dir->file_system_name);
+        mailbox_watch(&driver);
         driver.now = time_read();
         driver.progress_log_ns = driver.now.mono_ns + PROGRESS_LOG_INTERVAL_S * SECOND_NS;
         shard_start(driver.shard, dir->files, dir->file_count, driver.now);
         result = loop(&driver);
         await_pending_ops(&driver);
     }
-    uring_destroy(driver.uring);
+    io_engine_destroy(driver.engine);
     disk_destroy(driver.disk);
     handshake_destroy(driver.acceptor);
     sockets_destroy(driver.sockets);

@@ -10,7 +10,7 @@ struct loop_options {
     struct shard_options shard;
     const struct shard_dir *dir; /* already open; borrowed */
     struct mailboxes *mailboxes; /* borrowed */
-    uint64_t busy_poll_ns;       /* see uring_set_busy_poll() */
+    struct io_engine_options engine;
     struct acceptor_options acceptor;
     /* A watchdog for stalls, which the main thread reads (threads.c). During a step, the loop
      * stores the time at which the step began. While it sleeps, it stores the time at which the
@@ -20,7 +20,7 @@ struct loop_options {
 
 enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING, LOOP_NO_CERTIFICATE };
 
-/* Returns the number of requests in flight for which a shard's ring is created. */
+/* Returns the number of requests in flight for which a shard's engine is created. */
 uint32_t loop_tasks_max(const struct shard_options *shard);
 /* Recovers the shard and serves in the calling thread until the stop command arrives. It reports
  * MAILBOX_SERVING; the caller must report MAILBOX_ENDED. */

@@ -1,10 +1,10 @@
 /* sockets.c: the sockets of a shard's connections, from HELLO to close.
  *
  * A socket that has sent its HELLO gets a connection handle. While the core wants its bytes
- * (OP_RECEIVE), the ring polls it. When it is readable, up to one buffer is received and passed to
- * the shard, and the poll is armed again. All sockets share that buffer, because the shard consumes
- * or copies the bytes before it returns. An idle connection therefore needs no buffer, and the
- * buffer stays in the CPU cache. While receiving is stopped, bytes stay in the socket.
+ * (OP_RECEIVE), the engine polls it. When it is readable, up to one buffer is received and passed
+ * to the shard, and the poll is armed again. All sockets share that buffer, because the shard
+ * consumes or copies the bytes before it returns. An idle connection therefore needs no buffer, and
+ * the buffer stays in the CPU cache. While receiving is stopped, bytes stay in the socket.
  *
  * With TLS, all received bytes are decrypted at once into a second shared buffer, because a poll
  * cannot see bytes that wait inside OpenSSL. A response is encrypted in slices, each after the
@@ -63,7 +63,7 @@ struct send {
 };
 
 struct sockets {
-    struct uring *uring;
+    struct io_engine *engine;
     struct shard *shard;
     struct queue *done;
     struct kho_now now;
@@ -87,8 +87,8 @@ static void send_ended(struct task *task, int result);
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
-struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_t connections_max,
-                               struct queue *done)
+struct sockets *sockets_create(struct io_engine *engine, struct shard *shard,
+                               uint32_t connections_max, struct queue *done)
 {
     struct sockets *sockets = calloc(1, sizeof *sockets);
     if (sockets == NULL)
@@ -104,7 +104,7 @@ struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_
     }
     sockets->decrypted = sockets->buffer + BUFFER_BYTES;
     sockets->expiry_s = UINT64_MAX;
-    sockets->uring = uring;
+    sockets->engine = engine;
     sockets->shard = shard;
     sockets->done = done;
     sockets->connections_max = connections_max;
@@ -299,7 +299,8 @@ static void socket_arm(struct sock *sock)
     if (!sock->receiving || sock->poll_in_flight || sock->disconnected || sock->close_op != NULL)
         return;
     sock->poll_in_flight = true;
-    uring_readable(sock->sockets->uring, &sock->task, sock->fd);
+    io_engine_start(sock->sockets->engine, &sock->task,
+                    (struct io_request){.kind = IO_READABLE, .fd = sock->fd});
 }
 
 /* Completes a pending OP_CLOSE if the socket has no request in flight. */
@@ -420,8 +421,8 @@ static void send_submit(struct send *send)
 {
     struct sock *sock = send->sock;
     struct crypto_bytes bytes = {send->op->data + send->sent, send->op->len - send->sent};
+    KHO_ASSERT(sock->sends_in_flight == 1); /* the core sends one buffer at a time */
     if (sock->tls != NULL) {
-        KHO_ASSERT(sock->sends_in_flight == 1); /* the core sends one buffer at a time */
         int code = tls_output(sock->tls).len == 0 ? send_encrypt(send) : 0;
         if (code != 0) {
             send_finish(send, code == -ENOMEM ? code : -EPIPE);
@@ -429,7 +430,9 @@ static void send_submit(struct send *send)
         }
         bytes = tls_output(sock->tls);
     }
-    uring_send(sock->sockets->uring, &send->task, sock->fd, bytes.data, (uint32_t)bytes.len);
+    struct io_request request = {
+        .kind = IO_SEND, .fd = sock->fd, .from = bytes.data, .len = (uint32_t)bytes.len};
+    io_engine_start(sock->sockets->engine, &send->task, request);
 }
 
 static void send_start(struct sockets *sockets, struct sock *sock, struct op *op)
@@ -479,7 +482,7 @@ static void close_start(struct sock *sock, struct op *op)
 {
     KHO_ASSERT(sock->close_op == NULL);
     sock->close_op = op;
-    /* shutdown() makes the io_uring requests in flight complete now. The kernel still sends the
+    /* shutdown() makes the requests in flight complete now. The kernel still sends the
      * bytes that it has already accepted. */
     if (sock->poll_in_flight || sock->sends_in_flight > 0)
         shutdown(sock->fd, SHUT_RDWR);

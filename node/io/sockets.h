@@ -3,9 +3,9 @@
 #define KHO_NODE_IO_SOCKETS_H
 
 #include "node/base/op.h"
+#include "node/io/engine/io_engine.h"
 #include "node/io/listen.h"
 #include "node/io/mailbox.h"
-#include "node/io/uring.h"
 #include "node/shard.h"
 
 /* The memory that TLS needs. A connection holds its keys, the client's certificates, and at most
@@ -16,10 +16,10 @@ struct sockets;
 
 /* Returns NULL if there is no memory. All arguments are borrowed until sockets_destroy(). Completed
  * ops are appended to `done`. New connections and received bytes go directly to the shard, from
- * sockets_adopt() and uring_reap(). */
-struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_t connections_max,
-                               struct queue *done);
-/* NULL is allowed. Destroy the ring first. */
+ * sockets_adopt() and io_engine_reap(). */
+struct sockets *sockets_create(struct io_engine *engine, struct shard *shard,
+                               uint32_t connections_max, struct queue *done);
+/* NULL is allowed. Destroy the engine first. */
 void sockets_destroy(struct sockets *sockets);
 /* Takes ownership of a socket that has sent its HELLO. The socket becomes a connection, or is
  * refused with a reason and closed. */
@@ -28,7 +28,7 @@ void sockets_adopt(struct sockets *sockets, const struct arrival *arrival);
  * borrowed until the next call. */
 void sockets_set_credentials(struct sockets *sockets, const struct credentials *credentials);
 /* Ends the connections that were made with a certificate of the node that has since expired. Call
- * it once per step, before uring_reap(). */
+ * it once per step, before io_engine_reap(). */
 void sockets_tick(struct sockets *sockets);
 /* Returns the monotonic time in ns at which sockets_tick() is due, or UINT64_MAX. */
 uint64_t sockets_deadline(const struct sockets *sockets);

@@ -100,7 +100,7 @@ static bool worker_start(struct node *node, uint32_t number)
     worker->loop_options = (struct loop_options){.shard = options->shard,
                                                  .dir = dir,
                                                  .mailboxes = node->mailboxes,
-                                                 .busy_poll_ns = options->busy_poll_ns,
+                                                 .engine = options->engine,
                                                  .due_ns = &worker->due_ns,
                                                  .acceptor = acceptor};
     struct shard_options *shard = &worker->loop_options.shard;

@@ -8,8 +8,8 @@ struct threads_options {
     /* A template: the index, count, alignment, seed, secret, keyring and cipher are set per shard.
      */
     struct shard_options shard;
-    const struct datadir *datadir;   /* opened and locked; borrowed */
-    uint64_t busy_poll_ns;           /* see uring_set_busy_poll() */
+    const struct datadir *datadir; /* opened and locked; borrowed */
+    struct io_engine_options engine;
     int listen_fd;                   /* bound, not listening yet; borrowed */
     const char *address;             /* the address of listen_fd */
     const char *description;         /* a description of the node for the "serving on" log line */

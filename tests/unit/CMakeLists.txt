@@ -10,8 +10,7 @@ foreach(source ${KHO_UNIT_TESTS})
     target_link_libraries(unit_${name} PRIVATE $<TARGET_NAME_IF_EXISTS:kho_bench_lib>)
   endif()
   target_compile_options(unit_${name} PRIVATE ${KHO_TEST_CODE})
-  add_test(NAME unit.${name} COMMAND unit_${name})
-  set_tests_properties(unit.${name} PROPERTIES LABELS unit TIMEOUT 120)
+  kho_cpu_limited_test(unit.${name} unit 120 unit_${name})
 endforeach()
 
 # The client's driver runs on a real loop.
@@ -20,11 +19,12 @@ target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/net.c
   ${PROJECT_SOURCE_DIR}/client/api/options.c)
 target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
 
-# The node's io_uring wrapper is tested on the real kernel.
-target_sources(unit_uring_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/uring.c)
-target_link_libraries(unit_uring_test PRIVATE PkgConfig::URING)
+# The node's I/O engines are tested on the real kernel. The test can hold up their syncs.
+target_link_libraries(unit_io_engine_test PRIVATE kho_node_driver)
+target_link_options(unit_io_engine_test PRIVATE LINKER:--wrap=fsync LINKER:--wrap=pwritev2
+  LINKER:--wrap=pthread_create)
 
-# The code that executes the core's file ops runs on a fake io_uring.
+# The code that executes the core's file ops runs on a fake I/O engine.
 target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/disk.c)
 
 # The node's checks of memory and disk limits.
@@ -37,7 +37,8 @@ target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 foreach(name api completion_queue)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
-set_tests_properties(unit.api_test unit.completion_queue_test PROPERTIES LABELS "unit;threads")
+set_tests_properties(unit.api_test unit.completion_queue_test unit.io_engine_test
+  PROPERTIES LABELS "unit;threads")
 
 # The options and the accessors of the map need no other part of the library.
 target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/options.c

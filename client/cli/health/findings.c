@@ -424,6 +424,11 @@ static void warn_privacy(json_t *snapshot)
              "No auditor is listed, so the nodes drop their oldest audit entries.");
 }
 
+static bool uring_is_refused(const json_t *stats)
+{
+    return member_count(stats, "uring_refused") > 0;
+}
+
 static void add_warnings(json_t *snapshot)
 {
     json_object_set_new(snapshot, "warnings", json_array());
@@ -433,6 +438,10 @@ static void add_warnings(json_t *snapshot)
     warn_scrub_overdue(snapshot);
     warn_security(snapshot);
     warn_privacy(snapshot);
+    warn_nodes(snapshot, "uring_refused", uring_is_refused,
+               "uses the slower posix I/O engine, because its kernel refuses io_uring. Allow "
+               "io_uring in the container's seccomp profile, or with the sysctl "
+               "kernel.io_uring_disabled=0, and restart the node");
 }
 
 /* --- The next step ---------------------------------------------------------------------------- */

@@ -130,6 +130,8 @@ const TEXT = {
     "Một số bản sao lệch nhau và dịch vụ sửa chữa không hoạt động."],
   "warning.scrub_overdue": ["The scrub of {node} is overdue.",
     "Nút {node} đã quá hạn rà soát dữ liệu."],
+  "warning.uring_refused": ["{node} is slower, because its kernel refuses io_uring. Its log has the remedy.",
+    "{node} chạy chậm hơn vì nhân hệ điều hành từ chối io_uring. Nhật ký của nút nêu cách khắc phục."],
   "warning.certificate_rejected": ["{node} has rejected its new certificate files.",
     "Nút {node} không chấp nhận các tệp chứng thư số mới."],
   "warning.certificate_expiring": ["The certificate of {principal} expires on {date}.",

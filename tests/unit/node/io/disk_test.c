@@ -1,5 +1,5 @@
 /* disk_test.c: tests how disk operations handle short and failed system calls. The test replaces
- * io_uring: it records each request and chooses its result. */
+ * I/O engine: it records each request and chooses its result. */
 #include "node/io/disk.h"
 #include "tests/lib/unit.h"
 
@@ -37,46 +37,18 @@ static void end(int result)
     task->ended(task, result);
 }
 
-/* --- Fake io_uring ---------------------------------------------------------------------------- */
+/* --- Fake I/O engine -------------------------------------------------------------------------- */
 
-void uring_open(struct uring *uring, struct task *task, int dir_fd, const char *name, int flags)
+void io_engine_start(struct io_engine *engine, struct task *task, struct io_request request)
 {
-    (void)uring, (void)dir_fd, (void)name, (void)flags;
-    submit(task, OP_OPEN, 0, 0, NULL);
+    static const enum op_kind kinds[] = {
+        [IO_OPEN] = OP_OPEN,  [IO_UNLINK] = OP_UNLINK,     [IO_RENAME] = OP_RENAME,
+        [IO_SYNC] = OP_SYNC,  [IO_ALLOCATE] = OP_ALLOCATE, [IO_READ] = OP_READ,
+        [IO_WRITE] = OP_WRITE};
+    (void)engine;
+    submit(task, kinds[request.kind], request.offset, request.len, request.from);
 }
-void uring_unlink(struct uring *uring, struct task *task, int dir_fd, const char *name)
-{
-    (void)uring, (void)dir_fd, (void)name;
-    submit(task, OP_UNLINK, 0, 0, NULL);
-}
-void uring_rename(struct uring *uring, struct task *task, int dir_fd, const char *from,
-                  const char *to)
-{
-    (void)uring, (void)dir_fd, (void)from, (void)to;
-    submit(task, OP_RENAME, 0, 0, NULL);
-}
-void uring_sync(struct uring *uring, struct task *task, int fd)
-{
-    (void)uring, (void)fd;
-    submit(task, OP_SYNC, 0, 0, NULL);
-}
-void uring_allocate(struct uring *uring, struct task *task, int fd, uint64_t len, bool zeros)
-{
-    (void)uring, (void)fd, (void)zeros;
-    submit(task, OP_ALLOCATE, 0, (uint32_t)len, NULL);
-}
-void uring_read(struct uring *uring, struct task *task, int fd, uint8_t *to, uint32_t len,
-                uint64_t offset)
-{
-    (void)uring, (void)fd;
-    submit(task, OP_READ, offset, len, to);
-}
-void uring_write(struct uring *uring, struct task *task, int fd, const uint8_t *from, uint32_t len,
-                 uint64_t offset, bool durable)
-{
-    (void)uring, (void)fd, (void)durable;
-    submit(task, OP_WRITE, offset, len, from);
-}
+
 void datadir_file_name(const struct file_name *name, char *ret)
 {
     (void)name;

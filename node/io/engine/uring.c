@@ -9,7 +9,7 @@
  * If the kernel refuses io_uring, the error names the cause and its remedy: the sysctl
  * kernel.io_uring_disabled, a seccomp filter (as in containers), or an old kernel. A ring that
  * fails later cannot be repaired: the node exits as in a crash, and recovers at its next start. */
-#include "node/io/uring.h"
+#include "node/io/engine/uring.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -21,9 +21,15 @@
 #include <time.h>
 #include <unistd.h>
 
+/* liburing 2.3 introduced this flag and the calls that it needs. With an older version, the ring
+ * has no optional features. The kernel then posts completions without being entered. */
+#ifdef IORING_SETUP_DEFER_TASKRUN
+#define HAS_LIBURING_2_3
+#endif
+
 struct uring {
     struct io_uring ring;
-    char mode[128];
+    char description[128];
     struct io_area areas[IO_AREAS_MAX]; /* the registered buffers, sorted by address */
     uint32_t area_count;
     uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
@@ -51,14 +57,15 @@ static int sysctl_disabled(void)
     return digit >= '0' && digit <= '9' ? digit - '0' : -1;
 }
 
+/* Describes an error of the setup. Returns true if it means that io_uring is not allowed. */
 static bool refusal_explain(int code, char *error)
 {
     int disabled = sysctl_disabled();
-    if (code == -ENOSYS) {
-        snprintf(
-            error, URING_ERROR_MAX,
-            "this kernel has no io_uring, or a seccomp filter hides it: use Linux 5.15 or newer, "
-            "and in a container allow io_uring_setup, io_uring_enter and io_uring_register");
+    if (code == -ENOSYS || code == -EINVAL) { /* EINVAL: a kernel before 5.10 lacks a flag */
+        snprintf(error, URING_ERROR_MAX,
+                 "this kernel has no usable io_uring, or a seccomp filter hides it: use Linux 5.15 "
+                 "or newer, "
+                 "and in a container allow io_uring_setup, io_uring_enter and io_uring_register");
     } else if (code == -EPERM && disabled > 0) {
         snprintf(error, URING_ERROR_MAX, "io_uring is disabled (kernel.io_uring_disabled = %d): %s",
                  disabled,
@@ -67,12 +74,12 @@ static bool refusal_explain(int code, char *error)
                                  "sysctl to 0"
                                : "set it to 0 with sysctl -w kernel.io_uring_disabled=0");
     } else if (code == -EPERM || code == -EACCES) {
-        snprintf(error, URING_ERROR_MAX,
-                 "io_uring is refused (%s) although kernel.io_uring_disabled allows it: a seccomp "
-                 "or security "
-                 "policy filters it, as containers do by default; allow io_uring_setup, "
-                 "io_uring_enter and io_uring_register",
-                 strerror(-code));
+        snprintf(
+            error, URING_ERROR_MAX,
+            "io_uring is refused (%s) although kernel.io_uring_disabled allows it: a seccomp or "
+            "security policy filters it, as containers do by default; allow io_uring_setup, "
+            "io_uring_enter and io_uring_register",
+            strerror(-code));
     } else {
         snprintf(error, URING_ERROR_MAX, "cannot set up io_uring: %s%s", strerror(-code),
                  code == -ENOMEM ? "; on kernels before 5.12 raise RLIMIT_MEMLOCK" : "");
@@ -99,8 +106,12 @@ static int ring_enable(struct io_uring *ring)
         IORING_OP_FALLOCATE,  IORING_OP_READ,     IORING_OP_WRITE,    IORING_OP_ACCEPT,
         IORING_OP_RECV,       IORING_OP_SEND,     IORING_OP_POLL_ADD, IORING_OP_READ_FIXED,
         IORING_OP_WRITE_FIXED};
-    /* io_uring_queue_exit() needs IORING_UNREGISTER_RING_FDS. */
-    static const uint8_t registrations[] = {IORING_REGISTER_BUFFERS, IORING_UNREGISTER_RING_FDS};
+    static const uint8_t registrations[] = {
+        IORING_REGISTER_BUFFERS,
+#ifdef HAS_LIBURING_2_3
+        IORING_UNREGISTER_RING_FDS, /* for io_uring_queue_exit() */
+#endif
+    };
     struct io_uring_restriction list[KHO_COUNT_OF(operations) + KHO_COUNT_OF(registrations)];
     memset(list, 0, sizeof list);
     for (size_t i = 0; i < KHO_COUNT_OF(operations); i++) {
@@ -111,21 +122,28 @@ static int ring_enable(struct io_uring *ring)
         list[KHO_COUNT_OF(operations) + i] = (struct io_uring_restriction){
             .opcode = IORING_RESTRICTION_REGISTER_OP, .register_op = registrations[i]};
     int code = ring_register(ring, IORING_REGISTER_RESTRICTIONS, list, KHO_COUNT_OF(list));
-    return code == 0 ? ring_register(ring, IORING_REGISTER_ENABLE_RINGS, NULL, 0) : code;
+    if (code == 0)
+        code = ring_register(ring, IORING_REGISTER_ENABLE_RINGS, NULL, 0);
+    /* A seccomp filter may allow the setup, and still refuse the call that uses the ring. */
+    if (code == 0 && syscall(SYS_io_uring_enter, ring->ring_fd, 0, 0, 0, NULL, (size_t)0) < 0)
+        code = -errno;
+    return code;
 }
 
-struct uring *uring_create(uint32_t tasks_max, char *error, bool *ret_refused)
+int uring_create(uint32_t tasks_max, uint64_t busy_poll_ns, struct uring **ret_uring, char *error)
 {
     static const struct {
         unsigned flags;
         const char *text;
     } attempts[] = {
+#ifdef HAS_LIBURING_2_3
         {IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN | IORING_SETUP_COOP_TASKRUN |
              IORING_SETUP_TASKRUN_FLAG,
          "single issuer, deferred task work"},
         {IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG,
          "single issuer, cooperative task work"},
         {IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG, "cooperative task work"},
+#endif
         {0, "no optional features"},
     };
     struct uring *uring = calloc(1, sizeof *uring);
@@ -135,26 +153,31 @@ struct uring *uring_create(uint32_t tasks_max, char *error, bool *ret_refused)
         memset(&params, 0, sizeof params);
         params.flags =
             attempts[i].flags | IORING_SETUP_CQSIZE | IORING_SETUP_CLAMP | IORING_SETUP_R_DISABLED;
-        params.cq_entries = (unsigned)kho_min(tasks_max, COMPLETIONS_MAX);
+        params.cq_entries = (unsigned)kho_min(kho_max(tasks_max, SUBMISSIONS), COMPLETIONS_MAX);
         code = io_uring_queue_init_params(SUBMISSIONS, &uring->ring, &params);
         if (code != 0)
             continue;
-        snprintf(uring->mode, sizeof uring->mode, "%s, %u submission and %u completion entries",
-                 attempts[i].text, params.sq_entries, params.cq_entries);
+        snprintf(uring->description, sizeof uring->description,
+                 "uring (%s, %u submission and %u completion entries)", attempts[i].text,
+                 params.sq_entries, params.cq_entries);
+#ifdef HAS_LIBURING_2_3
         /* In a multithreaded process, each lookup of the ring's descriptor costs atomic operations.
          * Registering it avoids them. Before Linux 5.18 the call fails, which is harmless. */
         io_uring_register_ring_fd(&uring->ring);
+#endif
         /* Kernels before 5.11 cannot wait with a timeout. */
         bool kernel_too_old = (params.features & IORING_FEAT_EXT_ARG) == 0 ||
                               (params.features & IORING_FEAT_NODROP) == 0;
         code = kernel_too_old ? -ENOSYS : ring_enable(&uring->ring);
-        if (code == 0)
-            return uring;
+        if (code == 0) {
+            uring->busy_poll_ns = busy_poll_ns;
+            *ret_uring = uring;
+            return 0;
+        }
         io_uring_queue_exit(&uring->ring);
     }
-    *ret_refused = refusal_explain(code, error);
     free(uring);
-    return NULL;
+    return refusal_explain(code, error) ? -ENOSYS : code;
 }
 
 void uring_destroy(struct uring *uring)
@@ -165,9 +188,9 @@ void uring_destroy(struct uring *uring)
     free(uring);
 }
 
-const char *uring_mode(const struct uring *uring)
+const char *uring_description(const struct uring *uring)
 {
-    return uring->mode;
+    return uring->description;
 }
 
 /* --- Registered buffers ----------------------------------------------------------------------- */
@@ -214,11 +237,6 @@ static int area_of(const struct uring *uring, const uint8_t *bytes, uint32_t len
 
 /* --- Waiting for completions ------------------------------------------------------------------ */
 
-void uring_set_busy_poll(struct uring *uring, uint64_t busy_poll_ns)
-{
-    uring->busy_poll_ns = busy_poll_ns;
-}
-
 static uint64_t mono_ns(void)
 {
     struct timespec now;
@@ -226,6 +244,7 @@ static uint64_t mono_ns(void)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
+#ifdef HAS_LIBURING_2_3
 /* Returns true if a completion is ready, or will be ready after the next entry into the kernel. */
 static bool has_completions(const struct uring *uring)
 {
@@ -233,6 +252,37 @@ static bool has_completions(const struct uring *uring)
     return io_uring_cq_ready(ring) > 0 ||
            (IO_URING_READ_ONCE(*ring->sq.kflags) & IORING_SQ_TASKRUN) != 0;
 }
+
+/* With IORING_SETUP_DEFER_TASKRUN, the kernel posts completions only when it is entered with
+ * IORING_ENTER_GETEVENTS, so submitting alone is not enough. */
+static int submit_and_collect(struct uring *uring)
+{
+    return io_uring_submit_and_get_events(&uring->ring);
+}
+
+static int submit_and_sleep(struct uring *uring, struct __kernel_timespec *timeout)
+{
+    struct io_uring_cqe *cqe;
+    return io_uring_submit_and_wait_timeout(&uring->ring, &cqe, 1, timeout, NULL);
+}
+#else
+static bool has_completions(const struct uring *uring)
+{
+    return io_uring_cq_ready(&uring->ring) > 0;
+}
+
+static int submit_and_collect(struct uring *uring)
+{
+    return io_uring_submit(&uring->ring);
+}
+
+static int submit_and_sleep(struct uring *uring, struct __kernel_timespec *timeout)
+{
+    struct io_uring_cqe *cqe;
+    int code = io_uring_submit(&uring->ring);
+    return code < 0 ? code : io_uring_wait_cqe_timeout(&uring->ring, &cqe, timeout);
+}
+#endif
 
 /* Raises the score if the last wait was short enough for polling, and lowers it otherwise. */
 static void busy_poll_record(struct uring *uring, bool short_wait)
@@ -277,19 +327,17 @@ static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
         busy_poll_overran(uring, now);
     busy_poll_record(uring, short_wait);
     if (short_wait)
-        *ret_code = io_uring_get_events(&uring->ring);
+        *ret_code = submit_and_collect(uring);
     return short_wait;
 }
 
 static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
 {
-    struct io_uring_cqe *cqe;
     struct __kernel_timespec timeout = {.tv_sec = (long long)(timeout_ns / 1000000000u),
                                         .tv_nsec = (long long)(timeout_ns % 1000000000u)};
     bool measure_wait = uring->busy_poll_ns > 0 && uring->poll_score < POLL_SCORE_MIN;
     uint64_t begun = measure_wait ? mono_ns() : 0;
-    int code = io_uring_submit_and_wait_timeout(&uring->ring, &cqe, 1,
-                                                timeout_ns == UINT64_MAX ? NULL : &timeout, NULL);
+    int code = submit_and_sleep(uring, timeout_ns == UINT64_MAX ? NULL : &timeout);
     if (measure_wait)
         busy_poll_record(uring, mono_ns() - begun < uring->busy_poll_ns);
     return code;
@@ -298,13 +346,10 @@ static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
 int uring_wait(struct uring *uring, uint64_t timeout_ns)
 {
     int code;
-    if (timeout_ns == 0) {
-        /* With IORING_SETUP_DEFER_TASKRUN, the kernel posts completions only when it is entered
-         * with IORING_ENTER_GETEVENTS, so submitting alone is not enough. */
-        code = io_uring_submit_and_get_events(&uring->ring);
-    } else if (!busy_poll(uring, timeout_ns, &code)) {
+    if (timeout_ns == 0)
+        code = submit_and_collect(uring);
+    else if (!busy_poll(uring, timeout_ns, &code))
         code = sleep_until_completion(uring, timeout_ns);
-    }
     /* EAGAIN and EBUSY mean that the kernel is temporarily short of resources. The remaining
      * requests stay queued and are submitted in the next step. */
     if (code >= 0 || code == -ETIME || code == -EINTR || code == -EAGAIN || code == -EBUSY)
@@ -312,10 +357,9 @@ int uring_wait(struct uring *uring, uint64_t timeout_ns)
     return code;
 }
 
-uint32_t uring_reap(struct uring *uring)
+void uring_reap(struct uring *uring)
 {
     struct io_uring_cqe *cqe;
-    uint32_t count = 0;
     /* Reap only what is ready now. Tasks that the callbacks start are not submitted before the next
      * wait, and peeking into an empty queue may cost a system call. */
     while (io_uring_cq_ready(&uring->ring) > 0 && io_uring_peek_cqe(&uring->ring, &cqe) == 0) {
@@ -324,9 +368,7 @@ uint32_t uring_reap(struct uring *uring)
         io_uring_cqe_seen(&uring->ring, cqe);
         KHO_ASSERT(task != NULL);
         task->ended(task, result);
-        count++;
     }
-    return count;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -343,91 +385,58 @@ static struct io_uring_sqe *sqe_take(struct uring *uring)
     return sqe;
 }
 
-void uring_open(struct uring *uring, struct task *task, int dir_fd, const char *name, int flags)
+static void transfer_prepare(const struct uring *uring, const struct io_request *request,
+                             struct io_uring_sqe *sqe)
 {
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_openat(sqe, dir_fd, name, flags, 0600);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_unlink(struct uring *uring, struct task *task, int dir_fd, const char *name)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_unlinkat(sqe, dir_fd, name, 0);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_rename(struct uring *uring, struct task *task, int dir_fd, const char *from,
-                  const char *to)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_renameat(sqe, dir_fd, from, dir_fd, to, 0);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_sync(struct uring *uring, struct task *task, int fd)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_fsync(sqe, fd, 0);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_allocate(struct uring *uring, struct task *task, int fd, uint64_t len, bool zeros)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_fallocate(sqe, fd, zeros ? FALLOC_FL_ZERO_RANGE : 0, 0, (off_t)len);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_read(struct uring *uring, struct task *task, int fd, uint8_t *to, uint32_t len,
-                uint64_t offset)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    int area = area_of(uring, to, len);
-    if (area >= 0)
-        io_uring_prep_read_fixed(sqe, fd, to, len, offset, area);
+    int fd = request->fd, area = area_of(uring, request->from, request->len);
+    if (request->kind == IO_READ && area >= 0)
+        io_uring_prep_read_fixed(sqe, fd, request->to, request->len, request->offset, area);
+    else if (request->kind == IO_READ)
+        io_uring_prep_read(sqe, fd, request->to, request->len, request->offset);
+    else if (area >= 0)
+        io_uring_prep_write_fixed(sqe, fd, request->from, request->len, request->offset, area);
     else
-        io_uring_prep_read(sqe, fd, to, len, offset);
-    io_uring_sqe_set_data(sqe, task);
+        io_uring_prep_write(sqe, fd, request->from, request->len, request->offset);
+    sqe->rw_flags = request->flags;
 }
 
-void uring_write(struct uring *uring, struct task *task, int fd, const uint8_t *from, uint32_t len,
-                 uint64_t offset, bool durable)
+void uring_start(struct uring *uring, struct task *task)
 {
+    const struct io_request *request = &task->request;
     struct io_uring_sqe *sqe = sqe_take(uring);
-    int area = area_of(uring, from, len);
-    if (area >= 0)
-        io_uring_prep_write_fixed(sqe, fd, from, len, offset, area);
-    else
-        io_uring_prep_write(sqe, fd, from, len, offset);
-    sqe->rw_flags = durable ? RWF_DSYNC : 0;
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_accept(struct uring *uring, struct task *task, int fd)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_accept(sqe, fd, NULL, NULL, SOCK_CLOEXEC);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_receive(struct uring *uring, struct task *task, int fd, uint8_t *to, uint32_t len)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_recv(sqe, fd, to, len, 0);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_send(struct uring *uring, struct task *task, int fd, const uint8_t *from, uint32_t len)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_send(sqe, fd, from, len, MSG_NOSIGNAL | MSG_WAITALL);
-    io_uring_sqe_set_data(sqe, task);
-}
-
-void uring_readable(struct uring *uring, struct task *task, int fd)
-{
-    struct io_uring_sqe *sqe = sqe_take(uring);
-    io_uring_prep_poll_add(sqe, fd, POLLIN);
+    int fd = request->fd;
+    switch (request->kind) {
+    case IO_OPEN:
+        io_uring_prep_openat(sqe, fd, request->name, request->flags, 0600);
+        break;
+    case IO_UNLINK:
+        io_uring_prep_unlinkat(sqe, fd, request->name, 0);
+        break;
+    case IO_RENAME:
+        io_uring_prep_renameat(sqe, fd, request->name, fd, request->target, 0);
+        break;
+    case IO_SYNC:
+        io_uring_prep_fsync(sqe, fd, 0);
+        break;
+    case IO_ALLOCATE:
+        io_uring_prep_fallocate(sqe, fd, request->flags, 0, request->len);
+        break;
+    case IO_READ:
+    case IO_WRITE:
+        transfer_prepare(uring, request, sqe);
+        break;
+    case IO_SEND:
+        io_uring_prep_send(sqe, fd, request->from, request->len, MSG_NOSIGNAL | MSG_WAITALL);
+        break;
+    case IO_RECEIVE:
+        io_uring_prep_recv(sqe, fd, request->to, request->len, 0);
+        break;
+    case IO_ACCEPT:
+        io_uring_prep_accept(sqe, fd, NULL, NULL, SOCK_CLOEXEC);
+        break;
+    case IO_READABLE:
+        io_uring_prep_poll_add(sqe, fd, POLLIN);
+        break;
+    }
     io_uring_sqe_set_data(sqe, task);
 }

@@ -1,0 +1,22 @@
+/* file_workers.h: a pool of threads that execute requests for files with blocking system calls.
+ * Only the thread that has created a pool may call these functions. */
+#ifndef KHO_NODE_IO_ENGINE_FILE_WORKERS_H
+#define KHO_NODE_IO_ENGINE_FILE_WORKERS_H
+
+#include "node/io/engine/io_task.h"
+
+struct file_workers;
+
+/* Creates a pool with one thread. `name` is the name of its threads, has at most 15 bytes, and is
+ * borrowed until file_workers_destroy(). Returns 0 or -errno. */
+int file_workers_create(const char *name, struct file_workers **ret_workers);
+/* NULL is allowed. It waits for the system calls that have begun, and drops the other tasks. */
+void file_workers_destroy(struct file_workers *workers);
+/* Starts a request of the kinds IO_OPEN to IO_WRITE. Requests may complete in any order. */
+void file_workers_start(struct file_workers *workers, struct task *task);
+/* Returns a descriptor that becomes readable when tasks have completed. The pool owns it. */
+int file_workers_fd(const struct file_workers *workers);
+/* Appends the completed tasks, with their results set, to `completed`. */
+void file_workers_collect(struct file_workers *workers, struct queue *completed);
+
+#endif

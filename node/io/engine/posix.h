@@ -1,0 +1,17 @@
+/* posix.h: the I/O engine on epoll and worker threads. io_engine.h has the contract of each
+ * function. */
+#ifndef KHO_NODE_IO_ENGINE_POSIX_H
+#define KHO_NODE_IO_ENGINE_POSIX_H
+
+#include "node/io/engine/io_task.h"
+
+struct posix;
+
+/* Returns 0 or -errno. */
+int posix_create(struct posix **ret_posix);
+void posix_destroy(struct posix *posix);
+void posix_start(struct posix *posix, struct task *task);
+int posix_wait(struct posix *posix, uint64_t timeout_ns);
+void posix_reap(struct posix *posix);
+
+#endif
