@@ -18,10 +18,13 @@ import resource
 import signal
 import threading
 import time
-import tomllib
+
+import pytest
 
 from certs import CA
-from harness import BIN, KHO, Cluster, Node, Program, check, fail, path, run, say, wait_for
+from harness import BIN, KHO, Node, Program, check, fail, path, run, say, wait_for
+
+tomllib = pytest.importorskip("tomllib", reason="reading the suite requires tomllib (Python 3.11 or later)")
 
 C_DRIVER = os.path.join(BIN, "conformance_driver")
 STEP_SECONDS = 120
@@ -314,8 +317,8 @@ class Nodes:
     FAULTS = {"kill", "start", "pause", "resume", "fail_disk", "fail_large_writes",
               "fail_audit_log"}
 
-    def __init__(self):
-        self.cluster = Cluster(collection=None)
+    def __init__(self, clusters):
+        self.cluster = clusters.local(None, secure=False)  # Most cases name no certificates.
         self.seeds = self.cluster.seeds()
         self.pids = {name: self.cluster.pid(name) for name in self.cluster.names}
 
@@ -399,12 +402,12 @@ def run_together(steps):
     return errors.items()
 
 
-def run_suite(drivers, large=True):
+def run_suite(clusters, drivers, large=True):
     """Runs the suite on a new cluster, ends the drivers, and returns a list of Failure. A driver's
     peer is the next one in `drivers`. If `large` is false, the large cases are left out."""
     with pathlib.Path(__file__).with_suffix(".toml").open("rb") as file:
         suite = tomllib.load(file)
-    data, nodes, failures = Data(suite), Nodes(), []
+    data, nodes, failures = Data(suite), Nodes(clusters), []
     for name in {name.format(me=each.name) for name in suite["collections"] for each in drivers}:
         nodes.cluster.kho("collection", "create", name, "--mode", "register")
     for case in suite["case"]:

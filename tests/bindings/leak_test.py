@@ -1,39 +1,40 @@
 """A million calls leave a binding's memory, file descriptors and threads flat, and the number of
-threads does not grow with the calls in flight. --language selects the binding."""
+threads does not grow with the calls in flight. --set calls=N changes the number of calls."""
 
 import os
 
-from harness import Cluster, check, done, options, path, run, say
+import pytest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+from harness import path, run, say
+
 # The smallest allocation takes 32 bytes, so a leak of one per put would add 25 MB. A leak of the
 # values that are read would add 48 MB.
 GROWTH_BYTES_MAX = 16 << 20
 # A runtime starts some threads on demand, such as those of its compiler or garbage collector.
 THREADS_ON_DEMAND = 4 + len(os.sched_getaffinity(0))
 
-opts = options(language="python", calls=1_000_000)
-cluster = Cluster()
-with open(path("values"), "wb") as values:
-    values.writelines(b"%0300d" % number for number in range(1000))
 
-
-def load(operation, in_flight, calls):
+def load(script, cluster, operation, in_flight, calls):
     """Runs a load and checks that it is flat. Returns its highest number of threads."""
-    samples = run(f"{HERE}/{opts.language}/run", "load", cluster.seeds(), "records", operation,
+    samples = run(script, "load", cluster.seeds(), "records", operation,
                   str(in_flight), "1", str(calls), path("values"), within=300).json()["samples"]
     rss, fds, threads = ([each[name] for each in samples] for name in ("rss_bytes", "fds", "threads"))
     say(f"{calls} {operation}s, {in_flight} in flight: MiB {[size >> 20 for size in rss]}, "
         f"descriptors {fds}, threads {threads}")
-    check(len(samples) == 6, "there is a sample after the warm-up and after each fifth of the run")
-    check(rss[-1] - rss[1] <= GROWTH_BYTES_MAX, "memory is flat after the first fifth")
+    assert len(samples) == 6, "there is a sample after the warm-up and after each fifth of the run"
+    assert rss[-1] - rss[1] <= GROWTH_BYTES_MAX, "memory is flat after the first fifth"
     # A JVM opens files of /proc and /sys for a moment, so single samples may be higher.
-    check(min(fds[-2:]) <= fds[0], "the number of file descriptors is flat")
-    check(max(threads) <= threads[0] + THREADS_ON_DEMAND, "the number of threads is flat")
+    assert min(fds[-2:]) <= fds[0], "the number of file descriptors is flat"
+    assert max(threads) <= threads[0] + THREADS_ON_DEMAND, "the number of threads is flat"
     return max(threads)
 
 
-load("put", 512, opts.calls)
-few, many = (load("get", in_flight, opts.calls // 5) for in_flight in (64, 4096))
-check(many <= few + THREADS_ON_DEMAND, "4,096 calls in flight need no more threads than 64")
-done()
+@pytest.mark.unsanitized
+def test_resources_stay_flat(script, clusters, settings):
+    calls = settings(calls=1_000_000).calls
+    cluster = clusters.local(secure=False)  # The load takes no certificates.
+    with open(path("values"), "wb") as values:
+        values.writelines(b"%0300d" % number for number in range(1000))
+    load(script, cluster, "put", 512, calls)
+    few, many = (load(script, cluster, "get", in_flight, calls // 5) for in_flight in (64, 4096))
+    assert many <= few + THREADS_ON_DEMAND, "4,096 calls in flight need no more threads than 64"

@@ -3,17 +3,21 @@
 import os
 import re
 
-from harness import Cluster, check, done, run
+import pytest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+from harness import ROOT, run
 
-with open(f"{HERE}/../../README.md", encoding="utf-8") as readme:
-    block = re.search(r"^```python\n(.*?)^```$", readme.read(), re.M | re.S)
-check(block, "README.md has a Python example")
-cluster = Cluster(collection="notes")
-example, count = re.subn(r'"[\w.-]+:\d+(,[\w.-]+:\d+)*"', f'"{cluster.seeds()}"', block[1])
-check(count == 1, "the example has one address")
 
-result = run(os.environ["KHO_BINDINGS_BUILD"] + "/python/venv/bin/python", "-c", example)
-check(result.text == "xin chào\n", f"the example prints the value that it has stored: {result}")
-done()
+@pytest.mark.quick
+@pytest.mark.unsanitized
+def test_python_example_prints_the_value_that_it_has_stored(bindings, clusters):
+    bindings.build("python")
+    with open(f"{ROOT}/README.md", encoding="utf-8") as readme:
+        block = re.search(r"^```python\n(.*?)^```$", readme.read(), re.M | re.S)
+    assert block, "README.md has a Python example"
+    cluster = clusters.local("notes", secure=False)  # The example names no certificates.
+    example, count = re.subn(r'"[\w.-]+:\d+(,[\w.-]+:\d+)*"', f'"{cluster.seeds()}"', block[1])
+    assert count == 1, "the example has one address"
+
+    result = run(os.environ["KHO_BINDINGS_BUILD"] + "/python/venv/bin/python", "-c", example)
+    assert result.text == "xin chào\n"

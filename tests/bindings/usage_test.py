@@ -1,31 +1,40 @@
-"""A binding's example has at most 40 lines and can run twice, and the binding passes its own
-tests. --language selects the binding."""
+"""Each binding has a short example that works, and passes its own tests."""
 
 import glob
-import os
 
-from harness import Cluster, Program, check, done, options, run, say
+import pytest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+from harness import ROOT, Program, run, say
+
+pytestmark = [pytest.mark.quick, pytest.mark.timeout(1200)]  # A test may have to build its language.
+
 EXAMPLE_LINES_MAX = 40
 EXAMPLES = {"python": "example*.py", "go": "example*/**/*.go", "java": "Example.java"}
 
-language = options(language="python").language
-script = f"{HERE}/{language}/run"
-cluster = Cluster(collection=None)
 
-examples = glob.glob(f"{HERE}/../../client/bindings/{language}/**/{EXAMPLES[language]}",
-                     recursive=True)
-check(examples, f"client/bindings/{language} has an example named {EXAMPLES[language]}")
-for example in examples:
-    with open(example, encoding="utf-8") as file:
-        lines = len(file.readlines())
-    check(lines <= EXAMPLE_LINES_MAX,
-          f"{os.path.normpath(example)} has {lines} lines; the limit is {EXAMPLE_LINES_MAX}")
-for _ in range(2):  # The second run finds that its collection exists.
-    say(run(script, "example", cluster.seeds()).text)
+@pytest.fixture
+def cluster(clusters):
+    return clusters.local(None, secure=False)  # The programs take no certificates.
 
-pids = " ".join(str(cluster.pid(name)) for name in cluster.names)
-tests = Program(script, "test", cluster.seeds(), environment={"KHO_NODE_PIDS": pids})
-say(tests.wait(within=240).text)
-done()
+
+def test_example_is_short(language):
+    examples = glob.glob(f"{ROOT}/client/bindings/{language}/**/{EXAMPLES[language]}",
+                         recursive=True)
+    assert examples, f"client/bindings/{language} has an example named {EXAMPLES[language]}"
+    for example in examples:
+        with open(example, encoding="utf-8") as file:
+            lines = len(file.readlines())
+        assert lines <= EXAMPLE_LINES_MAX, f"{example} has {lines} lines; the limit is {EXAMPLE_LINES_MAX}"
+
+
+@pytest.mark.unsanitized
+def test_example_can_run_twice(script, cluster):
+    for _ in range(2):  # The second run finds that its collection exists.
+        say(run(script, "example", cluster.seeds()).text)
+
+
+@pytest.mark.unsanitized
+def test_binding_passes_its_own_tests(script, cluster):
+    pids = " ".join(str(cluster.pid(name)) for name in cluster.names)
+    tests = Program(script, "test", cluster.seeds(), environment={"KHO_NODE_PIDS": pids})
+    say(tests.wait(within=240).text)

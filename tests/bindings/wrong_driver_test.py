@@ -3,8 +3,12 @@ the C driver with one deliberate mistake, and must fail the case that is meant t
 
 import unicodedata
 
+import pytest
+
 from conformance import C_DRIVER, Driver, run_suite
-from harness import check, done, say
+from harness import say
+
+pytestmark = pytest.mark.unsanitized
 
 
 def cuts_values_at_zero(send, command):
@@ -66,10 +70,15 @@ class WrongDriver(Driver):
         return self.mistake(super().exchange, list(fields))
 
 
-failures = run_suite([WrongDriver(mistake) for mistake in MISTAKES], large=False)
-for mistake, case in MISTAKES.items():
+@pytest.fixture(scope="module")
+def failures(clusters):
+    return run_suite(clusters, [WrongDriver(mistake) for mistake in MISTAKES], large=False)
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_suite_finds_the_mistake(failures, mistake):
+    case = MISTAKES[mistake]
     reasons = {failure.driver: failure.reason for failure in failures if failure.case == case}
-    check(mistake.__name__ in reasons, f"'{case}' fails for the driver {mistake.__name__}")
-    check(len(reasons) < len(MISTAKES), f"'{case}' passes for drivers without that mistake")
+    assert mistake.__name__ in reasons, f"'{case}' fails for the driver {mistake.__name__}"
+    assert len(reasons) < len(MISTAKES), f"'{case}' passes for drivers without that mistake"
     say(f"{mistake.__name__}: {reasons[mistake.__name__]}")
-done()

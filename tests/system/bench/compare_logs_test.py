@@ -7,29 +7,34 @@ import os
 import shutil
 from pathlib import Path
 
-from harness import Program, check, done, path, say, skip
+import pytest
 
-if not shutil.which("javac"):
-    skip("javac is missing; run tests/lib/install-deps --java")
+from harness import Program, path, run
 
 HERE = Path(__file__).resolve().parent
-Program("javac", "-J-XX:TieredStopAtLevel=1", "-d", path("classes"), "-sourcepath",
-        str(HERE.parents[2] / "bench/peers/java"), str(HERE / "FaultyLog.java")).wait()
-Path(path("records")).write_bytes(os.urandom(7 * 316))
 
 
-def load(fault, expect):
-    return Program("java", "-XX:TieredStopAtLevel=1", "-cp", path("classes"), "FaultyLog", path("records")).wait(
-        expect, stdin=b"--fault %s --inflight 4 --batch 64 --warmup 0 --seconds 0.1\ndelete\n" % fault)
+@pytest.fixture(scope="module")
+def load():
+    """Compiles the fake log, and returns a function that runs the load generator on it."""
+    if not shutil.which("javac"):
+        pytest.skip("javac is missing; run tests/lib/install-deps --java")
+    Program("javac", "-J-XX:TieredStopAtLevel=1", "-d", path("classes"), "-sourcepath",
+            str(HERE.parents[2] / "bench/peers/java"), str(HERE / "FaultyLog.java")).wait()
+    Path(path("records")).write_bytes(os.urandom(7 * 316))
+    command = ("java", "-XX:TieredStopAtLevel=1", "-cp", path("classes"), "FaultyLog", path("records"))
+    script = b"--fault %s --inflight 4 --batch 64 --warmup 0 --seconds 0.1\ndelete\n"
+    return lambda fault, expect: run(*command, expect=expect, stdin=script % fault)
 
 
-say("a sound log passes")
-rows = json.loads(load(b"none", 0).out.splitlines()[2])
-check(0 < rows["read_back"] <= min(rows["stored"], 20000), "a bounded sample was read back: %s" % rows)
+def test_sound_log_passes(load):
+    rows = json.loads(load(b"none", 0).out.splitlines()[2])
+    assert 0 < rows["read_back"] <= min(rows["stored"], 20000), "a bounded sample was read back: %s" % rows
 
-for fault, message in ((b"missing", "is missing or differs"), (b"corrupt", "is missing or differs"),
-                       (b"truncated", "were acknowledged")):
-    say("a log with %s entries fails" % fault.decode())
+
+@pytest.mark.parametrize("fault, message", [
+    (b"missing", "is missing or differs"), (b"corrupt", "is missing or differs"),
+    (b"truncated", "were acknowledged")])
+def test_faulty_log_fails(load, fault, message):
     result = load(fault, 1)
-    check(message in result.text and b"rate" not in result.out, "the check failed: %s" % result)
-done()
+    assert message in result.text and b"rate" not in result.out, "the check failed: %s" % result

@@ -4,9 +4,9 @@ import json
 import re
 from pathlib import Path
 
-from harness import Program, check, done, path, say
+import pytest
 
-ROOT = Path(__file__).resolve().parents[3]
+from harness import ROOT, path, run
 
 
 def rounds(*rates, disk=100):
@@ -22,27 +22,44 @@ SYSTEMS = {
     "etcd": {"put.1": {"a": rounds(20, 20, 20)}, "put.saturated": {"a": rounds(100, 100, 100, disk=150)}},
     "rocksdb": {"put.1": {"a": rounds(60, 60, 60)}},
 }
-Path(path("saved.json")).write_text(json.dumps({
-    "date": "2026-01-01", "commit": "c0ffee", "machine": "<abacus>", "rounds": 3, "seconds": 2,
-    "saturated_seconds": 8, "warmup": 1, "skipped": {},
-    "systems": {name: {"version": "1", "cases": cases} for name, cases in SYSTEMS.items()}}))
-text = Program(str(ROOT / "bench/compare"), "--from", path("saved.json"), "--out", path("report")).wait().text
-text = " ".join(text.split())
-page = Path(path("report", "index.html")).read_text(encoding="utf-8")
 
-say("the settings with the best median count, and the fastest peer is neither kho nor unreplicated")
-result = json.loads(Path(path("report", "report.json")).read_bytes())["result"]
-check(result == {"saturated.kafka": 0.8, "put.1.fastest": 1.5, "disk.kafka": 1.5}, "result: %s" % result)
-check("**1.50×** the rate of etcd" in text and "1.25× in the mode cas" in text, "the summary: %s" % text)
-check(page.index("<b>0.80×</b>") < page.index("<figure>"), "the page opens with the result")
-check("c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine")
 
-say("bars are linear and carry their values")
-bars = re.findall(r'<i class="(\w+)" style="width:([\d.]+)%"></i>(\d+)', page)[:3]
-check(bars == [("kho", "80.0", "400"), ("kafka", "100.0", "500"), ("etcd", "20.0", "100")], "bars: %s" % bars)
+@pytest.fixture(scope="module")
+def report():
+    """Returns the printed text as one line, and the directory of the report."""
+    Path(path("saved.json")).write_text(json.dumps({
+        "date": "2026-01-01", "commit": "c0ffee", "machine": "<abacus>", "rounds": 3, "seconds": 2,
+        "saturated_seconds": 8, "warmup": 1, "skipped": {},
+        "systems": {name: {"version": "1", "cases": cases} for name, cases in SYSTEMS.items()}}))
+    text = run(ROOT + "/bench/compare", "--from", path("saved.json"), "--out", path("report")).text
+    return " ".join(text.split()), Path(path("report"))
 
-say("only the peers that are better are listed, with the reason")
-wins = page[page.index('<section class="wins">'):page.index("</section>")]
-check(set(re.findall(r"<li>(.*?) \(", wins)) == {"Kafka", "RocksDB, one copy"}, "wins: %s" % wins)
-check("rate 1.25×" in wins and "no index by key" in wins, "wins: %s" % wins)
-done()
+
+@pytest.fixture
+def page(report):
+    _, directory = report
+    return (directory / "index.html").read_text(encoding="utf-8")
+
+
+def test_result_uses_the_best_median_and_the_fastest_replicated_peer(report):
+    text, directory = report
+    result = json.loads((directory / "report.json").read_bytes())["result"]
+    assert result == {"saturated.kafka": 0.8, "put.1.fastest": 1.5, "disk.kafka": 1.5}, "result: %s" % result
+    assert "**1.50×** the rate of etcd" in text and "1.25× in the mode cas" in text, "the summary: %s" % text
+
+
+def test_page_opens_with_the_result_and_names_its_origin(page):
+    assert page.index("<b>0.80×</b>") < page.index("<figure>"), "the page opens with the result"
+    assert "c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine"
+
+
+def test_bars_are_linear_and_carry_their_values(page):
+    bars = re.findall(r'<i class="(\w+)" style="width:([\d.]+)%"></i>(\d+)', page)[:3]
+    assert bars == [("kho", "80.0", "400"), ("kafka", "100.0", "500"), ("etcd", "20.0", "100")], \
+        "bars: %s" % bars
+
+
+def test_only_better_peers_are_listed_with_the_reason(page):
+    wins = page[page.index('<section class="wins">'):page.index("</section>")]
+    assert set(re.findall(r"<li>(.*?) \(", wins)) == {"Kafka", "RocksDB, one copy"}, "wins: %s" % wins
+    assert "rate 1.25×" in wins and "no index by key" in wins, "wins: %s" % wins

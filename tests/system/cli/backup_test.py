@@ -1,7 +1,7 @@
 """Every backup point restores to exactly what the collection held, and a backup or a restore that is
 refused or interrupted changes nothing.
 
---records N sets the size of the collection.
+--set records=N sets the size of the collection.
 """
 
 import ctypes
@@ -10,75 +10,25 @@ import shutil
 import signal
 import struct
 
-from copies import check_equal, collections, delete, jobs, load, records, refused, settings
-from harness import KHO, Cluster, check, done, options, path, run, say, wait_for
+import pytest
 
-COUNT = options(records=2500).records
-DIR = path("backup")
-cluster = Cluster(collection=None)
+from copies import check_equal, collections, delete, jobs, load, records, refused
+from copies import settings as settings_of
+from harness import KHO, path, run, say, wait_for
+
+pytestmark = pytest.mark.guard
+
+DIR = "backup"  # in the directory of the test, where programs run
+FULL, SECOND = "people.000001.full", "people.000002.incremental"
 
 
-def back_up(*args):
+def back_up(cluster, *args):
     """Returns the new points by collection."""
     return {point["collection"]: point for point in cluster.kho("backup", DIR, "--json", *args).json()["points"]}
 
 
 def files():
-    return {name: os.path.getsize(os.path.join(DIR, name)) for name in os.listdir(DIR)}
-
-
-cluster.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
-cluster.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y", "--keep-deletes", "7d")
-cluster.kho("collection", "create", "logs", "--mode", "register", "--replicas", "2")
-load(cluster, "people", range(COUNT), "first")
-load(cluster, "logs", range(100), "first")
-cluster.kho("put", "people", "large", "-", stdin=os.urandom(1 << 20))
-cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "30d")
-
-say("the first backup is a full one, and later ones are incremental unless the mode is register")
-points = back_up()
-check(set(points) == {"people", "logs"} and points["people"]["full"], "both are backed up: %s" % points)
-history = [records(cluster, "people")]
-load(cluster, "people", range(COUNT - 10, COUNT + 10), "second")
-delete(cluster, "people", range(20))
-points = back_up()
-check(not points["people"]["full"] and points["logs"]["full"], "only people is incremental: %s" % points)
-history.append(records(cluster, "people"))
-load(cluster, "people", range(5), "back again")
-delete(cluster, "people", range(COUNT, COUNT + 5))
-cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "60d")
-third = back_up("people")["people"]
-check(11 <= third["records"] < COUNT, "the point has the changes, and not all records: %s" % third)
-history.append(records(cluster, "people"))
-check(len(run(KHO, "backup", DIR, "--check", "--json").json()["points"]) == 5, "--check needs no cluster")
-check({job["collection"]: job["point"] for job in jobs(cluster)["backups"]} == {"people": 3, "logs": 2},
-      "kho status has the latest points")
-check("2 of 2 collections" in cluster.kho("status", expect=None).text, "kho status shows the backups")
-
-say("each point restores the records, their versions and the settings")
-for number, expected in enumerate(history, 1):
-    cluster.kho("restore", DIR, "people", "--point", str(number), "--as", "point%d" % number)
-    check_equal(records(cluster, "point%d" % number), expected, "point %d equals the source" % number)
-check(settings(cluster, "point3") == settings(cluster, "people"), "the settings are restored")
-cluster.kho("put", "point3", "k/50", "new", "--if-version", history[2]["k/50"][3])
-cluster.kho("restore", DIR, "logs", "--as", "logs-copy")
-check_equal(records(cluster, "logs-copy", False), records(cluster, "logs", False), "logs is restored")
-check(settings(cluster, "logs-copy") == settings(cluster, "logs"), "logs keeps its mode and its replicas")
-cluster.kho("restore", DIR, "logs", "--as", "logs-cas", "--to-cas")
-check_equal(records(cluster, "logs-cas"), records(cluster, "logs"), "the conversion keeps the versions")
-
-say("an existing collection, and a damaged or incomplete chain, are refused and change nothing")
-LONGEST = "n" * 64
-cluster.kho("collection", "create", LONGEST)
-before = collections(cluster)
-refused(cluster.kho("restore", DIR, "people", "--as", LONGEST, "--take-over", "--json", expect=2),
-        "ECOLLECTIONNAME", "too long")
-refused(cluster.kho("restore", DIR, "people", "--point", "1", "--json", expect=6), "ECOLLECTIONEXISTS", "--take-over")
-refused(cluster.kho("restore", DIR, "people", "--point", "9", "--json", expect=7), "ENOCOLLECTION", "no such point")
-refused(cluster.kho("backup", DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
-FULL, SECOND = "people.000001.full", "people.000002.incremental"
-for _ in range(2):
-    cluster.kho("backup", path("other"), "people")
+    return {name: os.path.getsize(path(DIR, name)) for name in os.listdir(path(DIR))}
 
 
 def flip(file):
@@ -89,60 +39,139 @@ def flip(file):
         opened.write(bytes([byte ^ 1]))
 
 
-BAD = path("bad")
-for name, damage, code, word in (
-        (FULL, flip, "ECHECKSUM", "checksum"),
-        (SECOND, lambda file: os.truncate(file, 256), "ECHECKSUM", "truncated"),
-        (SECOND, os.remove, "EDAMAGED", "point 2, which is missing"),
-        (FULL, os.remove, "EDAMAGED", "point 1, which is missing"),
-        (SECOND, lambda file: shutil.copy(path("other", SECOND), file), "EDAMAGED", "does not continue")):
-    shutil.rmtree(BAD, ignore_errors=True)
-    shutil.copytree(DIR, BAD)
-    damage(os.path.join(BAD, name))
-    refused(run(KHO, "backup", BAD, "--check", "--json", expect=5), code, word)
-    refused(cluster.kho("restore", BAD, "people", "--take-over", "--json", expect=5), code, word)
-refused(cluster.kho("backup", BAD, "people", "--json", expect=5), "EDAMAGED", "--full")
-check(cluster.kho("backup", BAD, "people", "--full", "--json").json()["points"][0]["full"], "--full starts a new chain")
-check(collections(cluster) == before, "no collection was created or renamed")
-check_equal(records(cluster, "people"), history[2], "people is unchanged")
+@pytest.fixture
+def cluster(clusters):
+    return clusters.local(None)
 
-say("a full disk and kill -9 leave the chain intact, and backups exclude each other")
-intact = files()
-refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", DIR, "people", "--full",
-            "--json", expect=6), "EFBIG", "intact")
-check(files() == intact, "the failed backup has left nothing")
-# The backup cannot get its records while two nodes are paused.
-paused = [cluster.pid(name) for name in "bc"]
-for pid in paused:
-    os.kill(pid, signal.SIGSTOP)
-stuck = cluster.kho_background("backup", DIR, "people", "--deadline", "60s")
-wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
-refused(cluster.kho("backup", DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
-stuck.process.kill()
-stuck.wait(expect=-signal.SIGKILL)
-for pid in paused:
-    os.kill(pid, signal.SIGCONT)
-check(back_up("people", "--full-every", "1ms")["people"]["full"], "--full-every starts a new chain")
-check(files().keys() - intact.keys() == {"people.000004.full"}, "the partial file is gone: %s" % files())
 
-say("a restore takes over the name, and the next backup is a full one")
-replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()["replaced"]
-check_equal(records(cluster, "people"), history[1], "people is back at point 2")
-check_equal(records(cluster, replaced), history[2], "the previous collection is kept")
-with open(path("backup.conf"), "w", encoding="utf-8") as conf:
-    conf.write("KHO_CLUSTER=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), DIR))
-run(KHO, "backup", "--config", path("backup.conf"))
-check("people.000005.full" in files(), "the service's form of the command starts a new chain: %s" % files())
+@pytest.fixture
+def history(cluster, settings):
+    """Backs up `people` three times and `logs` twice. Returns the records of `people` at each point."""
+    count = settings(records=2500).records
+    cluster.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
+    cluster.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y", "--keep-deletes", "7d")
+    cluster.kho("collection", "create", "logs", "--mode", "register", "--replicas", "2")
+    load(cluster, "people", range(count), "first")
+    load(cluster, "logs", range(100), "first")
+    cluster.kho("put", "people", "large", "-", stdin=os.urandom(1 << 20))
+    cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "30d")
 
-say("if the feed refuses the cursor of the last point, the backup is a full one")
-xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
-xxh3.restype, xxh3.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t]
-with open(os.path.join(DIR, SECOND), "rb") as old, open(os.path.join(DIR, "people.000005.full"), "r+b") as last:
-    header = last.read(200) + old.read(248)[200:]  # with the cursor of the replaced collection
-    last.seek(0)
-    last.write(header + struct.pack("<Q", xxh3(header, len(header))))
-check("no longer known" in cluster.kho("backup", DIR, "people").text, "the backup says why it is a full one")
-cluster.kho("restore", DIR, "people", "--as", "point6")
-check_equal(records(cluster, "point6"), history[1], "the new chain equals the source")
-run(KHO, "backup", DIR, "--check")
-done()
+    say("the first backup is a full one, and later ones are incremental unless the mode is register")
+    points = back_up(cluster)
+    assert set(points) == {"people", "logs"} and points["people"]["full"], "both are backed up: %s" % points
+    history = [records(cluster, "people")]
+    load(cluster, "people", range(count - 10, count + 10), "second")
+    delete(cluster, "people", range(20))
+    points = back_up(cluster)
+    assert not points["people"]["full"] and points["logs"]["full"], "only people is incremental: %s" % points
+    history.append(records(cluster, "people"))
+    load(cluster, "people", range(5), "back again")
+    delete(cluster, "people", range(count, count + 5))
+    cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "60d")
+    third = back_up(cluster, "people")["people"]
+    assert 11 <= third["records"] < count, "the point has the changes, and not all records: %s" % third
+    history.append(records(cluster, "people"))
+    return history
+
+
+def test_each_point_is_listed_and_restores_records_versions_and_settings(cluster, history):
+    assert len(run(KHO, "backup", DIR, "--check", "--json").json()["points"]) == 5, \
+        "--check needs no cluster"
+    assert {job["collection"]: job["point"] for job in jobs(cluster)["backups"]} == {"people": 3, "logs": 2}, \
+        "kho status has the latest points"
+    assert "2 of 2 collections" in cluster.kho("status", expect=None).text, "kho status shows the backups"
+
+    for number, expected in enumerate(history, 1):
+        cluster.kho("restore", DIR, "people", "--point", str(number), "--as", "point%d" % number)
+        check_equal(records(cluster, "point%d" % number), expected, "point %d equals the source" % number)
+    assert settings_of(cluster, "point3") == settings_of(cluster, "people"), "the settings are restored"
+    cluster.kho("put", "point3", "k/50", "new", "--if-version", history[2]["k/50"][3])
+    cluster.kho("restore", DIR, "logs", "--as", "logs-copy")
+    check_equal(records(cluster, "logs-copy", False), records(cluster, "logs", False), "logs is restored")
+    assert settings_of(cluster, "logs-copy") == settings_of(cluster, "logs"), \
+        "logs keeps its mode and its replicas"
+    cluster.kho("restore", DIR, "logs", "--as", "logs-cas", "--to-cas")
+    check_equal(records(cluster, "logs-cas"), records(cluster, "logs"), "the conversion keeps the versions")
+
+
+def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cluster, history):
+    longest = "n" * 64
+    cluster.kho("collection", "create", longest)
+    before = collections(cluster)
+    refused(cluster.kho("restore", DIR, "people", "--as", longest, "--take-over", "--json", expect=2),
+            "ECOLLECTIONNAME", "too long")
+    refused(cluster.kho("restore", DIR, "people", "--point", "1", "--json", expect=6),
+            "ECOLLECTIONEXISTS", "--take-over")
+    refused(cluster.kho("restore", DIR, "people", "--point", "9", "--json", expect=7), "ENOCOLLECTION", "no such point")
+    refused(cluster.kho("backup", DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
+    for _ in range(2):
+        cluster.kho("backup", path("other"), "people")
+
+    bad = path("bad")
+    for name, damage, code, word in (
+            (FULL, flip, "ECHECKSUM", "checksum"),
+            (SECOND, lambda file: os.truncate(file, 256), "ECHECKSUM", "truncated"),
+            (SECOND, os.remove, "EDAMAGED", "point 2, which is missing"),
+            (FULL, os.remove, "EDAMAGED", "point 1, which is missing"),
+            (SECOND, lambda file: shutil.copy(path("other", SECOND), file), "EDAMAGED", "does not continue")):
+        shutil.rmtree(bad, ignore_errors=True)
+        shutil.copytree(path(DIR), bad)
+        damage(os.path.join(bad, name))
+        refused(run(KHO, "backup", bad, "--check", "--json", expect=5), code, word)
+        refused(cluster.kho("restore", bad, "people", "--take-over", "--json", expect=5), code, word)
+    refused(cluster.kho("backup", bad, "people", "--json", expect=5), "EDAMAGED", "--full")
+    assert cluster.kho("backup", bad, "people", "--full", "--json").json()["points"][0]["full"], \
+        "--full starts a new chain"
+    assert collections(cluster) == before, "no collection was created or renamed"
+    check_equal(records(cluster, "people"), history[2], "people is unchanged")
+
+
+def test_full_disk_kill_and_concurrent_backup_leave_the_chain_intact(cluster, history):
+    intact = files()
+    refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", DIR,
+                "people", "--full", "--json", expect=6), "EFBIG", "intact")
+    assert files() == intact, "the failed backup has left nothing"
+    # The backup cannot get its records while two nodes are paused.
+    paused = [cluster.pid(name) for name in "bc"]
+    for pid in paused:
+        os.kill(pid, signal.SIGSTOP)
+    stuck = cluster.kho_background("backup", DIR, "people", "--deadline", "60s")
+    wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
+    refused(cluster.kho("backup", DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
+    stuck.process.kill()
+    stuck.wait(expect=-signal.SIGKILL)
+    for pid in paused:
+        os.kill(pid, signal.SIGCONT)
+    assert back_up(cluster, "people", "--full-every", "1ms")["people"]["full"], \
+        "--full-every starts a new chain"
+    assert files().keys() - intact.keys() == {"people.000004.full"}, "the partial file is gone: %s" % files()
+    run(KHO, "backup", DIR, "--check")
+    cluster.kho("restore", DIR, "people", "--point", "2", "--as", "point2")
+    check_equal(records(cluster, "point2"), history[1], "an earlier point still restores")
+
+
+def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, history):
+    back_up(cluster, "people", "--full")
+
+    say("a restore takes over the name, and the next backup is a full one")
+    replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()["replaced"]
+    check_equal(records(cluster, "people"), history[1], "people is back at point 2")
+    check_equal(records(cluster, replaced), history[2], "the previous collection is kept")
+    with open(path("backup.conf"), "w", encoding="utf-8") as conf:
+        conf.write("KHO_CLUSTER=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), path(DIR)))
+    run(KHO, "backup", "--config", path("backup.conf"))
+    assert "people.000005.full" in files(), \
+        "the service's form of the command starts a new chain: %s" % files()
+
+    say("if the feed refuses the cursor of the last point, the backup is a full one")
+    xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+    xxh3.restype, xxh3.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t]
+    with open(path(DIR, SECOND), "rb") as old, open(path(DIR, "people.000005.full"), "r+b") as last:
+        header = last.read(200) + old.read(248)[200:]  # with the cursor of the replaced collection
+        last.seek(0)
+        last.write(header + struct.pack("<Q", xxh3(header, len(header))))
+    assert "no longer known" in cluster.kho("backup", DIR, "people").text, \
+        "the backup says why it is a full one"
+    cluster.kho("restore", DIR, "people", "--as", "point6")
+    check_equal(records(cluster, "point6"), history[1], "the new chain equals the source")
+    run(KHO, "backup", DIR, "--check")

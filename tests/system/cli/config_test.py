@@ -4,9 +4,9 @@ in that order, and a local cluster never falls back to the cluster that a file n
 import os
 import shutil
 
-from harness import KHO, OWN_NETWORK, Cluster, Program, check, done, path, run
+import pytest
 
-SHIPPED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../client/dist/kho.conf")
+from harness import KHO, ROOT, Program, path, run
 
 
 def write(name, text):
@@ -25,77 +25,117 @@ def seeds_tried(*args, **environment):
     return kho("collection", "ls", *args, expect=3, **environment).text
 
 
-# Each source overrides the next, option by option.
-user = write("home/.config/kho/kho.conf", "[kho]\n  cluster = 127.0.0.1:1 ; a comment\ndeadline = 100ms\n")
-write("xdg/kho/kho.conf", "# %s\ncluster = 127.0.0.1:2\ndeadline = 100ms\n" % ("long " * 100))
-home = dict(KHO_CONFIG="", XDG_CONFIG_HOME="", HOME=path("home"))
-text = seeds_tried(**home)
-check("127.0.0.1:1 " in text and "0.1 s" in text, "the user's file applies: " + text)
-check("127.0.0.1:2 " in seeds_tried(**dict(home, XDG_CONFIG_HOME=path("xdg"))), "XDG_CONFIG_HOME")
-check("127.0.0.1:2 " in seeds_tried(**dict(home, KHO_CONFIG=path("xdg/kho/kho.conf"))), "KHO_CONFIG")
-check("127.0.0.1:3 " in seeds_tried(KHO_CLUSTER="127.0.0.1:3", **home), "KHO_CLUSTER overrides files")
-text = seeds_tried("--cluster", "127.0.0.1:4", "--deadline", "200ms", KHO_CLUSTER="127.0.0.1:3", **home)
-check("127.0.0.1:4 " in text and "0.2 s" in text, "the command line overrides all: " + text)
-if OWN_NETWORK:  # The same privilege allows a private /etc.
+@pytest.fixture
+def home():
+    """Writes the user's file, and returns an environment in which kho finds it."""
+    write("home/.config/kho/kho.conf", "[kho]\n  cluster = 127.0.0.1:1 ; a comment\ndeadline = 100ms\n")
+    return dict(KHO_CONFIG="", XDG_CONFIG_HOME="", HOME=path("home"))
+
+
+@pytest.fixture
+def shipped():
+    """A copy of the file that the package installs, in the directory of a node's configuration."""
+    os.mkdir(path("node"))
+    return shutil.copy(os.path.join(ROOT, "client/dist/kho.conf"), path("node"))
+
+
+@pytest.fixture(scope="module")
+def production(clusters):
+    """The configuration files of these tests name no certificates."""
+    return clusters.local("production", secure=False)
+
+
+@pytest.fixture(scope="module")
+def seed(production):
+    return "127.0.0.1:%d" % production.port("a")
+
+
+@pytest.mark.quick
+def test_each_source_overrides_the_next_option_by_option(home):
+    write("xdg/kho/kho.conf", "# %s\ncluster = 127.0.0.1:2\ndeadline = 100ms\n" % ("long " * 100))
+    text = seeds_tried(**home)
+    assert "127.0.0.1:1 " in text and "0.1 s" in text, "the user's file applies: " + text
+    assert "127.0.0.1:2 " in seeds_tried(**dict(home, XDG_CONFIG_HOME=path("xdg"))), "XDG_CONFIG_HOME"
+    assert "127.0.0.1:2 " in seeds_tried(**dict(home, KHO_CONFIG=path("xdg/kho/kho.conf"))), "KHO_CONFIG"
+    assert "127.0.0.1:3 " in seeds_tried(KHO_CLUSTER="127.0.0.1:3", **home), "KHO_CLUSTER overrides files"
+    text = seeds_tried("--cluster", "127.0.0.1:4", "--deadline", "200ms", KHO_CLUSTER="127.0.0.1:3", **home)
+    assert "127.0.0.1:4 " in text and "0.2 s" in text, "the command line overrides all: " + text
+
+
+def test_file_of_the_user_overrides_that_of_the_system(own_network, home):
+    """The privilege that allows a network namespace also allows a private /etc."""
     write("etc/kho/kho.conf", "cluster = 127.0.0.1:5\ndeadline = 300ms\n")
     write("other/kho/kho.conf", "cluster = 127.0.0.1:6\n")
     private = ("unshare", "--mount", "sh", "-c", 'mount --bind etc /etc && exec "$@"', "sh")
     text = seeds_tried(prefix=private, **dict(home, HOME=path("nobody")))
-    check("127.0.0.1:5 " in text, "the system's file applies: " + text)
+    assert "127.0.0.1:5 " in text, "the system's file applies: " + text
     text = seeds_tried(prefix=private, **dict(home, XDG_CONFIG_HOME=path("other")))
-    check("127.0.0.1:6 " in text and "0.3 s" in text, "the user's file overrides one option: " + text)
+    assert "127.0.0.1:6 " in text and "0.3 s" in text, "the user's file overrides one option: " + text
 
-# An error names the file, the line and the remedy.
-for line, remedy in (("clutser = a", "did you mean 'cluster'"), ("cluster", "name = value"),
-                     ("cluster =", "give a value"), ("cluster = a:0", "from 1 to 65535"),
-                     ("deadline = 5", "for example 5s"), ("etcd = ftp://a", "write http://"),
-                     ("json = yes", "command line"), ("cluster = " + "a," * 100, "shorten it")):
+
+@pytest.mark.quick
+@pytest.mark.parametrize("line, remedy", [
+    ("clutser = a", "did you mean 'cluster'"), ("cluster", "name = value"),
+    ("cluster =", "give a value"), ("cluster = a:0", "from 1 to 65535"),
+    ("deadline = 5", "for example 5s"), ("etcd = ftp://a", "write http://"),
+    ("json = yes", "command line"), pytest.param("cluster = " + "a," * 100, "shorten it", id="long line"),
+])
+def test_error_names_the_file_the_line_and_the_remedy_and_does_not_prevent_help(line, remedy):
     bad = write("bad.conf", "cluster = 127.0.0.1:1\n\n%s\n" % line)
     error = kho("collection", "ls", "--json", expect=2, KHO_CONFIG=bad).json()
-    check(error["code"] == "EUSAGE" and bad + ", line 3: " in error["message"] and
-          remedy in error["message"], "the error for '%s': %s" % (line, error))
-check("KHO_CONFIG" in kho("status", expect=2, KHO_CONFIG=path("missing")).text, "a missing file")
-kho("help", "status", KHO_CONFIG=bad)
+    assert (error["code"] == "EUSAGE" and bad + ", line 3: " in error["message"] and
+            remedy in error["message"]), "the error for '%s': %s" % (line, error)
+    kho("help", "status", KHO_CONFIG=bad)
 
-# The shipped file finds the node on this machine, wherever that listens.
-production = Cluster("production")
-seed = "127.0.0.1:%d" % production.port("a")
-os.mkdir(path("node"))
-shipped = shutil.copy(SHIPPED, path("node"))
-check("no cluster was given" in kho("status", expect=2, KHO_CONFIG=shipped).text, "no node is here")
-for listen, wanted in (("# listen = a", "127.0.0.1:7700 "), ("listen = 127.0.0.9:1", "127.0.0.9:1 ")):
-    write("node/kho-node.conf", "[node]\ndata = /data\n%s\n" % listen)
-    if OWN_NETWORK or "7700" not in wanted:
-        check(wanted in seeds_tried("--deadline", "100ms", KHO_CONFIG=shipped), listen)
-write("node/kho-node.conf", "listen = 0.0.0.0:%d\n" % production.port("a"))
-check("production" in kho("collection", "ls", KHO_CONFIG=shipped).text, "a wildcard address")
 
-# The repair daemon merges in a file of its own, and keeps the other sources when it does.
-for environment in (dict(KHO_CONFIG=shipped), dict(KHO_CLUSTER=seed)):
-    daemon = Program(KHO, "repair", "--watch", "--json", "--config", write("repair.conf", ""),
-                     environment=environment)
-    check(any(b'"watching"' in line for line in daemon.process.stdout),
-          "the daemon finds the cluster through %s" % environment)
-    daemon.stop()
+@pytest.mark.quick
+def test_missing_file_is_reported():
+    assert "KHO_CONFIG" in kho("status", expect=2, KHO_CONFIG=path("missing")).text, "a missing file"
 
-# A trial on that node stays with its own cluster, and does not use the file's etcd options.
-conf = write("production.conf", "cluster = %s\netcd = 127.0.0.1:1\netcd-password-file = none\n" % seed)
-os.mkdir(path("kho-local"))
-check("holds no local cluster" in kho("collection", "ls", expect=2, KHO_CONFIG=conf).text,
-      "a damaged local cluster does not fall back to the file")
-trial = Cluster("trial", directory="kho-local")
-result = kho("local", "up", KHO_CONFIG=conf)
-check("names another cluster" in result.text and "etcd" not in trial.local_status(), str(result))
-for data, warns in ((path("node"), True), (path("never-initialised"), False)):
-    write("node/kho-node.conf", "data = %s\n" % data)
-    check(("names another cluster" in kho("local", "up", KHO_CONFIG=shipped).text) == warns,
-          "only a node with a data directory counts as another cluster: %s" % data)
-result = kho("collection", "ls", KHO_CONFIG=conf)
-check(b"trial" in result.out and b"using the local cluster" in result.err, str(result))
-check(b"trial" in kho("collection", "ls", "--dir", trial.dir, KHO_CONFIG=conf, KHO_CLUSTER=seed).out,
-      "--dir overrides the environment and the file")
-check("different clusters" in kho("collection", "ls", expect=2, KHO_CLUSTER=seed).text,
-      "KHO_CLUSTER does not silently override a local cluster")
-kho("collection", "ls", KHO_CLUSTER="127.0.0.1:%d" % trial.port("b"))
-check(b"production" in run(KHO, "collection", "ls", "--cluster", seed).out, "--cluster decides")
-done()
+
+@pytest.mark.quick
+def test_shipped_file_finds_the_node_of_this_machine_wherever_it_listens(production, shipped):
+    assert "no cluster was given" in kho("status", expect=2, KHO_CONFIG=shipped).text, "no node is here"
+    write("node/kho-node.conf", "[node]\ndata = /data\nlisten = 127.0.0.9:1\n")
+    assert "127.0.0.9:1 " in seeds_tried("--deadline", "100ms", KHO_CONFIG=shipped)
+    write("node/kho-node.conf", "listen = 0.0.0.0:%d\n" % production.port("a"))
+    assert "production" in kho("collection", "ls", KHO_CONFIG=shipped).text, "a wildcard address"
+
+
+def test_shipped_file_uses_the_default_port_if_the_node_names_none(own_network, shipped):
+    write("node/kho-node.conf", "[node]\ndata = /data\n# listen = a\n")
+    assert "127.0.0.1:7700 " in seeds_tried("--deadline", "100ms", KHO_CONFIG=shipped)
+
+
+@pytest.mark.quick
+def test_repair_daemon_keeps_the_other_sources_when_it_merges_its_own_file(production, seed, shipped):
+    write("node/kho-node.conf", "listen = 0.0.0.0:%d\n" % production.port("a"))
+    for environment in (dict(KHO_CONFIG=shipped), dict(KHO_CLUSTER=seed)):
+        daemon = Program(KHO, "repair", "--watch", "--json", "--config", write("repair.conf", ""),
+                         environment=environment)
+        assert any(b'"watching"' in line for line in daemon.process.stdout), \
+            "the daemon finds the cluster through %s" % environment
+        daemon.stop()
+
+
+@pytest.mark.quick
+def test_local_cluster_uses_neither_the_cluster_nor_the_etcd_of_a_file(clusters, seed, shipped):
+    conf = write("production.conf", "cluster = %s\netcd = 127.0.0.1:1\netcd-password-file = none\n" % seed)
+    os.mkdir(path("kho-local"))
+    assert "holds no local cluster" in kho("collection", "ls", expect=2, KHO_CONFIG=conf).text, \
+        "a damaged local cluster does not fall back to the file"
+    trial = clusters.local("trial", directory="kho-local", secure=False)
+    result = kho("local", "up", KHO_CONFIG=conf)
+    assert "names another cluster" in result.text and "etcd" not in trial.local_status(), str(result)
+    for data, warns in ((path("node"), True), (path("never-initialised"), False)):
+        write("node/kho-node.conf", "data = %s\n" % data)
+        assert ("names another cluster" in kho("local", "up", KHO_CONFIG=shipped).text) == warns, \
+            "only a node with a data directory counts as another cluster: %s" % data
+    result = kho("collection", "ls", KHO_CONFIG=conf)
+    assert b"trial" in result.out and b"using the local cluster" in result.err, str(result)
+    assert b"trial" in kho("collection", "ls", "--dir", trial.dir, KHO_CONFIG=conf, KHO_CLUSTER=seed).out, \
+        "--dir overrides the environment and the file"
+    assert "different clusters" in kho("collection", "ls", expect=2, KHO_CLUSTER=seed).text, \
+        "KHO_CLUSTER does not silently override a local cluster"
+    kho("collection", "ls", KHO_CLUSTER="127.0.0.1:%d" % trial.port("b"))
+    assert b"production" in run(KHO, "collection", "ls", "--cluster", seed).out, "--cluster decides"

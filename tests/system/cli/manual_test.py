@@ -8,11 +8,12 @@ import os
 import re
 import shutil
 
-from harness import KHO, NODE, check, done, path, run, skip
+import pytest
 
-ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
-if not shutil.which("scdoc"):
-    skip("scdoc is not installed")
+from harness import KHO, NODE, ROOT, path, run
+
+KHO_COMPLETION = ("client/dist/kho.bash-completion", "_kho", KHO)
+NODE_COMPLETION = ("node/dist/kho-node.bash-completion", "_kho_node", NODE)
 
 
 def read(file):
@@ -22,6 +23,8 @@ def read(file):
 
 def man_page(source, program):
     """Returns the page as roff, without the escapes for fonts and punctuation."""
+    if not shutil.which("scdoc"):
+        pytest.skip("scdoc is not installed")
     run(os.path.join(ROOT, "node/dist/man/generate"), os.path.join(ROOT, source), path("page"),
         program, within=120)
     return re.sub(r"\\f.|\\&", "", read(path("page"))).replace("\\-", "-").replace("\\e", "\\")
@@ -41,48 +44,72 @@ def options_in(text):
 def check_page(page, help_text, what):
     """Checks that the page has an entry for each option, and has not lost a word."""
     for option in options_in(help_text):
-        check(re.search(r"^%s( \S+)?$" % option, page, re.M), "%s has an entry for %s" % (what, option))
+        assert re.search(r"^%s( \S+)?$" % option, page, re.M), "%s has an entry for %s" % (what, option)
     missing = set(help_text.lower().replace(":", " ").split()) - set(
         page.lower().replace(":", " ").split()) - {"usage"}
-    check(not missing, "%s has all words of the help, but lacks %s" % (what, missing))
+    assert not missing, "%s has all words of the help, but lacks %s" % (what, missing)
 
 
-# The commands of kho come from the source, so that this list does not depend on the help's layout.
-commands = {words for file in glob.glob(ROOT + "/client/cli/**/*.c", recursive=True)
-            for words in re.findall(r'\.words = "([^"]+)"', read(file))}
-check({"put", "node set-address"} <= commands, "the commands are found in the source: %s" % commands)
-kho = ("client/dist/kho.bash-completion", "_kho", KHO)
-page = man_page("client/dist/man/kho.1.scd", KHO)
-overview = run(KHO, "help").text
-check_page(page, overview, "kho(1)")
-sections = dict(re.findall(r"^\.SS kho ([a-z -]+)\n(.*?)(?=^\.S[SH] )", page, re.M | re.S))
-check(set(sections) == commands, "kho(1) has a section per command: %s" % (set(sections) ^ commands))
-first_words = {command.split()[0] for command in commands}
-check(complete(*kho, "") == first_words | {"help", "version"}, "bash completes every command")
-for first in first_words - commands:
-    check(complete(*kho, first, "") == {command.split()[1] for command in commands
-                                        if command.startswith(first + " ")},
-          "bash completes every subcommand of " + first)
-for command in commands:
-    text = run(KHO, "help", *command.split()).text.split("\n'kho help' lists the global")[0]
-    check_page(sections[command], text, "the section on kho " + command)
-    check(complete(*kho, *command.split(), "--") == options_in(text) | options_in(overview),
-          "bash completes every option of kho " + command)
+def help_of(command):
+    return run(KHO, "help", *command.split()).text.split("\n'kho help' lists the global")[0]
 
-node = ("node/dist/kho-node.bash-completion", "_kho_node", NODE)
-text = run(NODE, "help").text
-check_page(man_page("node/dist/man/kho-node.8.scd", NODE), text[text.index("SYNOPSIS"):], "kho-node(8)")
-commands = set(re.findall(r"^  kho-node ([a-z]+)", text[text.index("SYNOPSIS"):], re.M))
-check({"init", "run"} <= commands, "the commands are found in the help: %s" % commands)
-check(complete(*node, "") == commands | {"version"}, "bash completes every command of kho-node")
-offered = {command: complete(*node, command, "--") for command in commands}
-check(set().union(*offered.values()) == options_in(text) and "--listen" not in offered["init"],
-      "bash completes the options of each command of kho-node: %s" % offered)
-page = man_page("node/dist/man/kho-node.conf.5.scd", NODE)
-for option in offered["run"] - {"--config", "--init"}:
-    check("\n%s = " % option[2:] in page, "kho-node.conf(5) describes " + option[2:])
 
-headers = "".join(read(file) for file in glob.glob(ROOT + "/include/kho/*.h"))
-for name in re.findall(r"\*(kho_\w+|KHO_\w+)\*", read(ROOT + "/client/dist/man/libkho.3.scd")):
-    check(re.search(r"\b%s\b" % name, headers), "%s, which libkho(3) names, exists" % name)
-done()
+@pytest.fixture(scope="module")
+def commands():
+    """The commands of kho come from the source, so that they do not depend on the help's layout."""
+    commands = {words for file in glob.glob(ROOT + "/client/cli/**/*.c", recursive=True)
+                for words in re.findall(r'\.words = "([^"]+)"', read(file))}
+    assert {"put", "node set-address"} <= commands, "the commands are found in the source: %s" % commands
+    return commands
+
+
+def test_page_of_kho_has_every_command_and_option(commands):
+    page = man_page("client/dist/man/kho.1.scd", KHO)
+    overview = run(KHO, "help").text
+    check_page(page, overview, "kho(1)")
+    sections = dict(re.findall(r"^\.SS kho ([a-z -]+)\n(.*?)(?=^\.S[SH] )", page, re.M | re.S))
+    assert set(sections) == commands, "kho(1) has a section per command: %s" % (set(sections) ^ commands)
+    for command in commands:
+        check_page(sections[command], help_of(command), "the section on kho " + command)
+
+
+def test_bash_completes_every_command_and_option_of_kho(commands):
+    overview = run(KHO, "help").text
+    first_words = {command.split()[0] for command in commands}
+    assert complete(*KHO_COMPLETION, "") == first_words | {"help", "version"}, "bash completes every command"
+    for first in first_words - commands:
+        assert (complete(*KHO_COMPLETION, first, "") == {command.split()[1] for command in commands
+                                              if command.startswith(first + " ")}), \
+            "bash completes every subcommand of " + first
+    for command in commands:
+        text = help_of(command)
+        assert complete(*KHO_COMPLETION, *command.split(), "--") == options_in(text) | options_in(overview), \
+            "bash completes every option of kho " + command
+
+
+def test_page_of_kho_node_has_its_whole_help():
+    text = run(NODE, "help").text
+    check_page(man_page("node/dist/man/kho-node.8.scd", NODE), text[text.index("SYNOPSIS"):], "kho-node(8)")
+
+
+def test_bash_completes_every_command_and_option_of_kho_node():
+    text = run(NODE, "help").text
+    commands = set(re.findall(r"^  kho-node ([a-z]+)", text[text.index("SYNOPSIS"):], re.M))
+    assert {"init", "run"} <= commands, "the commands are found in the help: %s" % commands
+    assert complete(*NODE_COMPLETION, "") == commands | {"version"}, \
+        "bash completes every command of kho-node"
+    offered = {command: complete(*NODE_COMPLETION, command, "--") for command in commands}
+    assert set().union(*offered.values()) == options_in(text) and "--listen" not in offered["init"], \
+        "bash completes the options of each command of kho-node: %s" % offered
+
+
+def test_page_of_the_configuration_file_has_every_option_of_run():
+    page = man_page("node/dist/man/kho-node.conf.5.scd", NODE)
+    for option in complete(*NODE_COMPLETION, "run", "--") - {"--config", "--init"}:
+        assert "\n%s = " % option[2:] in page, "kho-node.conf(5) describes " + option[2:]
+
+
+def test_page_of_libkho_names_only_what_the_headers_declare():
+    headers = "".join(read(file) for file in glob.glob(ROOT + "/include/kho/*.h"))
+    for name in re.findall(r"\*(kho_\w+|KHO_\w+)\*", read(ROOT + "/client/dist/man/libkho.3.scd")):
+        assert re.search(r"\b%s\b" % name, headers), "%s, which libkho(3) names, exists" % name

@@ -3,19 +3,28 @@ makes the calls and the checks. Under ThreadSanitizer this test detects data rac
 
 import os
 
-from harness import BIN, Cluster, done, run, say
+import pytest
 
-STORIES = {
-    "scan": "a scan continues after failed pages, and returns every record once",
-    "backpressure": "a flood of puts succeeds within bounded memory",
-    "cancel": "writes that other threads cancel report their true outcomes",
-}
+from harness import BIN, run, say
 
-cluster = Cluster()
-seeds = ",".join("127.0.0.1:%d" % cluster.port(name) for name in cluster.names)
-pids = [str(cluster.pid(name)) for name in cluster.names]
+pytestmark = pytest.mark.threads
 
-for story, intent in STORIES.items():
-    say(intent)
-    say(run(os.path.join(BIN, "system_queue"), seeds, story, *pids, within=120).text)
-done()
+
+@pytest.fixture
+def run_story(clusters):
+    cluster = clusters.local(secure=False)  # The program takes no certificates.
+    pids = [str(cluster.pid(name)) for name in cluster.names]
+    program = os.path.join(BIN, "system_queue")
+    return lambda story: say(run(program, cluster.seeds(), story, *pids, within=120).text)
+
+
+def test_scan_continues_after_failed_pages_and_returns_every_record_once(run_story):
+    run_story("scan")
+
+
+def test_flood_of_puts_succeeds_within_bounded_memory(run_story):
+    run_story("backpressure")
+
+
+def test_writes_that_other_threads_cancel_report_their_true_outcomes(run_story):
+    run_story("cancel")

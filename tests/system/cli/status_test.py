@@ -10,26 +10,24 @@ import struct
 import subprocess
 import termios
 
-from harness import KHO, Program, check, cleanups, done, run, say, wait_for
-from members import Member, Members, free_ports
+import pytest
+
+from harness import KHO, Program, add_cleanup, run, say, wait_for
+from members import free_ports
 
 NAMES = ("hn1", "hn2", "dn1", "dn2", "hcm1")
 ZONES = ("hanoi", "hanoi", "danang", "danang", "hcm")
-members = Members([Member(name, "127.0.0.1:%d" % port)
-                   for name, port in zip(NAMES, free_ports(5))], zones=ZONES)
-hn1, hn2, dn1, dn2, hcm1 = members
-members.kho("put", "records", "key", "value")
 PATIENT = ("--deadline", "30s")
 
 
-def snapshot(*args, expect):
+def snapshot(members, *args, expect):
     return members.kho("status", "--json", *PATIENT, *args, expect=expect).json()
 
 
-def screen(expect):
+def screen(members, expect):
     """Returns the text of `kho status` as one line, after checking its size."""
     lines = members.kho("status", *PATIENT, expect=expect).out.decode().splitlines()
-    check(len(lines) <= 24 and max(map(len, lines)) <= 80, "status fits one screen: %s" % lines)
+    assert len(lines) <= 24 and max(map(len, lines)) <= 80, "status fits one screen: %s" % lines
     return " ".join(" ".join(lines).split())
 
 
@@ -37,144 +35,193 @@ def problems(report):
     return [(problem["code"], problem["node"]) for problem in report["problems"]]
 
 
-def follow(report, address=""):
+def follow(members, report, address=""):
     members.kho(*report["next"]["command"].replace("HOST:PORT", address).split()[1:], within=120)
 
 
-def wait_healthy():
+def wait_healthy(members):
     wait_for("the cluster is healthy",
              lambda: members.kho("status", *PATIENT, expect=None).code == 0, 60)
 
 
-say("--no-probe writes nothing")
-first = snapshot("--no-probe", expect=0)
-check(first["quality"]["live"]["ok"] is None, "nothing was measured: %s" % first["quality"])
-members.kho("ls", "kho.health", expect=7)
+def start_cluster(clusters):
+    members = clusters.of([clusters.member(name, "127.0.0.1:%d" % port)
+                           for name, port in zip(NAMES, free_ports(5))], zones=ZONES)
+    members.kho("put", "records", "key", "value")
+    return members
 
-say("the first probe cannot run without the map authority, which is not a failure")
-hn1.kill()
-report = members.kho("status", "--json", expect=8).json()
-check(report["quality"]["live"] == {"ok": None, "write_ms": None, "read_ms": None,
-                                    "code": "EAUTHORITYUNREACHABLE"}, str(report["quality"]))
-check(report["nodes"][0]["down_since_at_ms"] is None, "nobody saw hn1 stop")
-check(report["next"]["advice"] == "start_authority" and report["next"]["command"] is None,
-      str(report["next"]))
-hn1.start()
 
-say("concurrent probes succeed, and reach every node")
-probers = [Program(KHO, "--cluster", members.cluster, "status", "--json", *PATIENT)
-           for _ in range(4)]
-for prober in probers:
-    report = prober.wait(expect=None).json()
-    live = report["quality"]["live"]
-    check(live["ok"] and live["write_ms"] > 0 and live["read_ms"] > 0,
-          "%s: %s" % (report["health"], live))
-before = {node["name"]: node["stats"]["records_written"] for node in first["nodes"]}
-wait_for("every node has stored probe keys", lambda: all(
-    node.get("stats", {}).get("records_written", 0) > before[node["name"]] + 1
-    for node in snapshot(expect=None)["nodes"]))
-wait_healthy()
-text = screen(0)
-check(text.startswith("HEALTHY ") and "tolerates the failure of any 1 node or any 1 zone" in text
-      and all(" %s " % word in text for word in ("Correct", "Complete", "Clean", "Live")), text)
+@pytest.fixture(scope="module")
+def members(clusters):
+    """A healthy cluster that has been probed."""
+    members = start_cluster(clusters)
+    wait_healthy(members)
+    return members
 
-say("reserved collections are hidden and read-only")
-report = snapshot(expect=0)
-check(report["collections"] == 1 and
-      [(one["name"], one["records"]) for one in report["collection_stats"]] == [("records", 1)],
-      str(report["collection_stats"]))
-check("kho." not in members.kho("collection", "ls").text, "collection ls hides it")
-check(members.kho("get", "kho.health", "probe/0").out == b"probe", "it can be read")
-for args in (("collection", "create", "kho.new"), ("collection", "drop", "kho.health", "--yes"),
-             ("collection", "rename", "kho.health", "x"), ("put", "kho.health", "k", "v"),
-             ("collection", "rename", "records", "kho.health", "--take-over"),
-             ("del", "kho.health", "k"), ("append", "kho.health", "v"),
-             ("import", "kho.health", "-", "--format", "lines")):
-    check("reserved" in members.kho(*args, expect=2).text, "%s is refused" % (args,))
 
-say("ok-to-stop allows one zone, but not two")
-answer = members.kho("node", "ok-to-stop", "hn1", "hn2", "--json").json()
-check(answer["ok_to_stop"] and answer["includes_authority"], str(answer))
-answer = members.kho("node", "ok-to-stop", "hn2", "hcm1", "--json", expect=3).json()
-check(not answer["ok_to_stop"] and 0 < answer["partitions_lost"] < answer["partitions"],
-      str(answer))
-members.kho("node", "ok-to-stop", "hn1", "unknown", expect=7)
+def test_first_probe_cannot_run_without_the_map_authority_which_is_not_a_failure(clusters):
+    members = start_cluster(clusters)
+    hn1 = members.members[0]
+    snapshot(members, "--no-probe", expect=0)
+    hn1.kill()
+    report = members.kho("status", "--json", expect=8).json()
+    assert (report["quality"]["live"] == {"ok": None, "write_ms": None, "read_ms": None,
+                                          "code": "EAUTHORITYUNREACHABLE"}), str(report["quality"])
+    assert report["nodes"][0]["down_since_at_ms"] is None, "nobody saw hn1 stop"
+    assert report["next"]["advice"] == "start_authority" and report["next"]["command"] is None, \
+        str(report["next"])
+    hn1.start()
+    wait_healthy(members)
 
-check(members.kho("node", "ok-to-stop", "hn1", "--json").json()["probed"] and
-      not members.kho("node", "ok-to-stop", "hn1", "--json", "--no-probe").json()["probed"],
-      "ok-to-stop writes the probe unless it is told not to")
 
-say("--watch keeps the verdict on a small terminal")
-master, terminal = os.openpty()
-fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 8, 80, 0, 0))
-watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch"],
-                           stdin=subprocess.DEVNULL, stdout=terminal)
-cleanups.append(watcher.kill)
-os.close(terminal)
-shown = b""
-while b"Ctrl-C" not in shown:
-    shown += os.read(master, 4096)
-watcher.kill()
-watcher.wait()
-lines = shown.split(b"Ctrl-C")[0].split(b"\n")
-check(len(lines) == 8 and b"All records" in lines[0] and b"do not fit" in lines[-1], str(lines))
+@pytest.mark.quick
+def test_only_probes_write_and_they_reach_every_node(clusters):
+    members = start_cluster(clusters)
+    say("--no-probe writes nothing")
+    first = snapshot(members, "--no-probe", expect=0)
+    assert first["quality"]["live"]["ok"] is None, "nothing was measured: %s" % first["quality"]
+    members.kho("ls", "kho.health", expect=7)
 
-say("a node hangs while --watch runs")
-watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch", "--json"],
-                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
-cleanups.append(watcher.kill)
-wait_for("a healthy snapshot", lambda: json.loads(watcher.stdout.readline())["code"] == "OK", 60)
-hn2.signal(signal.SIGSTOP)
-wait_for("a snapshot with the hung node", lambda: problems(
-    json.loads(watcher.stdout.readline())) == [("node_down", "hn2")], 60)
-wait_for("the watcher has recorded it", lambda: "hn2" in members.kho(
-    "get", "kho.health", "nodes/down").json()["down"])
-watcher.kill()
-watcher.wait()
+    say("concurrent probes succeed, and reach every node")
+    probers = [Program(KHO, "--cluster", members.cluster, "status", "--json", *PATIENT)
+               for _ in range(4)]
+    for prober in probers:
+        report = prober.wait(expect=None).json()
+        live = report["quality"]["live"]
+        assert live["ok"] and live["write_ms"] > 0 and live["read_ms"] > 0, \
+            "%s: %s" % (report["health"], live)
+    before = {node["name"]: node["stats"]["records_written"] for node in first["nodes"]}
+    wait_for("every node has stored probe keys", lambda: all(
+        node.get("stats", {}).get("records_written", 0) > before[node["name"]] + 1
+        for node in snapshot(members, expect=None)["nodes"]))
+    wait_healthy(members)
 
-say("the node dies")
-hn2.kill()
-report = snapshot(expect=8)
-check(report["health"] == "degraded" and report["quality"]["live"]["ok"], str(report["quality"]))
-check(report["problems"][0]["cause"] == "ECONNREFUSED" and
-      first["taken_at_ms"] < report["problems"][0]["since_at_ms"] < report["taken_at_ms"],
-      "an earlier snapshot has recorded when the node stopped: %s" % report["problems"])
-check([node["safe_to_stop"] for node in report["nodes"] if node["reachable"]] ==
-      [True, False, False, False], "only the other node of its zone may stop")
-text = screen(8)
-for sentence in ("DEGRADED All records are readable and writable. Node hn2 has been down since ",
-                 "50 % of the records have 2 of 3 working copies.",
-                 "One more failure in zone danang or hcm would make some records unavailable.",
-                 "Next: Start node hn2.", "kho node replace hn2 hn2 HOST:PORT"):
-    check(sentence in text, "'%s' is missing: %s" % (sentence, text))
 
-say("a second node dies")
-hcm1.kill()
-text = screen(3)
-check(text.startswith("UNAVAILABLE 50 % of the records cannot be read or written.") and
-      "kho node replace" not in text and "a test write failed" in text, text)
-hcm1.start()
+@pytest.mark.quick
+def test_healthy_cluster_is_described_on_one_screen(members):
+    text = screen(members, 0)
+    assert (text.startswith("HEALTHY ") and "tolerates the failure of any 1 node or any 1 zone" in text
+            and all(" %s " % word in text for word in ("Correct", "Complete", "Clean", "Live"))), text
 
-say("the suggested commands bring back a lost node and a wiped one")
-shutil.rmtree(hn2.data)
-hn2.init_data_dir()
-hn2.address = "127.0.0.1:%d" % free_ports(1)[0]
-hn2.start()
-follow(report, hn2.address)
-members.cluster = hn1.address
-dn1.kill()
-shutil.rmtree(dn1.data)
-dn1.init_data_dir()
-dn1.start()
-for code in ("node_wiped", "damaged"):
-    report = snapshot(expect=8)
-    check(problems(report) == [(code, "dn1")], str(report["problems"]))
-    follow(report)
-wait_healthy()
 
-say("no node responds")
-report = run(KHO, "--cluster", "127.0.0.1:%d" % free_ports(1)[0], "--deadline", "200ms", "status",
-             "--json", expect=3).json()
-check((report["health"], problems(report), report["nodes"]) ==
-      ("unavailable", [("no_response", None)], []), str(report))
-done()
+@pytest.mark.quick
+def test_reserved_collections_are_hidden_but_readable(members):
+    report = snapshot(members, expect=0)
+    assert (report["collections"] == 1 and
+            [(one["name"], one["records"]) for one in report["collection_stats"]] == [("records", 1)]), \
+        str(report["collection_stats"])
+    assert "kho." not in members.kho("collection", "ls").text, "collection ls hides it"
+    assert members.kho("get", "kho.health", "probe/0").out == b"probe", "it can be read"
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("args", [
+    ("collection", "create", "kho.new"), ("collection", "drop", "kho.health", "--yes"),
+    ("collection", "rename", "kho.health", "x"), ("put", "kho.health", "k", "v"),
+    ("collection", "rename", "records", "kho.health", "--take-over"),
+    ("del", "kho.health", "k"), ("append", "kho.health", "v"),
+    ("import", "kho.health", "-", "--format", "lines"),
+], ids=" ".join)
+def test_reserved_collections_cannot_be_changed(members, args):
+    assert "reserved" in members.kho(*args, expect=2).text
+
+
+@pytest.mark.quick
+def test_ok_to_stop_allows_one_zone_but_not_two(members):
+    answer = members.kho("node", "ok-to-stop", "hn1", "hn2", "--json", *PATIENT).json()
+    assert answer["ok_to_stop"] and answer["includes_authority"], str(answer)
+    answer = members.kho("node", "ok-to-stop", "hn2", "hcm1", "--json", *PATIENT, expect=3).json()
+    assert not answer["ok_to_stop"] and 0 < answer["partitions_lost"] < answer["partitions"], str(answer)
+    members.kho("node", "ok-to-stop", "hn1", "unknown", expect=7)
+
+    assert (members.kho("node", "ok-to-stop", "hn1", "--json", *PATIENT).json()["probed"] and
+            not members.kho("node", "ok-to-stop", "hn1", "--json", *PATIENT, "--no-probe").json()["probed"]), \
+        "ok-to-stop writes the probe unless it is told not to"
+
+
+@pytest.mark.quick
+def test_watch_keeps_the_verdict_on_a_small_terminal(members):
+    master, terminal = os.openpty()
+    add_cleanup(lambda: os.close(master))
+    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 8, 80, 0, 0))
+    watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch", *PATIENT],
+                               stdin=subprocess.DEVNULL, stdout=terminal)
+    add_cleanup(watcher.kill)
+    os.close(terminal)
+    shown = b""
+    while b"Ctrl-C" not in shown:
+        shown += os.read(master, 4096)
+    watcher.kill()
+    watcher.wait()
+    lines = shown.split(b"Ctrl-C")[0].split(b"\n")
+    assert len(lines) == 8 and b"All records" in lines[0] and b"do not fit" in lines[-1], str(lines)
+
+
+@pytest.mark.quick
+@pytest.mark.guard
+def test_failures_are_explained_and_the_suggested_commands_repair_them(clusters):
+    members = start_cluster(clusters)
+    hn1, hn2, dn1, _, hcm1 = members
+    first = snapshot(members, "--no-probe", expect=0)
+    wait_healthy(members)
+
+    say("a node hangs while --watch runs")
+    watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch", "--json"],
+                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+    add_cleanup(watcher.kill)
+    wait_for("a healthy snapshot", lambda: json.loads(watcher.stdout.readline())["code"] == "OK", 60)
+    hn2.signal(signal.SIGSTOP)
+    wait_for("a snapshot with the hung node", lambda: problems(
+        json.loads(watcher.stdout.readline())) == [("node_down", "hn2")], 60)
+    wait_for("the watcher has recorded it", lambda: "hn2" in members.kho(
+        "get", "kho.health", "nodes/down").json()["down"])
+    watcher.kill()
+    watcher.wait()
+
+    say("the node dies")
+    hn2.kill()
+    report = snapshot(members, expect=8)
+    assert report["health"] == "degraded" and report["quality"]["live"]["ok"], str(report["quality"])
+    assert (report["problems"][0]["cause"] == "ECONNREFUSED" and
+            first["taken_at_ms"] < report["problems"][0]["since_at_ms"] < report["taken_at_ms"]), \
+        "an earlier snapshot has recorded when the node stopped: %s" % report["problems"]
+    assert ([node["safe_to_stop"] for node in report["nodes"] if node["reachable"]] ==
+            [True, False, False, False]), "only the other node of its zone may stop"
+    text = screen(members, 8)
+    for sentence in ("DEGRADED All records are readable and writable. Node hn2 has been down since ",
+                     "50 % of the records have 2 of 3 working copies.",
+                     "One more failure in zone danang or hcm would make some records unavailable.",
+                     "Next: Start node hn2.", "kho node replace hn2 hn2 HOST:PORT"):
+        assert sentence in text, "'%s' is missing: %s" % (sentence, text)
+
+    say("a second node dies")
+    hcm1.kill()
+    text = screen(members, 3)
+    assert (text.startswith("UNAVAILABLE 50 % of the records cannot be read or written.") and
+            "kho node replace" not in text and "a test write failed" in text), text
+    hcm1.start()
+
+    say("the suggested commands bring back a lost node and a wiped one")
+    shutil.rmtree(hn2.data)
+    hn2.init_data_dir()
+    hn2.address = "127.0.0.1:%d" % free_ports(1)[0]
+    hn2.start()
+    follow(members, report, hn2.address)
+    members.cluster = hn1.address
+    dn1.kill()
+    shutil.rmtree(dn1.data)
+    dn1.init_data_dir()
+    dn1.start()
+    for code in ("node_wiped", "damaged"):
+        report = snapshot(members, expect=8)
+        assert problems(report) == [(code, "dn1")], str(report["problems"])
+        follow(members, report)
+    wait_healthy(members)
+
+
+@pytest.mark.quick
+def test_cluster_is_unavailable_if_no_node_responds():
+    report = run(KHO, "--cluster", "127.0.0.1:%d" % free_ports(1)[0], "--deadline", "200ms", "status",
+                 "--json", expect=3).json()
+    assert ((report["health"], problems(report), report["nodes"]) ==
+            ("unavailable", [("no_response", None)], [])), str(report)

@@ -3,27 +3,20 @@ even while a node is down. Under ThreadSanitizer this test detects data races.""
 
 import os
 
-from harness import BIN, Cluster, check, done, run, say
+import pytest
 
-EXAMPLES = ("example_service_uv", "example_service_blocking", "example_service_epoll")
+from harness import BIN, run
 
-cluster = Cluster()
-seeds = ",".join("127.0.0.1:%d" % cluster.port(name) for name in cluster.names)
 
-for program in EXAMPLES:
-    say(program)
-    result = run(os.path.join(BIN, program), "--cluster", seeds, within=120)
-    check(result.code == 0, "the service succeeded: %s" % result)
-
-say("with one node dead")
-cluster.kill("c")
-for program in EXAMPLES:
-    run(os.path.join(BIN, program), "--cluster", seeds, within=120)
-
-say("with two nodes dead, the services report the cause")
-cluster.kill("b")
-for program in EXAMPLES:
-    result = run(os.path.join(BIN, program), "--cluster", seeds, within=120, expect=1)
-    check("replicas is unreachable" in result.text or "deadline" in result.text,
-          "the error names the cause: %s" % result)
-done()
+@pytest.mark.threads
+@pytest.mark.parametrize("example", ["uv", "blocking", "epoll"])
+def test_service_works_with_one_dead_node_and_reports_two(clusters, example):
+    cluster = clusters.local(secure=False)  # The examples take no certificates.
+    service = (os.path.join(BIN, "example_service_" + example), "--cluster", cluster.seeds())
+    run(*service, within=120)
+    cluster.kill("c")
+    run(*service, within=120)
+    cluster.kill("b")
+    result = run(*service, within=120, expect=1)
+    assert "replicas is unreachable" in result.text or "deadline" in result.text, \
+        "the error names the cause: %s" % result

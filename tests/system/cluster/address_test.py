@@ -2,12 +2,17 @@
 can change their addresses."""
 
 import re
+import shutil
 import socket
-import subprocess
 import threading
 
-from harness import KHO, OWN_NETWORK, STATUS, check, done, path, run, say
-from members import Member, free_ports
+import pytest
+
+from harness import KHO, STATUS, path, run
+from members import free_ports
+
+REFUSED = "connection refused; nothing listens at this address"
+NOT_KHO = "the program at this address is not a kho node; check the port"
 
 
 def lines(result):
@@ -15,21 +20,7 @@ def lines(result):
 
 
 def expect_line(result, line):
-    check("kho: " + line in lines(result), "the line '%s' is missing: %s" % (line, result))
-
-
-def other_program():
-    """Starts a server that sends an SSH banner on every connection. Returns its address."""
-    server = socket.create_server(("127.0.0.1", 0))
-    connections = []
-
-    def serve():
-        while True:
-            connections.append(server.accept()[0])
-            connections[-1].sendall(b"SSH-2.0-test\r\n")
-
-    threading.Thread(target=serve, daemon=True).start()
-    return "127.0.0.1:%d" % server.getsockname()[1]
+    assert "kho: " + line in lines(result), "the line '%s' is missing: %s" % (line, result)
 
 
 def has_ipv6():
@@ -51,54 +42,76 @@ def loopback_name():
     return host if loopback and "localhost" not in host else None
 
 
-def kho(*args, **options):
+@pytest.fixture
+def not_a_node():
+    """The address of a server that sends an SSH banner on every connection."""
+    server = socket.create_server(("127.0.0.1", 0))
+    connections = []
+
+    def serve():
+        while True:
+            try:
+                connections.append(server.accept()[0])
+                connections[-1].sendall(b"SSH-2.0-test\r\n")
+            except ConnectionError:
+                continue
+            except OSError:  # The server was shut down.
+                return
+
+    thread = threading.Thread(target=serve, daemon=True)
+    thread.start()
+    yield "127.0.0.1:%d" % server.getsockname()[1]
+    server.shutdown(socket.SHUT_RDWR)
+    thread.join()
+    for connection in server, *connections:
+        connection.close()
+
+
+@pytest.fixture
+def nowhere():
+    """An address that refuses connections. It stays bound, so no other program can take it."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield "127.0.0.1:%d" % reserved.getsockname()[1]
+
+
+def kho(nodes, *args, **options):
     return run(KHO, "--cluster", " , ".join(node.address for node in nodes), *args, **options)
 
 
-def listed():
-    table = kho(*STATUS, "--details").out.decode()
+def listed(nodes):
+    table = kho(nodes, *STATUS, "--details").out.decode()
     return dict(re.findall(r"^([abc]) +(\S+:\d+) ", table, re.MULTILINE))
 
 
-ports = free_ports(8)
-nodes = [Member(name, "%s:%d" % ("[::1]" if name == "c" and has_ipv6() else "127.0.0.1", port),
-                options=("--insecure",)).start() for name, port in zip("abc", ports)]
-a, b, c = nodes
-nowhere, not_a_node = "127.0.0.1:%d" % ports[7], other_program()
-REFUSED = "connection refused; nothing listens at this address"
-NOT_KHO = "the program at this address is not a kho node; check the port"
-
-say("a map whose addresses cannot work from other machines is rejected")
-result = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
-check("%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in result.text, str(result))
-result = run(KHO, "cluster", "init", "0.0.0.0:%d" % ports[0], expect=2)
-check("is a wildcard address" in result.text, str(result))
-result = run(KHO, "cluster", "init", not_a_node, expect=6)
-check("node a (%s) sent an invalid HELLO: %s" % (not_a_node, NOT_KHO) in result.text, str(result))
-
-say("lists may contain spaces, and IPv6 addresses are printed in brackets")
-result = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
-             "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
-check(result.json()["addresses"] == ",".join(node.address for node in nodes), str(result))
-kho("collection", "create", "t")
-kho("put", "t", "k", "v")
-check(listed() == {node.name: node.address for node in nodes}, "status prints the addresses")
-
-say("errors name the peer and the cause")
-result = run(KHO, "--cluster", nowhere + " " + not_a_node, "--deadline", "1500ms", "status",
-             expect=None)
-check(lines(result)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
-                            "kho: seed %s: %s" % (not_a_node, NOT_KHO)], str(result))
-expect_line(kho("node", "add", "d", nowhere, expect=3),
-            "node d (%s): %s; first initialise an empty node there with 'kho-node init', and "
-            "start it" % (nowhere, REFUSED))
-
-result = run(KHO, "--cluster", "a,,b", "status", expect=2)
-expect_line(result,
-            "--cluster: invalid address '': it is empty; write HOST:PORT (the list is 'a,,b')")
+def form_cluster(clusters, host_of_c="127.0.0.1"):
+    """Returns the nodes of a new cluster with one record. The command's lists contain spaces."""
+    nodes = [clusters.member(name, "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",)).start()
+             for name, host in zip("abc", ("127.0.0.1", "127.0.0.1", host_of_c))]
+    a, b, c = nodes
+    result = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
+                 "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
+    assert result.json()["addresses"] == ",".join(node.address for node in nodes), str(result)
+    kho(nodes, "collection", "create", "t")
+    kho(nodes, "put", "t", "k", "v")
+    return nodes
 
 
-def swap_and_restart():
+@pytest.fixture
+def nodes(clusters):
+    return form_cluster(clusters, "[::1]" if has_ipv6() else "127.0.0.1")
+
+
+@pytest.fixture
+def external_address(own_network):
+    """Gives this machine the address 10.9.9.1."""
+    if not shutil.which("ip"):
+        pytest.skip("'ip' is not installed")
+    if run("ip", "address", "replace", "10.9.9.1/32", "dev", "lo", expect=None).code != 0:
+        pytest.skip("adding an address requires CAP_NET_ADMIN")
+
+
+def swap_and_restart(a, b):
     a.stop()
     b.stop()
     a.address, b.address = b.address, a.address
@@ -106,64 +119,114 @@ def swap_and_restart():
     b.start()
 
 
-def expect_moved(moved):
-    table = kho(*STATUS, "--details", expect=3).out.decode()
+def expect_moved(nodes, moved):
+    table = kho(nodes, *STATUS, "--details", expect=3).out.decode()
     found = dict(re.findall(r"^Node ([abc]) has moved to (\S+)\.$", table, re.MULTILINE))
-    check("kho node set-address --all" in table, table)
-    check(found == {node.name: node.address for node in moved} and "readmit" not in table, table)
-    check(re.findall(r"^([abc]) .* moved$", table, re.MULTILINE) == [node.name for node in moved],
-          table)
+    assert "kho node set-address --all" in table, table
+    assert found == {node.name: node.address for node in moved} and "readmit" not in table, table
+    assert re.findall(r"^([abc]) .* moved$", table, re.MULTILINE) == [node.name for node in moved], \
+        table
 
 
-say("two nodes swap their addresses")
-swap_and_restart()
-expect_moved((a, b))
-swap_and_restart()
+@pytest.mark.quick
+def test_init_rejects_addresses_that_other_machines_cannot_use(clusters, not_a_node):
+    a = clusters.member("a", options=("--insecure",)).start()
+    result = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
+    assert "%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in result.text, \
+        str(result)
+    result = run(KHO, "cluster", "init", a.address.replace("127.0.0.1", "0.0.0.0"), expect=2)
+    assert "is a wildcard address" in result.text, str(result)
+    result = run(KHO, "cluster", "init", not_a_node, expect=6)
+    assert "node a (%s) sent an invalid HELLO: %s" % (not_a_node, NOT_KHO) in result.text, str(result)
 
-say("every node restarts at another address")
-old = {node.name: node.address for node in nodes}
-for node, port in zip(nodes, ports[3:]):
-    node.stop()
-    node.address = "127.0.0.1:%d" % port
-    node.start()
-expect_moved(nodes)
-result = kho(*STATUS, "--json", expect=3)
-check([node["cause"]["code"] for node in result.json()["nodes"]] == ["ECONNREFUSED"] * 3,
-      str(result))
-result = kho("verify", expect=3)
-for node in nodes:
+
+@pytest.mark.quick
+@pytest.mark.parametrize("host", ["127.0.0.1", "[::1]"], ids=["ipv4", "ipv6"])
+def test_status_prints_the_addresses_as_they_were_given(clusters, host):
+    if host == "[::1]" and not has_ipv6():
+        pytest.skip("this machine has no IPv6 loopback address")
+    nodes = form_cluster(clusters, host)
+    assert listed(nodes) == {node.name: node.address for node in nodes}, "status prints the addresses"
+
+
+@pytest.mark.quick
+def test_errors_name_the_peer_and_the_cause(nodes, nowhere, not_a_node):
+    result = run(KHO, "--cluster", nowhere + " " + not_a_node, "--deadline", "5s", "status",
+                 expect=None)
+    assert (lines(result)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
+                                  "kho: seed %s: %s" % (not_a_node, NOT_KHO)]), str(result)
+    expect_line(kho(nodes, "node", "add", "d", nowhere, expect=3),
+                "node d (%s): %s; first initialise an empty node there with 'kho-node init', and "
+                "start it" % (nowhere, REFUSED))
+
+    result = run(KHO, "--cluster", "a,,b", "status", expect=2)
     expect_line(result,
-                "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'" % (
-                    node.name, old[node.name], node.address, node.name, node.address))
-result = kho("--deadline", "3s", "collection", "create", "u", expect=3)
-check("--force" not in result.text and "node a has moved" in result.text, str(result))
-result = kho("cluster", "set-authority", "b", "--force", expect=6)
-check("the map authority, node a, is not lost: it is running at " + a.address in result.text,
-      str(result))
-kho("node", "set-address", "b", b.address)
-moved = kho("node", "set-address", "--all", "--json").json()["moved"]
-check(moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved)
-check(listed() == {node.name: node.address for node in nodes}, "the map has the new addresses")
-check(kho("get", "t", "k").out.strip() == b"v", "the record is still there")
+                "--cluster: invalid address '': it is empty; write HOST:PORT (the list is 'a,,b')")
 
-if OWN_NETWORK and subprocess.run("ip address add 10.9.9.1/32 dev lo", shell=True).returncode == 0:
-    say("a loopback cluster takes no other address, but its nodes can move to one")
-    d = Member("d", "10.9.9.1", options=("--insecure",)).start()
-    check("would mix loopback" in kho("node", "add", "d", "10.9.9.1", expect=2).text, "add")
-    for node, port, warnings in zip(nodes, ports, (2, 1, 0)):
+
+@pytest.mark.quick
+def test_status_finds_two_nodes_that_swapped_their_addresses(nodes):
+    a, b, _ = nodes
+    swap_and_restart(a, b)
+    expect_moved(nodes, (a, b))
+    swap_and_restart(a, b)
+    assert kho(nodes, "get", "t", "k").out.strip() == b"v"
+
+
+@pytest.mark.quick
+def test_every_node_can_restart_at_another_address(nodes):
+    a, b, c = nodes
+    old = {node.name: node.address for node in nodes}
+    for node, port in zip(nodes, free_ports(3)):
+        node.stop()
+        node.address = "127.0.0.1:%d" % port
+        node.start()
+    expect_moved(nodes, nodes)
+    result = kho(nodes, *STATUS, "--json", expect=3)
+    assert [node["cause"]["code"] for node in result.json()["nodes"]] == ["ECONNREFUSED"] * 3, \
+        str(result)
+    result = kho(nodes, "verify", expect=3)
+    for node in nodes:
+        expect_line(result,
+                    "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'" % (
+                        node.name, old[node.name], node.address, node.name, node.address))
+    result = kho(nodes, "--deadline", "5s", "collection", "create", "u", expect=3)
+    assert "--force" not in result.text and "node a has moved" in result.text, str(result)
+    result = kho(nodes, "cluster", "set-authority", "b", "--force", expect=6)
+    assert "the map authority, node a, is not lost: it is running at " + a.address in result.text, \
+        str(result)
+    kho(nodes, "node", "set-address", "b", b.address)
+    moved = kho(nodes, "node", "set-address", "--all", "--json").json()["moved"]
+    assert moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved
+    assert listed(nodes) == {node.name: node.address for node in nodes}, \
+        "the map has the new addresses"
+    assert kho(nodes, "get", "t", "k").out.strip() == b"v", "the record is still there"
+
+
+def test_a_loopback_cluster_takes_no_other_address_but_can_move_to_one(external_address, clusters):
+    nodes = form_cluster(clusters)
+    clusters.member("d", "10.9.9.1", options=("--insecure",)).start()
+    assert "would mix loopback" in kho(nodes, "node", "add", "d", "10.9.9.1", expect=2).text, "add"
+    for node, port, warnings in zip(nodes, free_ports(3), (2, 1, 0)):
         node.stop()
         node.address = "10.9.9.1:%d" % port
         node.start()
-        result = kho("node", "set-address", node.name, node.address)
-        check(result.text.count("is a loopback address") == warnings, str(result))
-    check("warning" not in kho("node", "add", "d", "10.9.9.1", "--plan").text, "no warning")
+        result = kho(nodes, "node", "set-address", node.name, node.address)
+        assert result.text.count("is a loopback address") == warnings, str(result)
+    assert "warning" not in kho(nodes, "node", "add", "d", "10.9.9.1", "--plan").text, "no warning"
+
+
+def test_a_name_that_resolves_only_to_loopback_causes_a_warning(external_address, clusters):
     host = loopback_name()
-    if host is not None:
-        say("a name that resolves only to loopback enters such a map with a warning")
-        e = Member("e", "%s:%d" % (host, ports[6]), options=("--insecure",)).start()
-        warning = "warning: %s resolves only to loopback" % host
-        check(warning in kho("node", "add", "e", e.address, "--plan").text, "add warns")
-        result = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
-                     "--partitions", "16")
-        check(result.text.count(warning) == 1, "init warns: %s" % result)
-done()
+    if host is None:
+        pytest.skip("the name of this machine does not resolve only to loopback addresses")
+    *nodes, d = [clusters.member(name, "10.9.9.1:%d" % port, options=("--insecure",))
+                 for name, port in zip("abcd", free_ports(4))]
+    clusters.of(nodes, partitions=16)
+    d.start()
+    e = clusters.member("e", "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",)).start()
+    warning = "warning: %s resolves only to loopback" % host
+    assert warning in kho(nodes, "node", "add", "e", e.address, "--plan").text, "add warns"
+    result = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
+                 "--partitions", "16")
+    assert result.text.count(warning) == 1, "init warns: %s" % result

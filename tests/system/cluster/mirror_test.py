@@ -1,153 +1,197 @@
 """A mirror ends up equal to its source although it and nodes of both clusters are killed. It refuses
 what it does not own, and the runbook's failover and failback work.
 
---records N sets the size of the collection, and --kills N the rounds of kills.
+Settings for --set: records=N (the size of the collection), kills=N (the rounds of kills).
 """
 
 import random
 import signal
 
-from copies import check_equal, collections, delete, jobs, load, records, refused, settings
-from harness import Cluster, check, done, options, say, wait_for
+import pytest
 
-opts = options(records=2000, kills=2)
-main, spare = Cluster(None, "main"), Cluster(None, "spare")
-TO_MAIN, TO_SPARE = ("--to", main.seeds()), ("--to", spare.seeds())
+from copies import check_equal, collections, delete, jobs, load, records, refused
+from harness import say, wait_for
+import copies
 
 
-def start_mirror(*args):
-    return main.kho_background("mirror", "people", *TO_SPARE, *args)
+@pytest.fixture
+def opts(settings):
+    return settings(records=2000, kills=2)
+
+
+@pytest.fixture
+def main(clusters, opts):
+    """The source cluster, with the collection `people`."""
+    main = clusters.local(None, "main", secure=False)
+    main.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
+    main.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y")
+    load(main, "people", range(opts.records), "first")
+    main.kho("put", "people", "permit", "granted", "--expires", "30d")
+    return main
+
+
+@pytest.fixture
+def spare(clusters):
+    """The empty target cluster."""
+    return clusters.local(None, "spare", secure=False)
+
+
+@pytest.fixture
+def mirror(main, spare):
+    """A running mirror that has caught up."""
+    mirror = start_mirror(main, spare)
+    wait_until_equal(main, spare, "the copy equals the source")
+    return mirror
+
+
+def to(cluster):
+    return "--to", cluster.seeds()
+
+
+def start_mirror(main, spare, *args):
+    return main.kho_background("mirror", "people", *to(spare), *args)
 
 
 def kill(program):
-    check(program.running(), "the mirror has kept running")
+    assert program.running(), "the mirror has kept running"
     program.process.kill()
     program.wait(expect=-signal.SIGKILL)
 
 
-def wait_until_equal(what):
+def wait_until_equal(main, spare, what):
     expected = records(main, "people")
-    check(expected, "the source can be read")
+    assert expected, "the source can be read"
     wait_for(what, lambda: records(spare, "people") == expected, 60)
 
 
-main.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
-main.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y")
-load(main, "people", range(opts.records), "first")
-main.kho("put", "people", "permit", "granted", "--expires", "30d")
+def test_a_register_collection_the_source_itself_and_a_foreign_collection_are_refused(main, spare):
+    main.kho("collection", "create", "logs", "--mode", "register")
+    refused(main.kho("mirror", "logs", *to(spare), "--json", expect=2), "EMODE", "mode cas")
+    refused(main.kho("mirror", "people", *to(main), "--json", expect=2), "EUSAGE", "another cluster")
+    spare.kho("collection", "create", "people", "--mode", "cas")
+    refused(main.kho("mirror", "people", *to(spare), "--json", expect=6),
+            "ECOLLECTIONEXISTS", "not a mirror")
+    refused(spare.kho("mirror", "people", "--promote", "--json", expect=7),
+            "ENOCOLLECTION", "no complete mirror")
+    assert records(spare, "people") == {} and list(collections(spare)) == ["people"], \
+        "the target is unchanged"
+    spare.kho("collection", "drop", "people", "--yes")
 
-say("a register collection, the source itself and a foreign collection are refused")
-main.kho("collection", "create", "logs", "--mode", "register")
-refused(main.kho("mirror", "logs", *TO_SPARE, "--json", expect=2), "EMODE", "mode cas")
-refused(main.kho("mirror", "people", *TO_MAIN, "--json", expect=2), "EUSAGE", "another cluster")
-spare.kho("collection", "create", "people", "--mode", "cas")
-refused(main.kho("mirror", "people", *TO_SPARE, "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
-refused(spare.kho("mirror", "people", "--promote", "--json", expect=7), "ENOCOLLECTION", "no complete mirror")
-check(records(spare, "people") == {} and list(collections(spare)) == ["people"], "the target is unchanged")
-spare.kho("collection", "drop", "people", "--yes")
 
-say("the copy converges although the mirror and nodes on both sides are killed")
-mirror = start_mirror()
-wait_for("a collection in the target", lambda: collections(spare))
-for number in range(opts.kills):
-    kill(mirror)
-    mirror = start_mirror()
-    victims = [(cluster, random.choice(cluster.names)) for cluster in (main, spare)]
-    first = random.randrange(opts.records)
-    load(main, "people", range(first, first + 500), "before %d" % number)
-    for cluster, name in victims:
-        cluster.kill(name)
-    load(main, "people", range(first + 250, first + 750), "after %d" % number)
-    delete(main, "people", range(first + 200, first + 300))
-    for cluster, name in victims:
-        cluster.start(name)
-wait_until_equal("the copy equals the source")
-check(list(collections(spare)) == ["people"], "no staging collection remains")
-copy = settings(spare, "people")
-check(copy["separator"] == "/" and not copy["expiry"] and not copy["retention_s"], "the copy expires nothing")
-for cluster, role in (main, "source"), (spare, "target"):
-    wait_for("the lag in the status of the " + role, lambda: [
-        job for job in jobs(cluster)["mirrors"] if (job["role"], job["filling"]) == (role, False)])
-check("the remote copy of people" in main.kho("status", expect=None).text, "kho status shows the lag")
+@pytest.mark.guard
+def test_the_copy_converges_although_the_mirror_and_nodes_are_killed(main, spare, opts):
+    mirror = start_mirror(main, spare)
+    wait_for("a collection in the target", lambda: collections(spare))
+    for number in range(opts.kills):
+        kill(mirror)
+        mirror = start_mirror(main, spare)
+        victims = [(cluster, random.choice(cluster.names)) for cluster in (main, spare)]
+        first = random.randrange(opts.records)
+        load(main, "people", range(first, first + 500), "before %d" % number)
+        for cluster, name in victims:
+            cluster.kill(name)
+        load(main, "people", range(first + 250, first + 750), "after %d" % number)
+        delete(main, "people", range(first + 200, first + 300))
+        for cluster, name in victims:
+            cluster.start(name)
+    wait_until_equal(main, spare, "the copy equals the source")
+    assert list(collections(spare)) == ["people"], "no staging collection remains"
+    copy = copies.settings(spare, "people")
+    assert copy["separator"] == "/" and not copy["expiry"] and not copy["retention_s"], \
+        "the copy expires nothing"
+    for cluster, role in (main, "source"), (spare, "target"):
+        wait_for("the lag in the status of the " + role, lambda: [
+            job for job in jobs(cluster)["mirrors"] if (job["role"], job["filling"]) == (role, False)])
+    assert "the remote copy of people" in main.kho("status", expect=None).text, \
+        "kho status shows the lag"
 
-say("the mirror waits for a target that is down")
-spare.kill("a", "b")
-delete(main, "people", range(10))
-spare.start("a", "b")
-wait_until_equal("the deletions arrive")
 
-say("a second mirror and a promotion are refused while the mirror runs")
-second, promotion = start_mirror("--json"), spare.kho_background("mirror", "people", "--promote", "--json")
-refused(second.wait(expect=6), "EBUSY", "another mirror is running")
-refused(promotion.wait(expect=6), "EBUSY", "stop it first")
+def test_the_mirror_waits_for_a_target_that_is_down(main, spare, mirror):
+    spare.kill("a", "b")
+    delete(main, "people", range(10))
+    spare.start("a", "b")
+    wait_until_equal(main, spare, "the deletions arrive")
 
-say("if the source is replaced, a new copy takes over the name")
-main.kho("collection", "create", "next", "--mode", "cas", "--separator", "/")
-main.kho("collection", "set", "next", "--expiry", "on", "--retention", "5y")
-load(main, "next", range(100, 400), "replaced")
-main.kho("collection", "rename", "next", "people", "--take-over")
-wait_until_equal("the copy equals the new source")
 
-say("a copy that is dropped is made again, even if the source does not change")
-spare.kho("collection", "drop", "people", "--yes")
-wait_until_equal("the new copy equals the source")
+def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main, spare, mirror):
+    second = start_mirror(main, spare, "--json")
+    promotion = spare.kho_background("mirror", "people", "--promote", "--json")
+    refused(second.wait(expect=6), "EBUSY", "another mirror is running")
+    refused(promotion.wait(expect=6), "EBUSY", "stop it first")
+    assert mirror.running()
 
-say("a collection that takes over the copy's name is left alone, and the copy misses nothing")
-spare.kho("collection", "create", "foreign", "--mode", "cas", "--separator", "/")
-load(spare, "foreign", range(390, 400), "foreign")
-foreign, own = records(spare, "foreign"), "people.%d" % collections(spare)["people"]["id"]
-spare.kho("collection", "rename", "foreign", "people", "--take-over")
-for number in range(390, 400):
-    delete(main, "people", [number])
-check("not a mirror" in mirror.wait(expect=6).text, "the mirror says why it stops")
-check_equal(records(spare, "people"), foreign, "the foreign collection is unchanged")
-spare.kho("collection", "rename", own, "people", "--take-over")
-mirror = start_mirror()
-wait_until_equal("the copy gets the deletions")
 
-say("a mirror that has hung is replaced, and stops when it wakes")
-mirror.process.send_signal(signal.SIGSTOP)
-load(main, "people", range(5), "meanwhile")
-main.kho("mirror", "people", *TO_SPARE, "--once", "--deadline", "1s")
-mirrored = records(main, "people")
-check_equal(records(spare, "people"), mirrored, "--once has caught up")
-mirror.process.send_signal(signal.SIGCONT)
-check("taken over" in mirror.wait(expect=6).text, "the old mirror says why it stops")
+def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare, mirror):
+    say("if the source is replaced, a new copy takes over the name")
+    main.kho("collection", "create", "next", "--mode", "cas", "--separator", "/")
+    main.kho("collection", "set", "next", "--expiry", "on", "--retention", "5y")
+    load(main, "next", range(100, 400), "replaced")
+    main.kho("collection", "rename", "next", "people", "--take-over")
+    wait_until_equal(main, spare, "the copy equals the new source")
 
-say("failover: the promotion needs only the target, and the old mirror cannot resume")
-main.kho("put", "people", "unmirrored", "lost")
-source_settings = settings(main, "people")
-main.kill(*main.names)
-spare.kho("mirror", "people", "--promote")
-check(settings(spare, "people") == source_settings, "the promoted copy has the source's settings")
-check(jobs(spare)["mirrors"] == [], "the target no longer reports a lag")
-spare.kho("put", "people", "k/100", "changed", "--if-version", mirrored["k/100"][3])
-delete(spare, "people", range(101, 110))
-main.start(*main.names)
-refused(main.kho("mirror", "people", *TO_SPARE, "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
+    say("a copy that is dropped is made again, even if the source does not change")
+    spare.kho("collection", "drop", "people", "--yes")
+    wait_until_equal(main, spare, "the new copy equals the source")
 
-say("failback: the old source is replaced, and keeps its unmirrored write under another name")
-old = "people.%d" % collections(main)["people"]["id"]
-spare.kho("mirror", "people", *TO_MAIN, "--once", "--take-over")
-mirror = spare.kho_background("mirror", "people", *TO_MAIN)
-load(spare, "people", range(400, 420), "last")
-wait_for("the last writes arrive", lambda: "k/419" in records(main, "people"))
-mirror.stop()
-spare.kho("mirror", "people", *TO_MAIN, "--once")
-main.kho("mirror", "people", "--promote")
-check_equal(records(main, "people"), records(spare, "people"), "the main site has all records")
-check(settings(main, "people") == source_settings, "the main site has its settings back")
-check(main.kho("get", old, "unmirrored").out == b"lost", "the unmirrored write can be recovered")
-spare.kho("mirror", "people", "--forget")
-check(jobs(spare)["mirrors"] == [], "the spare site no longer reports a lag")
-main.kho("put", "people", "home", "again")
-main.kho("mirror", "people", *TO_SPARE, "--once", "--take-over")
-check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
+    say("a collection that takes over the copy's name is left alone, and the copy misses nothing")
+    spare.kho("collection", "create", "foreign", "--mode", "cas", "--separator", "/")
+    load(spare, "foreign", range(390, 400), "foreign")
+    foreign, own = records(spare, "foreign"), "people.%d" % collections(spare)["people"]["id"]
+    spare.kho("collection", "rename", "foreign", "people", "--take-over")
+    for number in range(390, 400):
+        delete(main, "people", [number])
+    assert "not a mirror" in mirror.wait(expect=6).text, "the mirror says why it stops"
+    check_equal(records(spare, "people"), foreign, "the foreign collection is unchanged")
+    spare.kho("collection", "rename", own, "people", "--take-over")
+    mirror = start_mirror(main, spare)
+    wait_until_equal(main, spare, "the copy gets the deletions")
 
-say("a promoted copy keeps the source's legal hold, and is audited even if the source is not")
-main.kho("collection", "set", "people", "--hold", "on", "--audit", "off")
-main.kho("mirror", "people", *TO_SPARE, "--once")
-spare.kho("mirror", "people", "--promote")
-promoted = collections(spare)["people"]
-check(promoted["hold"] and promoted["audit"], "the settings are safe: %s" % promoted)
-done()
+
+def test_takeover_failover_and_failback(main, spare, mirror):
+    say("a mirror that has hung is replaced, and stops when it wakes")
+    mirror.process.send_signal(signal.SIGSTOP)
+    load(main, "people", range(5), "meanwhile")
+    main.kho("mirror", "people", *to(spare), "--once", "--deadline", "1s")
+    mirrored = records(main, "people")
+    check_equal(records(spare, "people"), mirrored, "--once has caught up")
+    mirror.process.send_signal(signal.SIGCONT)
+    assert "taken over" in mirror.wait(expect=6).text, "the old mirror says why it stops"
+
+    say("failover: the promotion needs only the target, and the old mirror cannot resume")
+    main.kho("put", "people", "unmirrored", "lost")
+    source_settings = copies.settings(main, "people")
+    main.kill(*main.names)
+    spare.kho("mirror", "people", "--promote")
+    assert copies.settings(spare, "people") == source_settings, \
+        "the promoted copy has the source's settings"
+    assert jobs(spare)["mirrors"] == [], "the target no longer reports a lag"
+    spare.kho("put", "people", "k/100", "changed", "--if-version", mirrored["k/100"][3])
+    delete(spare, "people", range(101, 110))
+    main.start(*main.names)
+    refused(main.kho("mirror", "people", *to(spare), "--json", expect=6),
+            "ECOLLECTIONEXISTS", "not a mirror")
+
+    say("failback: the old source is replaced, and keeps its unmirrored write under another name")
+    old = "people.%d" % collections(main)["people"]["id"]
+    spare.kho("mirror", "people", *to(main), "--once", "--take-over")
+    mirror = spare.kho_background("mirror", "people", *to(main))
+    load(spare, "people", range(400, 420), "last")
+    wait_for("the last writes arrive", lambda: "k/419" in records(main, "people"))
+    mirror.stop()
+    spare.kho("mirror", "people", *to(main), "--once")
+    main.kho("mirror", "people", "--promote")
+    check_equal(records(main, "people"), records(spare, "people"), "the main site has all records")
+    assert copies.settings(main, "people") == source_settings, "the main site has its settings back"
+    assert main.kho("get", old, "unmirrored").out == b"lost", "the unmirrored write can be recovered"
+    spare.kho("mirror", "people", "--forget")
+    assert jobs(spare)["mirrors"] == [], "the spare site no longer reports a lag"
+    main.kho("put", "people", "home", "again")
+    main.kho("mirror", "people", *to(spare), "--once", "--take-over")
+    check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
+
+    say("a promoted copy keeps the source's legal hold, and is audited even if the source is not")
+    main.kho("collection", "set", "people", "--hold", "on", "--audit", "off")
+    main.kho("mirror", "people", *to(spare), "--once")
+    spare.kho("mirror", "people", "--promote")
+    promoted = collections(spare)["people"]
+    assert promoted["hold"] and promoted["audit"], "the settings are safe: %s" % promoted

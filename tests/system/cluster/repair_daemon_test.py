@@ -3,27 +3,30 @@ two daemons run, one repairs and the other takes over when it dies. A daemon wai
 nodes, and shuts down cleanly on SIGTERM. It logs map changes and unavailable partitions, and
 publishes its job record."""
 
+import itertools
 import json
 import signal
 import subprocess
 import time
 
-from harness import KHO, TEST_DIR, Cluster, check, done, path, say, wait_for
+import pytest
 
-cluster = Cluster(collection="records")
+from harness import KHO, path, say, start_subprocess, wait_for
+
+pytestmark = pytest.mark.unsanitized
+
 COUNT = 60000
 
 
 class Daemon:
-    daemons = []
+    numbers = itertools.count()
 
-    def __init__(self, *options):
-        self.log_path = path("daemon%d.log" % len(self.daemons))
+    def __init__(self, cluster, *options):
+        self.log_path = path("daemon%d.log" % next(self.numbers))
         with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(
+            self.process = start_subprocess(
                 [KHO, "--dir", cluster.dir, "repair", "--watch", "--json", *options],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=TEST_DIR)
-        self.daemons.append(self)
+                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=path())
 
     def lines(self):
         with open(self.log_path) as log:
@@ -39,82 +42,76 @@ class Daemon:
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
-        check(self.process.wait(10) == 0, "the daemon shuts down cleanly: %s" % self.lines())
-        check(self.events()[-1] == "stopped", "the daemon logs that it stopped: %s" % self.lines())
+        assert self.process.wait(10) == 0, "the daemon shuts down cleanly: %s" % self.lines()
+        assert self.events()[-1] == "stopped", "the daemon logs that it stopped: %s" % self.lines()
 
 
-def write(generation):
+def write(cluster, generation):
     with open(path("lines.txt"), "w") as file:
         for number in range(COUNT):
             file.write("line %d of generation %d\n" % (number, generation))
     cluster.kho("import", "records", "lines.txt")
 
 
-def replicas_equal():
+def replicas_equal(cluster):
     event = cluster.kho("verify", "--json", expect=None)
     return event.code == 0
 
 
-def job():
+def job(cluster):
     """Returns the repair daemon's job record, or an empty one."""
     result = cluster.kho("get", "kho.health", "job/repair", expect=None)
     return json.loads(result.out) if result.code == 0 else {}
 
 
-def end_daemons():
-    for daemon in Daemon.daemons:
-        if daemon.process.poll() is None:
-            daemon.kill()
-
-
-try:
+def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
     say("two daemons: the second stands by")
-    first = Daemon("--max-rate", "1M")
+    first = Daemon(cluster, "--max-rate", "1M")
     wait_for("the first daemon is watching", lambda: "watching" in first.events())
     time.sleep(1)
-    second = Daemon("--max-rate", "unlimited")
+    second = Daemon(cluster, "--max-rate", "unlimited")
     wait_for("the second daemon stands by", lambda: "standing_by" in second.events())
 
-    check(first.lines()[0]["event"] == "started" and first.lines()[0]["version"],
-          "the first line has the version: %s" % first.lines())
+    assert first.lines()[0]["event"] == "started" and first.lines()[0]["version"], \
+        "the first line has the version: %s" % first.lines()
 
     say("the daemon logs a map change, and publishes its job once the reserved collection exists")
     cluster.kho("status", expect=None)  # The probe creates kho.health.
     wait_for("the daemon logs the new collection",
              lambda: any("collection 'kho.health' created" in line["message"]
                          for line in first.lines() if line["event"] == "map_changed"))
-    wait_for("the job is idle", lambda: job().get("state") == "idle")
-    check(job()["holder"].endswith(":%d" % first.process.pid), "the job names its holder")
+    wait_for("the job is idle", lambda: job(cluster).get("state") == "idle")
+    assert job(cluster)["holder"].endswith(":%d" % first.process.pid), "the job names its holder"
 
     say("a node was down, and the daemon that repairs it is killed")
-    write(1)
+    write(cluster, 1)
     cluster.kill("b")
-    write(2)
+    write(cluster, 2)
     wait_for("the daemon reports the unreachable node",
              lambda: "node_unreachable" in first.events())
     cluster.start("b")
     wait_for("a repair begins", lambda: "repair_started" in first.events())
-    check("partitions_unavailable" not in first.events(), "one lost node is not an error")
+    assert "partitions_unavailable" not in first.events(), "one lost node is not an error"
     wait_for("something is copied", lambda: cluster.status()["b"]["stats"]["records_written"] > 0)
-    check("repair_ended" not in first.events(), "the repair is still running: %s" % first.lines())
+    assert "repair_ended" not in first.events(), "the repair is still running: %s" % first.lines()
     first.kill()
     killed = time.monotonic()
     wait_for("the second daemon takes over", lambda: "taking_over" in second.events())
     say("after %.1f s" % (time.monotonic() - killed))
-    wait_for("all replicas are equal", replicas_equal)
+    wait_for("all replicas are equal", lambda: replicas_equal(cluster))
     wait_for("the daemon logs the end of the repair", lambda: "repair_ended" in second.events())
     event = [line for line in second.lines() if line["event"] == "repair_ended"][0]
-    check(0 < event["records_copied"] < COUNT,
-          "the second daemon copied only the remaining records: %s" % event)
-    wait_for("the job shows the finished repair", lambda: job().get("finished_at_ms"))
-    check(job()["holder"].endswith(":%d" % second.process.pid), "the job names its new holder")
+    assert 0 < event["records_copied"] < COUNT, \
+        "the second daemon copied only the remaining records: %s" % event
+    wait_for("the job shows the finished repair", lambda: job(cluster).get("finished_at_ms"))
+    assert job(cluster)["holder"].endswith(":%d" % second.process.pid), "the job names its new holder"
 
     say("a single daemon repairs a node soon after it returns")
     cluster.kill("c")
-    write(3)
+    write(cluster, 3)
     cluster.start("c")
     returned = time.monotonic()
-    wait_for("all replicas are equal", replicas_equal, 60)  # allow for a busy machine
+    wait_for("all replicas are equal", lambda: replicas_equal(cluster), 60)
     say("after %.1f s" % (time.monotonic() - returned))
 
     say("an idle daemon logs nothing")
@@ -123,19 +120,19 @@ try:
     time.sleep(1)
     line_count = len(second.lines())
     time.sleep(8)
-    check(len(second.lines()) == line_count,
-          "no new line is logged: %s" % second.lines()[line_count:])
+    assert len(second.lines()) == line_count, \
+        "no new line is logged: %s" % second.lines()[line_count:]
 
     say("all nodes go down and return")
     cluster.kill("a", "b", "c")
     wait_for("the daemon reports the unreachable nodes",
              lambda: second.events().count("node_unreachable") >= 3)
     wait_for("the daemon reports the outage", lambda: "partitions_unavailable" in second.events())
-    third = Daemon()
-    quiet = Daemon("--log-level", "warning")
+    third = Daemon(cluster)
+    quiet = Daemon(cluster, "--log-level", "warning")
     wait_for("a new daemon waits for the cluster", lambda: "no_cluster" in third.events())
     wait_for("a quiet daemon logs its warning", lambda: "no_cluster" in quiet.events())
-    check("started" not in quiet.events(), "--log-level warning hides info lines")
+    assert "started" not in quiet.events(), "--log-level warning hides info lines"
     quiet.kill()
     cluster.start("a", "b", "c")
     wait_for("the new daemon has connected", lambda: "watching" in third.events())
@@ -150,10 +147,7 @@ try:
     codes = {"watching": "OK", "standing_by": "OK", "node_unreachable": "EUNAVAILABLE",
              "partitions_unavailable": "EUNAVAILABLE", "stopped": "OK"}
     for line in first.lines() + second.lines() + third.lines():
-        check(line.get("code") and line["code"] == codes.get(line["event"], line["code"]),
-              "every event has a stable code: %s" % line)
+        assert line.get("code") and line["code"] == codes.get(line["event"], line["code"]), \
+            "every event has a stable code: %s" % line
     cluster.kho("repair")
     cluster.kho("verify")
-finally:
-    end_daemons()
-done()

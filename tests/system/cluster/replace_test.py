@@ -8,29 +8,24 @@ import signal
 import subprocess
 import time
 
-from harness import KHO, TEST_DIR, check, done, path, run, say, wait_for
-from members import Member, free_ports, loopback
+import pytest
+
+from harness import KHO, path, run, say, start_subprocess, wait_for
+
+pytestmark = pytest.mark.unsanitized
 
 REPLACE_AFTER_SECONDS = 6
-cluster = loopback("abcd")
-standby = Member("standby", "127.0.0.1:%d" % free_ports(1)[0]).start()
-members = {member.name: member for member in cluster}
-with open(path("lines.txt"), "w") as file:
-    for number in range(20000):
-        file.write("line %d of what must survive\n" % number)
-cluster.kho("import", "records", "lines.txt")
-cluster.kho("repair")
 
 
 class Daemon:
-    def __init__(self, name, target=cluster, standbys=(standby,), max_rate="unlimited"):
+    def __init__(self, name, target, standbys, max_rate="unlimited"):
         self.log_path = path(name)
         with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(
+            self.process = start_subprocess(
                 [KHO, "--cluster", target.cluster, "repair", "--watch", "--json", "--max-rate",
                  max_rate, "--interval", "1s", "--auto-replace", "%ds" % REPLACE_AFTER_SECONDS,
                  "--standby", ",".join(standby.address for standby in standbys)],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=TEST_DIR)
+                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=path())
 
     def lines(self, event=None):
         with open(self.log_path) as log:
@@ -39,28 +34,37 @@ class Daemon:
         return [line for line in lines if event in (None, line["event"])]
 
 
-def check_healthy(*names):
+def check_healthy(cluster, *names):
     """Checks that the map has exactly these nodes, and that all replicas are equal."""
-    check(sorted(cluster.status(expect=0)) == sorted(names), "the nodes are %s" % (names,))
+    assert sorted(cluster.status(expect=0)) == sorted(names), "the nodes are %s" % (names,)
     cluster.kho("verify")
 
 
-daemon = Daemon("first.log")
-try:
+def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
+    cluster = clusters.loopback("abcd")
+    standby = clusters.member("standby").start()
+    members = {member.name: member for member in cluster}
+    with open(path("lines.txt"), "w") as file:
+        for number in range(20000):
+            file.write("line %d of what must survive\n" % number)
+    cluster.kho("import", "records", "lines.txt")
+    cluster.kho("repair")
+    daemon = Daemon("first.log", cluster, [standby])
+
     say("a node dies, and the standby replaces it after the timeout")
     wait_for("the daemon is watching", lambda: daemon.lines("watching"))
-    check(not daemon.lines("standby_unreachable") and not daemon.lines("standby_in_use"),
-          "the standby is usable")
+    assert not daemon.lines("standby_unreachable") and not daemon.lines("standby_in_use"), \
+        "the standby is usable"
     members["d"].kill()
     died = time.monotonic()
     wait_for("the daemon starts to replace the node",
              lambda: daemon.lines("auto_replace_started"))
     took = time.monotonic() - died
-    check(took >= REPLACE_AFTER_SECONDS - 2.5, "the daemon waited for the timeout: %.1f s" % took)
+    assert took >= REPLACE_AFTER_SECONDS - 2.5, "the daemon waited for the timeout: %.1f s" % took
     event = wait_for("the node is replaced", lambda: daemon.lines("auto_replace_ended"), 60)[0]
-    check(event["code"] == "OK" and event["replacement"] == "d-2",
-          "the standby replaced the node: %s" % event)
-    check_healthy("a", "b", "c", "d-2")
+    assert event["code"] == "OK" and event["replacement"] == "d-2", \
+        "the standby replaced the node: %s" % event
+    check_healthy(cluster, "a", "b", "c", "d-2")
 
     say("another node dies and the daemon is restarted, which restarts the timer")
     standby.kill()
@@ -68,40 +72,46 @@ try:
              lambda: len(daemon.lines("node_unreachable")) == 2)
     # after SIGKILL, the next daemon would wait for the lease
     daemon.process.send_signal(signal.SIGTERM)
-    check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
-    check(len(daemon.lines("auto_replace_started")) == 1,
-          "the second node is not replaced yet: %s" % daemon.lines())
+    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
+    assert len(daemon.lines("auto_replace_started")) == 1, \
+        "the second node is not replaced yet: %s" % daemon.lines()
     started = time.monotonic()
-    daemon = Daemon("second.log")
+    daemon = Daemon("second.log", cluster, [standby])
     wait_for("the daemon reports that its standby is unreachable",
              lambda: daemon.lines("standby_unreachable"))
     wait_for("the daemon starts to replace the node",
              lambda: daemon.lines("auto_replace_started"), 60)
     took = time.monotonic() - started
-    check(took >= REPLACE_AFTER_SECONDS,
-          "the new daemon waited for the full timeout: %.1f s" % took)
+    assert took >= REPLACE_AFTER_SECONDS, "the new daemon waited for the full timeout: %.1f s" % took
     event = wait_for("the node's replicas are moved",
                      lambda: daemon.lines("auto_replace_ended"), 60)[0]
-    check(event["code"] == "OK" and event["replacement"] == "",
-          "the remaining nodes took the replicas: %s" % event)
-    check_healthy("a", "b", "c")
+    assert event["code"] == "OK" and event["replacement"] == "", \
+        "the remaining nodes took the replicas: %s" % event
+    check_healthy(cluster, "a", "b", "c")
 
     say("a third node dies, but three replicas need three nodes")
     members["c"].kill()
     event = wait_for("the daemon tries to replace the node",
                      lambda: len(daemon.lines("auto_replace_ended")) == 2, 60)
     event = daemon.lines("auto_replace_ended")[1]
-    check(event["code"] != "OK" and "--standby" in event["message"],
-          "the error names the remedy: %s" % event)
+    assert event["code"] != "OK" and "--standby" in event["message"], \
+        "the error names the remedy: %s" % event
     members["c"].start()
     wait_for("the daemon reports that the node is back", lambda: daemon.lines("node_reachable"))
     cluster.kho("repair")
-    check_healthy("a", "b", "c")
+    check_healthy(cluster, "a", "b", "c")
     daemon.process.send_signal(signal.SIGTERM)
-    check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
+    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
 
-    say("a removed node works as a seed, although its map is outdated")
-    fresh = [Member(name, "127.0.0.1:%d" % free_ports(1)[0]).start() for name in ("x", "y")]
+
+def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
+    cluster = clusters.loopback()
+    members = {member.name: member for member in cluster}
+    with open(path("lines.txt"), "w") as file:
+        for number in range(20000):
+            file.write("line %d of what must survive\n" % number)
+    cluster.kho("import", "records", "lines.txt")
+    fresh = [clusters.member(name).start() for name in ("x", "y")]
     cluster.kho("node", "replace", "c", "x", fresh[0].address)
     cluster.kho("node", "add", "y", fresh[1].address)
     cluster.kho("collection", "create", "later")
@@ -112,28 +122,24 @@ try:
                  ("collection", "drop", "later", "--yes")):
         run(KHO, "--cluster", members["c"].address, *args)
 
-    say("a standby that dies during its backfill is replaced by the next standby")
-    other = loopback("klmn")
-    standbys = [Member(name, "127.0.0.1:%d" % free_ports(1)[0]).start() for name in ("s1", "s2")]
+
+def test_a_standby_that_dies_during_its_backfill_is_replaced_by_the_next(clusters):
+    cluster = clusters.loopback("klmn")
+    standbys = [clusters.member(name).start() for name in ("s1", "s2")]
     with open(path("noise"), "w") as file:
         for number in range(4000):
             file.write("%d %s\n" % (number, os.urandom(100).hex()))
-    other.kho("import", "records", "noise", "--format", "lines")
-    other.kho("repair")
-    daemon = Daemon("third.log", other, standbys, "50K")
+    cluster.kho("import", "records", "noise", "--format", "lines")
+    cluster.kho("repair")
+    daemon = Daemon("daemon.log", cluster, standbys, "50K")
     wait_for("the daemon is watching", lambda: daemon.lines("watching"))
-    other.members[3].kill()
-    wait_for("the standby is in the map", lambda: "n-2" in other.status(), 60)
+    cluster.members[3].kill()
+    wait_for("the standby is in the map", lambda: "n-2" in cluster.status(), 60)
     standbys[0].kill()
-    dead = {other.members[3].address, standbys[0].address}
+    dead = {cluster.members[3].address, standbys[0].address}
     wait_for("both dead nodes have left the map", lambda: not dead & {
-        "%s:%d" % (node["address"], node["port"]) for node in other.status().values()}, 120)
-    wait_for("all replicas are equal", lambda: other.kho("verify", expect=None).code == 0, 60)
-    check(len(other.status(expect=0)) == 4, "the second standby is in the map: %s" % daemon.lines())
+        "%s:%d" % (node["address"], node["port"]) for node in cluster.status().values()}, 120)
+    wait_for("all replicas are equal", lambda: cluster.kho("verify", expect=None).code == 0, 60)
+    assert len(cluster.status(expect=0)) == 4, "the second standby is in the map: %s" % daemon.lines()
     daemon.process.send_signal(signal.SIGTERM)
-    check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
-finally:
-    if daemon.process.poll() is None:
-        daemon.process.kill()
-        daemon.process.wait()
-done()
+    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"

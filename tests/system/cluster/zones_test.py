@@ -8,262 +8,247 @@ sixth node joins, changes its zone, and leaves. Two repair daemons run throughou
 repair` and the admin command are killed at random points of each change. Every operation is
 checked.
 
-    zones_test.py BIN [--rounds 10] [--long 1] [--seed N] [--rate N] [--json FILE]
+Settings for --set: rounds=10, long=1, seed=N, rate=N, json=FILE.
 
-With --long 1, the test also interrupts the changes that otherwise run undisturbed.
+With long=1, the test also interrupts the changes that otherwise run undisturbed.
 """
 
 import random
 import subprocess
 import time
 
-from harness import KHO, STATUS, check, cleanups, done, options, path, say
+import pytest
+
+from harness import KHO, STATUS, path, say, start_subprocess
 from history import Load, Story
-from members import Member, Members
 import network
 
-opts = options(rounds=1, long=0, seed=1, rate=700, json="")
-random.seed(opts.seed)
-network.need()
+pytestmark = pytest.mark.unsanitized
 
 ZONES = {"a": "x", "b": "x", "c": "y", "d": "y", "e": "z"}
-machines = {name: network.Machine(name) for name in (*ZONES, "f", "clients1", "clients2", "m", "n")}
-zone_of = dict(ZONES)  # the zone that the map should have for each node
-node_count = 0
 
 
-def node_on(machine, name):
-    """Creates a node on the machine, with a new data directory and an unused port."""
-    global node_count
-    node_count += 1
-    member = Member(name, "%s:%d" % (machine.host, 7700 + node_count), prefix=machine.prefix,
-                    options=("--insecure",))
-    member.machine = machine
-    return member
+class Site:
+    """The machines, nodes and repair daemons of the test, and the events that happen to them."""
 
+    def __init__(self, clusters, opts):
+        self.clusters, self.long = clusters, opts.long
+        self.machines = {name: network.Machine(name)
+                         for name in (*ZONES, "f", "clients1", "clients2", "m", "n")}
+        self.zone_of = dict(ZONES)  # the zone that the map should have for each node
+        self.node_count = 0
+        self.daemons = {}
+        self.members = clusters.of([self.node_on(self.machines[name], name) for name in ZONES],
+                                   zones=ZONES.values(), mode="register")
+        self.story = Story("zones", self.members, opts.seed, opts.json)
 
-members = Members([node_on(machines[name], name) for name in ZONES], zones=ZONES.values(), mode="register")
-story = Story("zones", members, opts.seed, opts.json)
-story.expect_faults("zone_back", "zone_replaced", "admin_cut", "kill_admin", "kill_repair",
-                    "kill_daemon", "two_admins", "sixth")
+    def node_on(self, machine, name):
+        """Creates a node on the machine, with a new data directory and an unused port."""
+        self.node_count += 1
+        member = self.clusters.member(name, "%s:%d" % (machine.host, 7700 + self.node_count),
+                                      prefix=machine.prefix, options=("--insecure",))
+        member.machine = machine
+        return member
 
+    def admin(self, machine, *args):
+        """Starts a command on an admin machine. Copying is not throttled, because on a busy machine the
+        throttle would keep yielding to the clients."""
+        copies = args[0] == "repair" or args[:2] in [("node", verb) for verb in (
+            "drain", "undrain", "replace", "reweight")]
+        if copies and "--max-rate" not in args:
+            args += ("--max-rate", "unlimited")
+        return start_subprocess([*self.machines[machine].prefix, KHO, "--cluster", self.members.cluster,
+                                 "--deadline", "5s", *args],
+                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
-def admin(machine, *args):
-    """Starts a command on an admin machine. Copying is not throttled, because on a busy machine the
-    throttle would keep yielding to the clients."""
-    copies = args[0] == "repair" or args[:2] in [("node", verb) for verb in (
-        "drain", "undrain", "replace", "reweight")]
-    if copies and "--max-rate" not in args:
-        args += ("--max-rate", "unlimited")
-    return subprocess.Popen([*machines[machine].prefix, KHO, "--cluster", members.cluster,
-                             "--deadline", "5s", *args],
-                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    def restart_daemon(self, machine):
+        """Starts a repair daemon on an admin machine, and kills the previous one there."""
+        old = self.daemons.get(machine)
+        if old is not None:
+            assert old.poll() is None, "the daemon on %s still runs: %s" % (machine, old.returncode)
+            old.kill()
+            old.wait()
+            self.story.fired("kill_daemon")
+        with open(path("daemon-" + machine), "ab") as log:
+            self.daemons[machine] = start_subprocess(
+                [*self.machines[machine].prefix, KHO, "--cluster", self.members.cluster, "repair",
+                 "--watch", "--interval", "1s", "--max-rate", "unlimited"],
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
+    def run_until_success(self, machine, *args):
+        """Retries a command for up to two minutes until it succeeds. The command also completes any
+        earlier change."""
+        end = time.monotonic() + 120
+        while True:
+            process = self.admin(machine, *args)
+            text = process.communicate(timeout=60)[0].decode()
+            if process.returncode == 0:
+                return
+            why = "" if time.monotonic() < end else self.members.kho(*STATUS, "--why", expect=None).text
+            assert time.monotonic() < end, "%s succeeds: %s\n%s" % (args, text, why)
+            time.sleep(0.1)
 
-daemons = {}
+    def interrupted(self, *args):
+        """Kills the command, a daemon and another admin's repair at random moments. Then runs the
+        command again until it succeeds."""
+        for name, process in (("kill_admin", self.admin("m", *args)),
+                              ("kill_repair", self.admin("n", "repair"))):
+            time.sleep(random.random() ** 2 * 0.8)
+            if process.poll() is None:
+                process.kill()
+                self.story.fired(name)
+            process.communicate()
+            if name == "kill_admin":
+                time.sleep(random.random() ** 2 * 0.4)
+                self.restart_daemon(random.choice("mn"))
+        self.run_until_success(random.choice("mn"), *args)
 
+    def make_change(self, *args):
+        """Runs a command until it succeeds, and interrupts it first only with long=1."""
+        if self.long:
+            self.interrupted(*args)
+        else:
+            self.run_until_success(random.choice("mn"), *args)
 
-def restart_daemon(machine):
-    """Starts a repair daemon on an admin machine, and kills the previous one there."""
-    old = daemons.get(machine)
-    if old is not None:
-        check(old.poll() is None, "the daemon on %s still runs: %s" % (machine, old.returncode))
-        old.kill()
-        old.wait()
-        story.fired("kill_daemon")
-    with open(path("daemon-" + machine), "ab") as log:
-        daemons[machine] = subprocess.Popen(
-            [*machines[machine].prefix, KHO, "--cluster", members.cluster, "repair", "--watch",
-             "--interval", "1s", "--max-rate", "unlimited"],
-            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    def update_seeds(self):
+        """Sets the seed addresses to the current nodes, because some nodes are gone."""
+        self.members.cluster = self.story.cluster = ",".join(member.address for member in self.members)
 
+    def nodes_in(self, zone):
+        return [member for member in self.members if self.zone_of[member.name] == zone]
 
-def end_daemons():
-    for daemon in daemons.values():
-        daemon.kill()
-        daemon.wait()
+    def wait_for_loads(self):
+        for load in self.story.loads:
+            self.story.wait_for_progress(load, 60)
 
+    def repair_all(self):
+        """Repairs all replicas, so that the next story may take a zone down."""
+        for member in self.members:
+            assert member.running(), "%s runs" % member.name
+        self.run_until_success("m", "repair")
+        report = self.members.kho(*STATUS, "--json", expect=0).json()
+        assert "rebalancing" not in report, \
+            "no rebalance is in progress: %s" % report.get("rebalancing")
 
-def run_until_success(machine, *args):
-    """Retries a command for up to two minutes until it succeeds. The command also completes any
-    earlier change."""
-    end = time.monotonic() + 120
-    while True:
-        process = admin(machine, *args)
-        text = process.communicate(timeout=60)[0].decode()
-        if process.returncode == 0:
-            return
-        why = "" if time.monotonic() < end else members.kho(*STATUS, "--why", expect=None).text
-        check(time.monotonic() < end, "%s succeeds: %s\n%s" % (args, text, why))
-        time.sleep(0.1)
+    def zone_back(self):
+        zone = random.choice("xyz")
+        say("zone %s is lost and comes back" % zone)
+        for member in self.nodes_in(zone):
+            member.kill()
+        self.wait_for_loads()
+        for member in self.nodes_in(zone):
+            member.start()
+        self.story.fired("zone_back")
 
+    def zone_replaced(self):
+        zone = random.choice("xyz")
+        say("zone %s is permanently lost and replaced" % zone)
+        lost = self.nodes_in(zone)
+        for member in lost:
+            member.kill()
+        self.wait_for_loads()
+        authority = self.members.kho("cluster", "map", "--json").json()["authority"]
+        if authority in [member.name for member in lost]:
+            self.run_until_success("m", "cluster", "set-authority",
+                                   next(m.name for m in self.members if m not in lost), "--force")
+        for old in lost:
+            new = self.node_on(old.machine, "%s%d" % (old.name[0], self.node_count + 1))
+            new.start()
+            self.interrupted("node", "replace", old.name, new.name, new.address)
+            self.members.members[self.members.members.index(old)] = new
+            self.zone_of[new.name] = self.zone_of.pop(old.name)
+            self.update_seeds()
+            self.wait_for_loads()
+        self.story.fired("zone_replaced")
 
-def interrupted(*args):
-    """Kills the command, a daemon and another admin's repair at random moments. Then runs the
-    command again until it succeeds."""
-    for name, process in (("kill_admin", admin("m", *args)), ("kill_repair", admin("n", "repair"))):
-        time.sleep(random.random() ** 2 * 0.8)
-        if process.poll() is None:
-            process.kill()
-            story.fired(name)
-        process.communicate()
-        if name == "kill_admin":
-            time.sleep(random.random() ** 2 * 0.4)
-            restart_daemon(random.choice("mn"))
-    run_until_success(random.choice("mn"), *args)
+    def admin_cut(self):
+        member = random.choice(self.members.members)
+        say("an admin is cut off while %s is drained" % member.name)
+        process = self.admin("m", "node", "drain", member.name, "--max-rate", "2M")
+        time.sleep(random.random())
+        self.machines["m"].cut(random.choice(("in", "out")))
+        self.wait_for_loads()
+        # The other admin completes the drain or reverts it.
+        self.run_until_success("n", "node", random.choice(("drain", "undrain")), member.name)
+        self.machines["m"].heal()
+        process.communicate(timeout=60)
+        self.story.fired("admin_cut")
+        self.interrupted("node", "undrain", member.name)
 
+    def two_admins(self):
+        first, second = random.sample(self.members.members, 2)
+        say("two admins work on %s and %s at once" % (first.name, second.name))
+        changes = [("node", "reweight", first.name, str(random.randrange(50, 200))),
+                   random.choice((("node", "drain", second.name),
+                                  ("collection", "create", "t%d" % self.node_count)))]
+        both = [self.admin(machine, *args) for machine, args in zip("mn", changes)]
+        for process in both:
+            process.communicate(timeout=120)
+        for process, machine, args in zip(both, "nm", changes):
+            if process.returncode != 0:
+                self.run_until_success(machine, *args)
+        self.interrupted("node", "reweight", first.name, "100")
+        self.interrupted("node", "undrain", second.name)
+        self.make_change("collection", "drop", "t%d" % self.node_count, "--yes", "--if-exists")
+        self.story.fired("two_admins")
 
-def make_change(*args):
-    """Runs a command until it succeeds, and interrupts it first only with --long 1."""
-    if opts.long:
-        interrupted(*args)
-    else:
-        run_until_success(random.choice("mn"), *args)
+    def check_zones(self):
+        """Checks that no two replicas of a partition share a zone. There are as many zones as
+        replicas."""
+        report = self.members.kho("cluster", "map", "--json").json()
+        assert {node["name"]: node["zone"] for node in report["nodes"]} == self.zone_of, \
+            "the map has the expected zones: %s" % self.zone_of
+        for number, row in enumerate(report["partitions"]):
+            zones = {report["nodes"][index]["zone"] for index in row}
+            assert len(row) == 3 and len(zones) == 3, \
+                "partition %d has one replica per zone: %s" % (number, row)
 
-
-def update_seeds():
-    """Sets the seed addresses to the current nodes, because some nodes are gone."""
-    members.cluster = story.cluster = ",".join(member.address for member in members)
-
-
-def nodes_in(zone):
-    return [member for member in members if zone_of[member.name] == zone]
-
-
-def wait_for_loads():
-    for load in story.loads:
-        story.wait_for_progress(load, 60)
-
-
-def repair_all():
-    """Repairs all replicas, so that the next story may take a zone down."""
-    for member in members:
-        check(member.running(), "%s runs" % member.name)
-    run_until_success("m", "repair")
-    report = members.kho(*STATUS, "--json", expect=0).json()
-    check("rebalancing" not in report,
-          "no rebalance is in progress: %s" % report.get("rebalancing"))
-
-
-def zone_back():
-    zone = random.choice("xyz")
-    say("zone %s is lost and comes back" % zone)
-    for member in nodes_in(zone):
-        member.kill()
-    wait_for_loads()
-    for member in nodes_in(zone):
-        member.start()
-    story.fired("zone_back")
-
-
-def zone_replaced():
-    zone = random.choice("xyz")
-    say("zone %s is permanently lost and replaced" % zone)
-    lost = nodes_in(zone)
-    for member in lost:
-        member.kill()
-    wait_for_loads()
-    authority = members.kho("cluster", "map", "--json").json()["authority"]
-    if authority in [member.name for member in lost]:
-        run_until_success("m", "cluster", "set-authority",
-                          next(m.name for m in members if m not in lost), "--force")
-    for old in lost:
-        new = node_on(old.machine, "%s%d" % (old.name[0], node_count + 1))
+    def sixth(self):
+        say("a sixth node joins, changes its zone, and leaves")
+        new = self.node_on(self.machines["f"], "f%d" % (self.node_count + 1))
         new.start()
-        interrupted("node", "replace", old.name, new.name, new.address)
-        members.members[members.members.index(old)] = new
-        zone_of[new.name] = zone_of.pop(old.name)
-        update_seeds()
-        wait_for_loads()
-    story.fired("zone_replaced")
+        self.interrupted("node", "add", new.name, new.address, "--zone", "z")
+        self.members.members.append(new)
+        self.zone_of[new.name] = "z"
+        self.update_seeds()
+        self.wait_for_loads()
+        self.make_change("node", "set-zone", new.name, "y")
+        self.zone_of[new.name] = "y"
+        self.check_zones()
+        self.make_change("cluster", "set-authority", new.name)
+        self.make_change("collection", "create", "s%d" % self.node_count, "--if-missing")
+        self.make_change("cluster", "set-authority", self.members.members[0].name)
+        self.make_change("collection", "drop", "s%d" % self.node_count, "--yes", "--if-exists")
+        self.interrupted("node", "drain", new.name)
+        self.make_change("node", "remove", new.name)
+        self.members.members.remove(new)
+        del self.zone_of[new.name]
+        self.update_seeds()
+        self.check_zones()
+        new.kill()
+        self.story.fired("sixth")
 
 
-def admin_cut():
-    member = random.choice(members.members)
-    say("an admin is cut off while %s is drained" % member.name)
-    process = admin("m", "node", "drain", member.name, "--max-rate", "2M")
-    time.sleep(random.random())
-    machines["m"].cut(random.choice(("in", "out")))
-    wait_for_loads()
-    # The other admin completes the drain or reverts it.
-    run_until_success("n", "node", random.choice(("drain", "undrain")), member.name)
-    machines["m"].heal()
-    process.communicate(timeout=60)
-    story.fired("admin_cut")
-    interrupted("node", "undrain", member.name)
-
-
-def two_admins():
-    first, second = random.sample(members.members, 2)
-    say("two admins work on %s and %s at once" % (first.name, second.name))
-    changes = [("node", "reweight", first.name, str(random.randrange(50, 200))),
-               random.choice((("node", "drain", second.name),
-                              ("collection", "create", "t%d" % node_count)))]
-    both = [admin(machine, *args) for machine, args in zip("mn", changes)]
-    for process in both:
-        process.communicate(timeout=120)
-    for process, machine, args in zip(both, "nm", changes):
-        if process.returncode != 0:
-            run_until_success(machine, *args)
-    interrupted("node", "reweight", first.name, "100")
-    interrupted("node", "undrain", second.name)
-    make_change("collection", "drop", "t%d" % node_count, "--yes", "--if-exists")
-    story.fired("two_admins")
-
-
-def check_zones():
-    """Checks that no two replicas of a partition share a zone. There are as many zones as
-    replicas."""
-    report = members.kho("cluster", "map", "--json").json()
-    check({node["name"]: node["zone"] for node in report["nodes"]} == zone_of,
-          "the map has the expected zones: %s" % zone_of)
-    for number, row in enumerate(report["partitions"]):
-        zones = {report["nodes"][index]["zone"] for index in row}
-        check(len(row) == 3 and len(zones) == 3,
-              "partition %d has one replica per zone: %s" % (number, row))
-
-
-def sixth():
-    say("a sixth node joins, changes its zone, and leaves")
-    new = node_on(machines["f"], "f%d" % (node_count + 1))
-    new.start()
-    interrupted("node", "add", new.name, new.address, "--zone", "z")
-    members.members.append(new)
-    zone_of[new.name] = "z"
-    update_seeds()
-    wait_for_loads()
-    make_change("node", "set-zone", new.name, "y")
-    zone_of[new.name] = "y"
-    check_zones()
-    make_change("cluster", "set-authority", new.name)
-    make_change("collection", "create", "s%d" % node_count, "--if-missing")
-    make_change("cluster", "set-authority", members.members[0].name)
-    make_change("collection", "drop", "s%d" % node_count, "--yes", "--if-exists")
-    interrupted("node", "drain", new.name)
-    make_change("node", "remove", new.name)
-    members.members.remove(new)
-    del zone_of[new.name]
-    update_seeds()
-    check_zones()
-    new.kill()
-    story.fired("sixth")
-
-
-for machine in ("clients1", "clients2"):
-    Load(story, prefix=machines[machine].prefix, rate=opts.rate, deadline=5000)
-cleanups.append(end_daemons)
-for machine in "mn":
-    restart_daemon(machine)
-wait_for_loads()
-for number in range(opts.rounds):
-    stories = [zone_back, zone_replaced, admin_cut, two_admins, sixth]
-    random.shuffle(stories)
-    for play in stories:
-        play()
-        repair_all()
-        wait_for_loads()
-for machine, daemon in daemons.items():
-    daemon.terminate()
-    check(daemon.wait(20) == 0, "the daemon on %s shuts down cleanly" % machine)
-story.verify()
-done()
+def test_every_change_completes_whatever_happens_to_zones_and_admins(clusters, settings):
+    opts = settings(rounds=1, long=0, seed=1, rate=700, json="")
+    random.seed(opts.seed)
+    network.need()
+    site = Site(clusters, opts)
+    site.story.expect_faults("zone_back", "zone_replaced", "admin_cut", "kill_admin", "kill_repair",
+                             "kill_daemon", "two_admins", "sixth")
+    for machine in ("clients1", "clients2"):
+        Load(site.story, prefix=site.machines[machine].prefix, rate=opts.rate, deadline=5000)
+    for machine in "mn":
+        site.restart_daemon(machine)
+    site.wait_for_loads()
+    for _ in range(opts.rounds):
+        stories = [site.zone_back, site.zone_replaced, site.admin_cut, site.two_admins, site.sixth]
+        random.shuffle(stories)
+        for play in stories:
+            play()
+            site.repair_all()
+            site.wait_for_loads()
+    for machine, daemon in site.daemons.items():
+        daemon.terminate()
+        assert daemon.wait(20) == 0, "the daemon on %s shuts down cleanly" % machine
+    site.story.verify()

@@ -3,7 +3,7 @@
 Each node has its own small ext4 file system. One disk fills, and then all. Writes fail with
 ENOSPACE, and resume when space is freed. Every operation is checked.
 
-    full_image_test.py BIN [--rounds N] [--seed N] [--json FILE]
+Settings for --set: rounds=N, seed=N, json=FILE.
 
 The nodes keep no reserve, so the file system itself fails their operations. full_disk_test.py
 covers the reserve and the errors that a caller sees.
@@ -12,14 +12,16 @@ covers the reserve and the errors that a caller sees.
 import os
 import random
 
+import pytest
+
 from disks import disk, enter_mount_namespace, fill_disk
-from harness import check, done, options, say, wait_for
+from harness import say, wait_for
 from history import OUTAGE_ERRORS, Story
-from members import Member, Members, free_ports
+from members import free_ports
+
+pytestmark = pytest.mark.guard
 
 MIB = 1 << 20
-opts = options(rounds=1, seed=1, json="")
-random.seed(opts.seed)
 
 
 def free(member):
@@ -39,18 +41,18 @@ def free_space(member):
     os.unlink(ballast(member))
 
 
-def put():
+def put(members):
     return members.kho("--deadline", "3s", "put", "others", "probe", "v", expect=None, within=30)
 
 
-def full(member):
+def full(member, log_offset):
     """Returns True if the node has logged that it has no space for a segment, whether the
     allocation failed or the node foresaw that."""
-    output = member.log()[log_length_when_full.get(member, 0):]
+    output = member.log()[log_offset:]
     return "no disk space for " in output or "too few for another segment" in output
 
 
-def kill_on_full_disk(member):
+def kill_on_full_disk(story, member):
     """Kills and restarts a node. The node serves again, unless it must first persist what its
     recovery found. In that case it exits with an error."""
     member.kill()
@@ -60,71 +62,74 @@ def kill_on_full_disk(member):
              lambda: b"serving on" in member.log().encode()[log_offset:] or not member.running())
     story.fired("kill_while_full")
     if not member.running():
-        check("cannot start until space is freed" in member.log(),
-              "the node logs why it cannot start")
+        assert "cannot start until space is freed" in member.log(), \
+            "the node logs why it cannot start"
         story.fired("start_refused")
 
 
-def refused(load):
-    check(load.process.poll() is None, "the load is still running")
-    return put().code == 6
+def refused(members, load):
+    assert load.process.poll() is None, "the load is still running"
+    return put(members).code == 6
 
 
-enter_mount_namespace()
-ports = free_ports(3)
-members = Members([
-    Member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
-           data=os.path.join(disk(name, 400 * MIB), "data"))
-    for name, port in zip("abc", ports)], mode="register")
-# A put to "others" shows when the load is refused. A cas put is refused sooner, for the promise mark.
-members.kho("collection", "create", "others", "--mode", "register")
-members.kho("put", "others", "known", "before")
-# A write to a full disk may fail like any other write, after which the shard is read-only (R4).
-story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
-              allowed=OUTAGE_ERRORS | {"ENOSPACE", "EREADONLY"})
-story.expect_faults("one_full", "all_full", "refused", "space_freed", "kill_while_full")
-log_length_when_full = {}  # for each node, the length of its log when its disk became full
-for number in range(opts.rounds):
-    load = story.load(rate=4000, deadline=3000)
-    story.wait_for_progress(load, 1000)
-    one = random.choice(members.members)
-    say("the disk of %s is full" % one.name)
-    log_length_when_full[one] = len(one.log())
-    fill(one)
-    wait_for("the node reports that its disk is full", lambda: full(one), 90)
-    story.fired("one_full")
-    story.wait_for_progress(load, 1000)
-    check(free(one) < MIB, "the disk is completely full: %d bytes are free" % free(one))
+def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, settings):
+    opts = settings(rounds=1, seed=1, json="")
+    random.seed(opts.seed)
+    enter_mount_namespace()
+    ports = free_ports(3)
+    members = clusters.of([
+        clusters.member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
+                        data=os.path.join(disk(name, 400 * MIB), "data"))
+        for name, port in zip("abc", ports)], mode="register")
+    # A put to "others" shows when the load is refused. A cas put is refused sooner, for the
+    # promise mark.
+    members.kho("collection", "create", "others", "--mode", "register")
+    members.kho("put", "others", "known", "before")
+    # A write to a full disk may fail like any other write, after which the shard is read-only (R4).
+    story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
+                  allowed=OUTAGE_ERRORS | {"ENOSPACE", "EREADONLY"})
+    story.expect_faults("one_full", "all_full", "refused", "space_freed", "kill_while_full")
 
-    say("a node dies and starts on a full disk")
-    kill_on_full_disk(one)
-    story.wait_for_progress(load, 1000)
+    for _ in range(opts.rounds):
+        load = story.load(rate=4000, deadline=3000)
+        story.wait_for_progress(load, 1000)
+        one = random.choice(members.members)
+        say("the disk of %s is full" % one.name)
+        log_offset = len(one.log())
+        fill(one)
+        wait_for("the node reports that its disk is full", lambda: full(one, log_offset), 90)
+        story.fired("one_full")
+        story.wait_for_progress(load, 1000)
+        assert free(one) < MIB, "the disk is completely full: %d bytes are free" % free(one)
 
-    say("the other disks are full too")
-    for member in members:
-        if member is not one:
-            fill(member)
-    wait_for("writes are refused", lambda: refused(load), 90)
-    story.fired("all_full")
-    load.stop()
-    check(story.statuses.get("ENOSPACE", 0) > 0, "clients got ENOSPACE: %s" % story.statuses)
-    story.fired("refused", story.statuses["ENOSPACE"])
-    # Reads succeed, except those that need a write-back (read repair).
-    reads = story.load(rate=2000, operations=4000).wait()
-    check(reads["read"] + reads["absent"] > 300,
-          "reads succeed while the disks are full: %s" % reads)
-    check(members.kho("get", "others", "known").out == b"before",
-          "a record that all replicas have is readable")
+        say("a node dies and starts on a full disk")
+        kill_on_full_disk(story, one)
+        story.wait_for_progress(load, 1000)
 
-    say("space is freed")
-    for member in members:
-        free_space(member)
-        if not member.running():
-            member.start()
-    wait_for("writes are accepted", lambda: put().code == 0, 60)
-    story.fired("space_freed")
-    load = story.load(rate=1000, deadline=3000)
-    story.wait_for_progress(load, 3000)
-    load.stop()
-story.verify(with_each_node_down=False)
-done()
+        say("the other disks are full too")
+        for member in members:
+            if member is not one:
+                fill(member)
+        wait_for("writes are refused", lambda: refused(members, load), 90)
+        story.fired("all_full")
+        load.stop()
+        assert story.statuses.get("ENOSPACE", 0) > 0, "clients got ENOSPACE: %s" % story.statuses
+        story.fired("refused", story.statuses["ENOSPACE"])
+        # Reads succeed, except those that need a write-back (read repair).
+        reads = story.load(rate=2000, operations=4000).wait()
+        assert reads["read"] + reads["absent"] > 300, \
+            "reads succeed while the disks are full: %s" % reads
+        assert members.kho("get", "others", "known").out == b"before", \
+            "a record that all replicas have is readable"
+
+        say("space is freed")
+        for member in members:
+            free_space(member)
+            if not member.running():
+                member.start()
+        wait_for("writes are accepted", lambda: put(members).code == 0, 60)
+        story.fired("space_freed")
+        load = story.load(rate=1000, deadline=3000)
+        story.wait_for_progress(load, 3000)
+        load.stop()
+    story.verify(with_each_node_down=False)

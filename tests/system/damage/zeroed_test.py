@@ -5,13 +5,16 @@ import glob
 import os
 import struct
 
-from harness import NODE, STATUS, Cluster, check, done, path, run, say, wait_for
+import pytest
 
-cluster = Cluster(shards=2)
+from harness import NODE, STATUS, path, run, wait_for
+
+pytestmark = [pytest.mark.quick, pytest.mark.guard]
+
 KEYS = ["key-%d" % number for number in range(40)]
 
 
-def write_all(value):
+def write_all(cluster, value):
     with open(path("in.jsonl"), "w") as file:
         file.writelines('{"id":"%s","value":"%s"}\n' % (key, value) for key in KEYS)
     cluster.kho("import", "records", "in.jsonl")
@@ -24,33 +27,35 @@ def zero(name, offset):
         file.write(bytes(max(0, used - offset)))
 
 
-def shard_files(pattern):
+def shard_files(cluster, pattern):
     return glob.glob(os.path.join(cluster.data("a"), "shard-*", pattern))
 
 
-def checkpoints_follow():
+def checkpoints_follow(cluster, acknowledged):
     """Returns True if the checkpoints of a's shards have reached their durable sequences."""
     total = 0
-    for name in shard_files("manifest"):
+    for name in shard_files(cluster, "manifest"):
         with open(name, "rb") as file:
             total += struct.unpack_from("<Q", file.read()[-4096:], 24)[0]
     return total >= acknowledged
 
 
-for how, offset in (("stop", 0), ("kill", 4096)):
-    say("c lags; after a %s, the segments of a are zeros from offset %d on" % (how, offset))
-    write_all("old")
+@pytest.mark.parametrize("how, offset", [("stop", 0), ("kill", 4096)])
+def test_a_node_with_a_zeroed_log_does_not_vote_until_it_is_repaired(clusters, how, offset):
+    """Node c lags, and the segments of node a are zeros from the offset on."""
+    cluster = clusters.local(shards=2)
+    write_all(cluster, "old")
     cluster.stop("c")
-    write_all(how)
+    write_all(cluster, how)
     if how == "kill":
         acknowledged = cluster.status()["a"]["stats"]["durable_sequence"]
-        wait_for("the checkpoints", checkpoints_follow)
+        wait_for("the checkpoints", lambda: checkpoints_follow(cluster, acknowledged))
     getattr(cluster, how)("a")
-    for segment in shard_files("segment-" + "?" * 16):
+    for segment in shard_files(cluster, "segment-" + "?" * 16):
         zero(segment, offset)
     cluster.start("a", "c")
-    check(cluster.status(expect=8)["a"]["stats"]["damage_markers"] == 2,
-          "both shards of a are damaged")
+    assert cluster.status(expect=8)["a"]["stats"]["damage_markers"] == 2, \
+        "both shards of a are damaged"
     cluster.stop("b")
     cluster.kho("--deadline", "1s", "get", "records", KEYS[0], expect=3)
     cluster.start("b")
@@ -59,19 +64,16 @@ for how, offset in (("stop", 0), ("kill", 4096)):
     cluster.stop("b")
     cluster.kho("export", "records", path("out.jsonl"))
     with open(path("out.jsonl")) as file:
-        check(file.read().count(how) == len(KEYS), "a and c have every new value")
+        assert file.read().count(how) == len(KEYS), "a and c have every new value"
     cluster.start("b")
 
-say("files without which a node does not start")
-cluster.stop("a")
-for name in ("shard-001/manifest", "shard-001/map", "node"):
-    full = os.path.join(cluster.data("a"), name)
-    with open(full, "rb") as file:
-        saved = file.read()
-    zero(full, 0)
-    result = run(NODE, "run", cluster.data("a"), "--listen", "127.0.0.1:0",
-                 expect=4 if name == "node" else 1)
-    check(os.path.basename(name) in result.text, "the error names %s: %s" % (name, result))
-    with open(full, "wb") as file:
-        file.write(saved)
-done()
+
+@pytest.mark.parametrize("name, code", [("shard-001/manifest", 1), ("shard-001/map", 1), ("node", 4)])
+def test_a_node_with_a_zeroed_metadata_file_does_not_start(clusters, name, code):
+    cluster = clusters.local(shards=2, secure=False, encrypt=False)
+    write_all(cluster, "old")
+    cluster.kho("repair")
+    cluster.stop("a")
+    zero(os.path.join(cluster.data("a"), name), 0)
+    result = run(NODE, "run", cluster.data("a"), "--listen", "127.0.0.1:0", expect=code)
+    assert os.path.basename(name) in result.text, "the error names %s: %s" % (name, result)

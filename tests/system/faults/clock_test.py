@@ -4,7 +4,7 @@ The wall clocks of one, two or all nodes jump forward and back by an hour or by 
 nodes run and while they are down. The clients' clocks jump too. Every operation is checked:
 versions must increase, and deletes must stay deleted.
 
-    clock_test.py BIN [--jumps 200] [--seed N] [--json FILE]
+Settings for --set: jumps=200, seed=N, json=FILE.
 
 A preloaded library (clock_shift.c) shifts the clocks by replacing the C library's time functions.
 """
@@ -14,17 +14,16 @@ import random
 import struct
 import time
 
-from harness import BIN, check, connect, done, hello, options, path, receive, say
+from harness import BIN, connect, hello, path, receive, say
 from history import OUTAGE_ERRORS, Story
-from members import Member, Members, free_ports
+from members import free_ports
 
-opts = options(jumps=20, seed=1, json="")
-random.seed(opts.seed)
 SECOND = 10 ** 9
 HOUR = 3600 * SECOND
 YEARS = 3652 * 24 * HOUR
 LIBRARY = os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so")
-check(os.path.exists(LIBRARY), "libclock_shift.so is built")
+JUMPS = {"hour_ahead": HOUR, "hour_back": -HOUR, "years_ahead": YEARS, "years_back": -YEARS,
+         "to_now": 0}
 
 
 class Clock:
@@ -53,77 +52,78 @@ def node_time_ms(member):
     connection.sendall(hello())
     response = receive(connection, 128)
     connection.close()
-    check(response is not None and len(response) == 128, "node %s responds to HELLO" % member.name)
+    assert response is not None and len(response) == 128, "node %s responds to HELLO" % member.name
     return struct.unpack_from("<Q", response, 88)[0]
 
 
-def check_node_clock(member):
+def check_node_clock(member, clock):
     """Checks that the node uses the shifted clock. Otherwise the jump would test nothing."""
-    error_ms = node_time_ms(member) - time.time() * 1000 - clocks[member.name].offset_ns / 1e6
-    check(abs(error_ms) < 60000,
-          "node %s follows the shifted clock, but differs by %d ms" % (member.name, error_ms))
+    error_ms = node_time_ms(member) - time.time() * 1000 - clock.offset_ns / 1e6
+    assert abs(error_ms) < 60000, \
+        "node %s follows the shifted clock, but differs by %d ms" % (member.name, error_ms)
 
 
-clocks = {name: Clock(name) for name in "abc"}
-members = Members([
-    Member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2)
-    for name, port in zip("abc", free_ports(3))], mode="register")
-members.kho("collection", "create", "others")
-client_clock = Clock("client")
-# A node whose clock is more than a day behind the others refuses versions that are based on their
-# time (R6).
-story = Story("clock", members, opts.seed, opts.json, allowed=OUTAGE_ERRORS | {"ETOOFAR"})
-JUMPS = {"hour_ahead": HOUR, "hour_back": -HOUR, "years_ahead": YEARS, "years_back": -YEARS,
-         "to_now": 0}
-story.expect_faults("one_node", "two_nodes", "all_nodes", "while_running", "while_down",
-                    "client_jump", *JUMPS)
-load = story.load(rate=1500, deadline=3000, environment=client_clock.environment)
+def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
+    opts = settings(jumps=20, seed=1, json="")
+    random.seed(opts.seed)
+    assert os.path.exists(LIBRARY), "libclock_shift.so is built"
+    clocks = {name: Clock(name) for name in "abc"}
+    members = clusters.of([
+        clusters.member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2)
+        for name, port in zip("abc", free_ports(3))], mode="register")
+    members.kho("collection", "create", "others")
+    client_clock = Clock("client")
+    # A node whose clock is more than a day behind the others refuses versions that are based on their
+    # time (R6).
+    story = Story("clock", members, opts.seed, opts.json, allowed=OUTAGE_ERRORS | {"ETOOFAR"})
+    story.expect_faults("one_node", "two_nodes", "all_nodes", "while_running", "while_down",
+                        "client_jump", *JUMPS)
+    load = story.load(rate=1500, deadline=3000, environment=client_clock.environment)
 
-for jump in range(opts.jumps):
-    # The first jumps cover every kind of jump and every number of nodes.
-    kind = list(JUMPS)[jump % len(JUMPS)]
-    count = (1, 1, 2, 3)[jump % 4]
-    moved = random.sample(members.members, count)
-    story.wait_for_progress(load, 100)
-    while_down = random.random() < 0.4 or jump == 3
-    for member in moved:
-        if while_down:
-            member.kill()
-        clocks[member.name].move(JUMPS[kind])
-        if while_down:
-            member.start(serving=False)
-    for member in moved:
-        if while_down:
-            member.wait_serving()
-        check_node_clock(member)
-    story.fired(kind, count)
-    story.fired(("one_node", "two_nodes", "all_nodes")[count - 1])
-    story.fired("while_down" if while_down else "while_running")
-    if jump % 5 == 2:
-        client_clock.move(random.choice(list(JUMPS.values())))
-        story.fired("client_jump")
-    time.sleep(random.random() * 0.5)
+    for jump in range(opts.jumps):
+        # The first jumps cover every kind of jump and every number of nodes.
+        kind = list(JUMPS)[jump % len(JUMPS)]
+        count = (1, 1, 2, 3)[jump % 4]
+        moved = random.sample(members.members, count)
+        story.wait_for_progress(load, 100)
+        while_down = random.random() < 0.4 or jump == 3
+        for member in moved:
+            if while_down:
+                member.kill()
+            clocks[member.name].move(JUMPS[kind])
+            if while_down:
+                member.start(serving=False)
+        for member in moved:
+            if while_down:
+                member.wait_serving()
+            check_node_clock(member, clocks[member.name])
+        story.fired(kind, count)
+        story.fired(("one_node", "two_nodes", "all_nodes")[count - 1])
+        story.fired("while_down" if while_down else "while_running")
+        if jump % 5 == 2:
+            client_clock.move(random.choice(list(JUMPS.values())))
+            story.fired("client_jump")
+        time.sleep(random.random() * 0.5)
 
-say("all clocks jump ten years ahead and back: new keys get the current time, and existing keys "
-    "can be overwritten")
-for name, clock in clocks.items():
-    clock.move(YEARS)
-time.sleep(0.2)
-written = members.kho("--json", "put", "others", "of the future", "v").json()["written_ms"]
-check(abs(written - time.time() * 1000 - YEARS / 1e6) < 60000,
-      "the version has the shifted time: %d" % written)
-for name, clock in clocks.items():
-    clock.move(0)
-time.sleep(0.2)
-later = members.kho("--json", "put", "others", "of the future", "w").json()["written_ms"]
-check(later >= written, "a version never goes back: %d after %d" % (later, written))
-check(members.kho("get", "others", "of the future").out == b"w", "the later write is read")
-now = members.kho("--json", "put", "others", "of now", "v").json()["written_ms"]
-check(abs(now - time.time() * 1000) < 60000, "a new key gets the current time: %d" % now)
-members.kho("del", "others", "of the future")
-members.kho("get", "others", "of the future", expect=1)
+    say("all clocks jump ten years ahead and back: new keys get the current time, and existing keys "
+        "can be overwritten")
+    for name, clock in clocks.items():
+        clock.move(YEARS)
+    time.sleep(0.2)
+    written = members.kho("--json", "put", "others", "of the future", "v").json()["written_ms"]
+    assert abs(written - time.time() * 1000 - YEARS / 1e6) < 60000, \
+        "the version has the shifted time: %d" % written
+    for name, clock in clocks.items():
+        clock.move(0)
+    time.sleep(0.2)
+    later = members.kho("--json", "put", "others", "of the future", "w").json()["written_ms"]
+    assert later >= written, "a version never goes back: %d after %d" % (later, written)
+    assert members.kho("get", "others", "of the future").out == b"w", "the later write is read"
+    now = members.kho("--json", "put", "others", "of now", "v").json()["written_ms"]
+    assert abs(now - time.time() * 1000) < 60000, "a new key gets the current time: %d" % now
+    members.kho("del", "others", "of the future")
+    members.kho("get", "others", "of the future", expect=1)
 
-# The clients continue normally once the clocks are correct.
-story.wait_for_progress(load, 500)
-story.verify()
-done()
+    # The clients continue normally once the clocks are correct.
+    story.wait_for_progress(load, 500)
+    story.verify()

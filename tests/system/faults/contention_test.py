@@ -2,32 +2,43 @@
 are killed, restarted, added and drained.
 
 First, separate clients increment one counter. Then they race to create keys. They resolve writes
-that are in doubt with their tokens. The full size is --increments 100 --races 1000.
-After a conflict, a client pauses as the bindings' update helpers do; --backoff-ms 0 turns that off.
+that are in doubt with their tokens. The full size is increments=100 and races=1000.
+After a conflict, a client pauses as the bindings' update helpers do; backoff_ms=0 turns that off.
 
-    contention_test.py BIN [--clients N] [--increments N] [--racers N] [--races N] [--seed N]
-                           [--backoff-ms N]
+Settings for --set: clients=N, increments=N, racers=N, races=N, seed=N, backoff_ms=N.
 """
 
 import collections
-import itertools
+import functools
 import os
 import random
 import threading
 import time
 
-from harness import BIN, KHO, Program, check, done, options, say, wait_for
-from members import Member, free_ports, loopback
+import pytest
 
-opts = options(clients=64, increments=8, racers=8, races=200, seed=1, backoff_ms=250)
-random.seed(opts.seed)
-members = loopback()
-members.kho("collection", "create", "contended", "--mode", "cas")
-new_names = ("new%d" % number for number in itertools.count(1))
+from harness import BIN, KHO, Program, fail, say, wait_for
+
+pytestmark = pytest.mark.unsanitized
+
 Event = collections.namedtuple("Event", "client number version")
 
 
-def kill_and_restart(count):
+@pytest.fixture
+def opts(settings):
+    opts = settings(clients=64, increments=8, racers=8, races=200, seed=1, backoff_ms=250)
+    random.seed(opts.seed)
+    return opts
+
+
+@pytest.fixture
+def members(clusters):
+    members = clusters.loopback()
+    members.kho("collection", "create", "contended", "--mode", "cas")
+    return members
+
+
+def kill_and_restart(members, count):
     dying = random.sample(members.members, count)
     for member in dying:
         member.process.kill()
@@ -38,45 +49,46 @@ def kill_and_restart(count):
         member.start()
 
 
-def change_nodes(*args):
+def change_nodes(members, *args):
     """Kills a node during a membership change, and repeats the change until it is complete."""
     first = Program(KHO, "--cluster", members.cluster, "node", *args)
     time.sleep(random.random() * 0.2)
-    kill_and_restart(1)
+    kill_and_restart(members, 1)
     if first.wait(expect=None, within=120).code != 0:
         wait_for("kho node %s succeeds" % " ".join(args),
                  lambda: members.kho("node", *args, expect=None, within=120).code == 0, 120)
 
 
-def add():
-    member = Member(next(new_names), "127.0.0.1:%d" % free_ports(1)[0]).start()
-    change_nodes("add", member.name, member.address)
+def add(clusters, members):
+    member = clusters.member("new").start()
+    change_nodes(members, "add", member.name, member.address)
     members.members.append(member)
 
 
-def drain():
+def drain(members):
     """Drains the oldest node other than the map authority, which stays first."""
     leaving = members.members[1]
-    change_nodes("drain", leaving.name)
+    change_nodes(members, "drain", leaving.name)
     members.members.remove(leaving)
 
 
-def kill_some():
-    kill_and_restart(random.choice([1, 1, 2, len(members.members)]))
+def kill_some(members):
+    kill_and_restart(members, random.choice([1, 1, 2, len(members.members)]))
 
 
-def kill_all():
-    kill_and_restart(len(members.members))
+def kill_all(members):
+    kill_and_restart(members, len(members.members))
 
 
 class Contest:
     """Runs system_contend, and collects its events by name."""
 
-    def __init__(self, game, clients, rounds):
+    def __init__(self, clusters, members, game, clients, rounds, backoff_ms):
+        self.clusters, self.members = clusters, members
         self.clients, self.rounds = clients, rounds
         self.events = collections.defaultdict(list)
         self.program = Program(os.path.join(BIN, "system_contend"), game, members.cluster,
-                               "contended", str(clients), str(rounds), str(opts.backoff_ms))
+                               "contended", str(clients), str(rounds), str(backoff_ms))
         self.reader = threading.Thread(target=self.read, daemon=True)
         self.reader.start()
 
@@ -87,7 +99,7 @@ class Contest:
 
     def applied(self):
         if not self.program.running():
-            check(False, "the clients keep running: %s" % self.program.wait(expect=None))
+            fail("the clients keep running: %s" % self.program.wait(expect=None))
         return len(self.events["applied"])
 
     def progress(self, writes, goal):
@@ -99,21 +111,22 @@ class Contest:
     def run(self, writes_per_round):
         """Divides the rounds among the faults. Each fault strikes when its rounds have begun, and
         more nodes are killed until they have ended."""
-        faults = [kill_all, add, kill_some, drain]
+        faults = {"kill_all": kill_all, "add": functools.partial(add, self.clusters),
+                  "kill_some": kill_some, "drain": drain}
         writes_per_kill = max(self.rounds * writes_per_round // 40, 40)
-        for number, fault in enumerate(faults, 1):
+        for number, (name, fault) in enumerate(faults.items(), 1):
             began, allowed = time.monotonic(), self.rounds * number // len(faults)
             self.program.process.stdin.write(b"%d\n" % allowed)
             self.program.process.stdin.flush()
             goal = allowed * writes_per_round
             self.progress(10, goal)
-            fault()
+            fault(self.members)
             kills = 0
             while self.progress(writes_per_kill, goal):
                 time.sleep(random.random() * 0.02)
-                kill_some()
+                kill_some(self.members)
                 kills += 1
-            say("  %s, and %d more kills: %.1f s" % (fault.__name__, kills, time.monotonic() - began))
+            say("  %s, and %d more kills: %.1f s" % (name, kills, time.monotonic() - began))
         self.program.process.stdin.close()
         self.program.process.stdin = None
         self.reader.join(60)
@@ -124,29 +137,33 @@ class Contest:
         return self.events
 
 
-say("%d clients increment one counter %d times each" % (opts.clients, opts.increments))
-members.kho("put", "contended", "counter", "-", stdin=b"0")
-events = Contest("increment", opts.clients, opts.increments).run(opts.clients)
-check(collections.Counter(event.client for event in events["applied"]) ==
-      dict.fromkeys(range(opts.clients), opts.increments), "every client finishes")
-readers = collections.Counter(event.number for event in events["applied"])
-repeated = [value for value, count in readers.items() if count > 1]
-check(not repeated, "no two applied increments have read the same value: %s" % repeated)
-counter = int(members.kho("get", "contended", "counter").out)
-check(max(readers) < counter, "the counter, %d, includes every applied increment" % counter)
-unexplained = set(range(counter)) - set(readers) - {event.number for event in events["undecidable"]}
-check(not unexplained,
-      "every step of the counter was reported as applied or permanently in doubt: %s" % unexplained)
-say("  the counter is %d" % counter)
+def test_no_increment_of_a_shared_counter_is_lost_or_applied_twice(clusters, members, opts):
+    members.kho("put", "contended", "counter", "-", stdin=b"0")
+    contest = Contest(clusters, members, "increment", opts.clients, opts.increments, opts.backoff_ms)
+    events = contest.run(opts.clients)
+    assert (collections.Counter(event.client for event in events["applied"]) ==
+            dict.fromkeys(range(opts.clients), opts.increments)), "every client finishes"
+    readers = collections.Counter(event.number for event in events["applied"])
+    repeated = [value for value, count in readers.items() if count > 1]
+    assert not repeated, "no two applied increments have read the same value: %s" % repeated
+    counter = int(members.kho("get", "contended", "counter").out)
+    assert max(readers) < counter, "the counter, %d, includes every applied increment" % counter
+    unexplained = set(range(counter)) - set(readers) - {event.number for event in events["undecidable"]}
+    assert not unexplained, \
+        "every step of the counter was reported as applied or permanently in doubt: %s" % unexplained
+    say("  the counter is %d" % counter)
+    kill_all(members)
+    assert members.kho("export", "contended", "-", "--format", "lines").out.split() == [b"%d" % counter]
 
-say("%d clients race to create each of %d keys" % (opts.racers, opts.races))
-events = Contest("create", opts.racers, opts.races).run(1)
-check(sorted(event.number for event in events["applied"]) == list(range(opts.races)),
-      "every race has exactly one winner")
-winners = {event.number: event for event in events["applied"]}
-misled = [event for event in events["lost"] if event.version != winners[event.number].version]
-check(not misled, "every loser is told the winner's version: %s" % misled)
-stored = members.kho("export", "contended", "-", "--format", "lines").out.split()
-check(sorted(map(int, stored)) == sorted([counter, *(event.client for event in winners.values())]),
-      "the collection has the winners' values")
-done()
+
+def test_every_race_to_create_a_key_has_exactly_one_winner(clusters, members, opts):
+    contest = Contest(clusters, members, "create", opts.racers, opts.races, opts.backoff_ms)
+    events = contest.run(1)
+    assert sorted(event.number for event in events["applied"]) == list(range(opts.races)), \
+        "every race has exactly one winner"
+    winners = {event.number: event for event in events["applied"]}
+    misled = [event for event in events["lost"] if event.version != winners[event.number].version]
+    assert not misled, "every loser is told the winner's version: %s" % misled
+    stored = members.kho("export", "contended", "-", "--format", "lines").out.split()
+    assert sorted(map(int, stored)) == sorted(event.client for event in winners.values()), \
+        "the collection has the winners' values"

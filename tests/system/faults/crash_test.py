@@ -3,109 +3,124 @@ then all three at once."""
 
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-from harness import KHO, Cluster, check, done, path, run, say, wait_for
+import pytest
 
-cluster = Cluster(collection=None)
-LINES = 20000
+from harness import KHO, run, say, wait_for
 
+pytestmark = pytest.mark.guard
 
-def importing_into(collection):
-    """Starts an import that takes several seconds. Returns once it has stored a record."""
-    cluster.kho("collection", "create", collection)
-    program = cluster.kho_background("import", collection, "lines.txt", "--rate", "7000")
-    wait_for("a record of the import is there", lambda: cluster.kho(
-        "get", collection, "lines.txt:1", expect=None).code == 0)
-    return program
+LINES_MIN = 20000
 
 
-say("an import succeeds although one node dies during it")
-with open(path("lines.txt"), "w") as file:
-    for number in range(LINES):
-        file.write("record %d of the import, with %s\n" % (number, "x" * (number % 300)))
-importing = importing_into("imported")
-cluster.kill("b")
-check(importing.running(), "the node died during the import")
-importing.wait(within=120)
-cluster.start("b")
-cluster.kho("repair", within=120)
-cluster.kho("verify")
-cluster.kill("c")
-cluster.kho("export", "imported", path("out.txt"), within=120)
-with open(path("lines.txt"), "rb") as before, open(path("out.txt"), "rb") as after:
-    want, got = sorted(before.read().splitlines()), sorted(after.read().splitlines())
-check(want == got, "the records of the import are there byte for byte: %d of %d" % (
-    len(set(want) & set(got)), len(want)))
-cluster.start("c")
+class Import:
+    """An import whose input does not end before finish(), so a fault always strikes during it. The
+    constructor returns once a record is stored. Each value contains `tag`."""
 
-say("one node is stopped during an import")
-importing = importing_into("again")
-started = time.monotonic()
-cluster.stop("a")
-check(time.monotonic() - started < 5, "the node stops quickly despite requests in flight")
-check(importing.running(), "the node stopped during the import")
-importing.wait(within=120)
-check(cluster.log("a").rstrip().endswith("stopped"), "the node shut down cleanly")
-cluster.start("a")
-cluster.kho("repair", within=120)
-cluster.kho("verify")
+    def __init__(self, cluster, *options, tag=b"first"):
+        self.lines, self.finishing = [], threading.Event()
+        self.program = cluster.kho_background("import", "records", "-", "--format", "jsonl", "--key",
+                                              "id", "--rate", "7000", *options)
+        pipe, self.program.process.stdin = self.program.process.stdin, None
+        threading.Thread(target=self.feed, args=(pipe, tag), daemon=True).start()
+        wait_for("a record of the import is there",
+                 lambda: tag in cluster.kho("get", "records", "k0", expect=None).out)
 
-say("all nodes die at once under single puts")
-cluster.kho("collection", "create", "single")
-acknowledged, unacknowledged, unexpected = {}, {}, []
-stop = threading.Event()
+    def feed(self, pipe, tag):
+        try:
+            with pipe:
+                while len(self.lines) < LINES_MIN or not self.finishing.is_set():
+                    number = len(self.lines)
+                    line = b'{"id":"k%d","text":"%s %s"}' % (number, tag, b"x" * (number % 300))
+                    self.lines.append(line)
+                    pipe.write(line + b"\n")
+        except BrokenPipeError:
+            pass  # The test checks the exit code of the import.
+
+    def finish(self):
+        assert self.program.running(), "the fault struck during the import"
+        self.finishing.set()
+        self.program.wait(within=120)
 
 
-def writer(name):
-    threading.current_thread().ended_well = False
-    number = 0
-    while not stop.is_set():
-        key, value = "%s-%d" % (name, number), "value of %s-%d" % (name, number)
-        result = run(KHO, "--dir", cluster.dir, "--deadline", "4s", "put", "single", key, value,
-                     expect=None, within=30)
-        if result.code == 0:
-            acknowledged[key] = value
-        elif result.code in (3, 4):
-            unacknowledged[key] = value  # unavailable or in doubt: it may be stored
-        else:
-            unexpected.append(result)
-        number += 1
-    threading.current_thread().ended_well = True
+def repair(cluster):
+    cluster.kho("repair", within=120)
+    cluster.kho("verify")
 
 
-def check_all_records(keys):
-    for key, value in keys.items():
-        got = cluster.kho("get", "single", key, within=30)
-        check(got.out == value.encode(), "%s reads as %r, not %r" % (key, got.out, value))
+@pytest.mark.quick
+def test_an_import_succeeds_although_a_node_dies(io_engine, cluster):
+    importing = Import(cluster)
+    cluster.kill("b")
+    importing.finish()
+    cluster.start("b")
+    repair(cluster)
+    cluster.kill("c")
+    exported = cluster.kho("export", "records", "-", "--format", "lines", within=120).out
+    assert sorted(exported.splitlines()) == sorted(importing.lines)
 
 
-for round_number in range(2):
-    stop.clear()
-    before = len(acknowledged)
-    writers = [threading.Thread(target=writer, args=("w%d%d" % (round_number, i),), daemon=True)
-               for i in range(3)]
-    for thread in writers:
-        thread.start()
-    # A concurrent import keeps commits in flight all the time.
-    wait_for("the writers make progress", lambda: len(acknowledged) > before + 10)
-    importing = cluster.kho_background("--deadline", "4s", "import", "imported", "lines.txt",
-                                       "--all", "--rate", "5000")
-    time.sleep(2)
-    cluster.kill("a", "b", "c")
-    stop.set()
-    result = importing.wait(expect=None)
-    check(result.code in (3, 4), "the import was running when the nodes died: %s" % result)
-    for thread in writers:
-        thread.join()
-    check(all(thread.ended_well for thread in writers), "the writers ran to completion")
-    check(not unexpected, "a put ended unexpectedly: %s" % "".join(map(str, unexpected)))
-    cluster.kho("local", "up", within=60)
-    check_all_records(acknowledged)
-    for key, value in unacknowledged.items():
-        got = cluster.kho("get", "single", key, expect=None, within=30)
-        check(got.code == 1 or (got.code == 0 and got.out == value.encode()),
-              "an unacknowledged write is stored completely or not at all: %s" % got)
-say("%d acknowledged, %d not" % (len(acknowledged), len(unacknowledged)))
-cluster.kho("repair", within=120)
-cluster.kho("verify")
-done()
+@pytest.mark.quick
+def test_an_import_succeeds_although_a_node_is_stopped(io_engine, cluster):
+    importing = Import(cluster)
+    cluster.stop("a")
+    importing.finish()
+    assert cluster.log("a").rstrip().endswith("stopped"), "the node shut down cleanly"
+    cluster.start("a")
+    repair(cluster)
+
+
+def test_a_node_stops_quickly_despite_requests_in_flight(io_engine, cluster):
+    importing = Import(cluster)
+    assert cluster.kho("local", "stop", "a").seconds < 5
+    assert importing.program.running()
+
+
+@pytest.mark.quick
+def test_acknowledged_puts_survive_if_all_nodes_die_at_once(io_engine, cluster):
+    cluster.kho("collection", "create", "single")
+    acknowledged, unacknowledged, unexpected = {}, {}, []
+    stop = threading.Event()
+
+    def writer(name):
+        number = 0
+        while not stop.is_set():
+            key, value = "%s-%d" % (name, number), "value of %s-%d" % (name, number)
+            result = run(KHO, "--dir", cluster.dir, "--deadline", "4s", "put", "single", key, value,
+                         expect=None, within=30)
+            if result.code == 0:
+                acknowledged[key] = value
+            elif result.code in (3, 4):
+                unacknowledged[key] = value  # unavailable or in doubt: it may be stored
+            else:
+                unexpected.append(result)
+            number += 1
+
+    for round_number in range(2):
+        stop.clear()
+        before = len(acknowledged)
+        with ThreadPoolExecutor(3) as pool:
+            writers = [pool.submit(writer, "w%d%d" % (round_number, i)) for i in range(3)]
+            try:
+                wait_for("the writers make progress", lambda: len(acknowledged) > before + 10)
+                # A concurrent import keeps commits in flight all the time.
+                importing = Import(cluster, "--all", "--deadline", "4s", tag=b"round %d" % round_number)
+                time.sleep(2)
+                cluster.kill("a", "b", "c")
+            finally:
+                stop.set()
+        result = importing.program.wait(expect=None)
+        assert result.code in (3, 4), "the import was running when the nodes died: %s" % result
+        for future in writers:
+            future.result()
+        assert not unexpected, "a put ended unexpectedly: %s" % "".join(map(str, unexpected))
+        cluster.kho("local", "up", within=60)
+        for key, value in acknowledged.items():
+            assert cluster.kho("get", "single", key, within=30).out == value.encode()
+        for key, value in unacknowledged.items():
+            got = cluster.kho("get", "single", key, expect=None, within=30)
+            assert got.code == 1 or (got.code == 0 and got.out == value.encode()), \
+                "an unacknowledged write is stored completely or not at all: %s" % got
+    say("%d acknowledged, %d not" % (len(acknowledged), len(unacknowledged)))
+    repair(cluster)

@@ -5,51 +5,58 @@ import os
 import signal
 import time
 
-from harness import BIN, Cluster, Program, check, done, say
+import pytest
 
-cluster = Cluster(None)
-seeds = ",".join("127.0.0.1:%d" % cluster.port(name) for name in cluster.names)
+from harness import BIN, Program, say, wait_for
+
 SLOWEST = 9.5  # every call has the default deadline of ten seconds
 
 
-def run_with_fault(text, fault, seconds):
-    say(text)
-    collection = fault.__name__
-    cluster.kho("collection", "create", collection)
-    load = Program(os.path.join(BIN, "system_load"), "--cluster", seeds, "--collection", collection)
-    end = time.monotonic() + seconds - 1
-    time.sleep(0.5)
-    rounds = 0
-    while time.monotonic() < end or rounds < 3:
-        fault(cluster.names[rounds % 3])
-        rounds += 1
-        time.sleep(0.3)
-    result = load.stop(within=90).json()
-    say("  %s, %d rounds" % (result, rounds))
-    check(result["operations"] > 100, "the load made progress during the faults: %s" % result)
-    check(result["slowest"] < SLOWEST, "all calls completed before their deadline: %s" % result)
-
-
-def kill(name):
+def kill(cluster, name):
     cluster.kill(name)
     time.sleep(0.4)
     cluster.start(name)
 
 
-def restart(name):
+def restart(cluster, name):
     cluster.stop(name)
     cluster.start(name)
 
 
-def hang(name):
+def hang(cluster, name):
     cluster.signal(name, signal.SIGSTOP)
     time.sleep(1)
     cluster.signal(name, signal.SIGCONT)
 
 
-run_with_fault("each node is killed and comes back", kill, 12)
-run_with_fault("each node is stopped cleanly and comes back", restart, 8)
-run_with_fault("each node hangs for a second", hang, 8)
-cluster.kho("repair", within=120)
-cluster.kho("verify")
-done()
+@pytest.fixture(scope="module", params=[(kill, 12), (restart, 8), (hang, 8)],
+                ids=["kill", "restart", "hang"])
+def result(request, clusters):
+    """The report of a load during which a fault struck each node in turn for some seconds."""
+    fault, seconds = request.param
+    cluster = clusters.local(directory=fault.__name__, secure=False)
+    load = Program(os.path.join(BIN, "system_load"), "--cluster", cluster.seeds(),
+                   "--collection", "records")
+    wait_for("the load has written a record", lambda: cluster.kho("ls", "records", "--keys").out)
+    end = time.monotonic() + seconds - 1
+    rounds = 0
+    while time.monotonic() < end or rounds < 3:
+        fault(cluster, cluster.names[rounds % 3])
+        rounds += 1
+        time.sleep(0.3)
+    result = load.stop(within=90).json()
+    say("  %s, %d rounds" % (result, rounds))
+    cluster.kho("repair", within=120)
+    cluster.kho("verify")
+    cluster.kho("local", "down")
+    return result
+
+
+@pytest.mark.quick
+def test_no_operation_fails(result):
+    assert result["operations"] > 0 and result["failures"] == 0
+
+
+def test_the_load_keeps_its_pace(result):
+    assert result["operations"] > 100, "the load made progress during the faults: %s" % result
+    assert result["slowest"] < SLOWEST, "all calls completed before their deadline: %s" % result

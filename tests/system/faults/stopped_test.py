@@ -3,57 +3,67 @@ fail as unavailable in time. Nothing is lost when the nodes return."""
 
 import signal
 
-from harness import STATUS, Cluster, check, done, say
+import pytest
 
-cluster = Cluster()
+from harness import STATUS
 
 
-def put(key, value, **options):
+def put(cluster, key, value, **options):
     return cluster.kho("put", "records", key, value, within=30, **options)
 
 
-def get(key, **options):
+def get(cluster, key, **options):
     return cluster.kho("get", "records", key, within=30, **options)
 
 
-for number in range(5):
-    put("before-%d" % number, "value %d" % number)
-
-say("each node hangs in turn")
-for name in cluster.names:
-    cluster.signal(name, signal.SIGSTOP)
-    result = put("during-" + name, "stopped " + name)
-    check(result.seconds < 8, "a put succeeds in time without node %s: %s" % (name, result))
+@pytest.fixture
+def cluster(cluster):
     for number in range(5):
-        result = get("before-%d" % number)
-        check(result.out == b"value %d" % number, "a get succeeds without node " + name)
-        check(result.seconds < 8, "the get completes in time: %s" % result)
-    check(get("during-" + name).out == b"stopped " + name.encode(), "a get returns the new record")
-    cluster.signal(name, signal.SIGCONT)
+        put(cluster, "before-%d" % number, "value %d" % number)
+    return cluster
 
-say("two nodes hang: calls end in time, as unavailable or in doubt")
-cluster.signal("a", signal.SIGSTOP)
-cluster.signal("b", signal.SIGSTOP)
-result = get("before-0", expect=3)
-check(result.seconds < 12, "a get ends: %s" % result)
-result = put("doubt", "value", expect=None)
-check(result.code in (3, 4) and result.seconds < 12, "a put ends: %s" % result)
-cluster.signal("a", signal.SIGCONT)
-cluster.signal("b", signal.SIGCONT)
 
-say("two nodes are dead: calls fail quickly as unavailable")
-cluster.kill("a", "b")
-result = get("before-0", expect=3)
-check(result.seconds < 8, "a get ends before its deadline of 10 s: %s" % result)
-result = put("never", "value", expect=3)
-check(result.seconds < 8, "a put ends before its deadline of 10 s: %s" % result)
-cluster.kho("local", "status", expect=3)
-cluster.start("a", "b")
+def check_nothing_is_lost(cluster):
+    for number in range(5):
+        assert get(cluster, "before-%d" % number).out == b"value %d" % number, "the records are there"
+    cluster.kho("repair", within=60)
+    cluster.kho("verify")
+    cluster.kho(*STATUS)
 
-say("all nodes are back")
-for number in range(5):
-    check(get("before-%d" % number).out == b"value %d" % number, "the records are there")
-cluster.kho("repair", within=60)
-cluster.kho("verify")
-cluster.kho(*STATUS)
-done()
+
+def test_calls_succeed_in_time_while_each_node_hangs_in_turn(cluster):
+    for name in cluster.names:
+        cluster.signal(name, signal.SIGSTOP)
+        result = put(cluster, "during-" + name, "stopped " + name)
+        assert result.seconds < 8, "a put succeeds in time without node %s: %s" % (name, result)
+        for number in range(5):
+            result = get(cluster, "before-%d" % number)
+            assert result.out == b"value %d" % number, "a get succeeds without node " + name
+            assert result.seconds < 8, "the get completes in time: %s" % result
+        assert get(cluster, "during-" + name).out == b"stopped " + name.encode(), \
+            "a get returns the new record"
+        cluster.signal(name, signal.SIGCONT)
+    check_nothing_is_lost(cluster)
+
+
+def test_calls_end_in_time_while_two_nodes_hang(cluster):
+    cluster.signal("a", signal.SIGSTOP)
+    cluster.signal("b", signal.SIGSTOP)
+    result = get(cluster, "before-0", expect=3)
+    assert result.seconds < 12, "a get ends: %s" % result
+    result = put(cluster, "doubt", "value", expect=None)
+    assert result.code in (3, 4) and result.seconds < 12, "a put ends: %s" % result
+    cluster.signal("a", signal.SIGCONT)
+    cluster.signal("b", signal.SIGCONT)
+    check_nothing_is_lost(cluster)
+
+
+def test_calls_fail_quickly_while_two_nodes_are_dead(cluster):
+    cluster.kill("a", "b")
+    result = get(cluster, "before-0", expect=3)
+    assert result.seconds < 8, "a get ends before its deadline of 10 s: %s" % result
+    result = put(cluster, "never", "value", expect=3)
+    assert result.seconds < 8, "a put ends before its deadline of 10 s: %s" % result
+    cluster.kho("local", "status", expect=3)
+    cluster.start("a", "b")
+    check_nothing_is_lost(cluster)

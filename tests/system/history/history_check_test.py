@@ -4,7 +4,9 @@ it, and rejects files that are not histories."""
 import os
 import struct
 
-from harness import BIN, check, done, path, run, say
+import pytest
+
+from harness import BIN, path, run
 
 CHECK = os.path.join(BIN, "kho-history-check")
 PUT, DEL, APPEND, GET, STAT, LIST = 1, 2, 3, 4, 5, 6
@@ -82,26 +84,27 @@ def valid_history():
 def run_checker(h, code, *args):
     ended = run(CHECK, "--json", *args, h.write(), expect=None)
     os.unlink(path("h"))
-    check(ended.code == code, "expected exit code %d: %s" % (code, ended))
+    assert ended.code == code, "expected exit code %d: %s" % (code, ended)
     return ended
 
 
-say("a valid history passes")
-totals = run_checker(valid_history(), 0, "--read-back").json()
-check(totals["operations"] == 21 and totals["keys"] == 4 == totals["keys_judged"], str(totals))
-check(totals["damaged"] == 1 and totals["failed_reads"] == 1, str(totals))
-check(totals["violations"] == 0 == totals["gave_up"], str(totals))
-check(totals["acknowledged"] == 6 and totals["refused"] == 1 and totals["in_doubt"] == 2,
-      str(totals))
-check(totals["read_back"] == 3, str(totals))
+def test_a_valid_history_passes():
+    totals = run_checker(valid_history(), 0, "--read-back").json()
+    assert totals["operations"] == 21 and totals["keys"] == 4 == totals["keys_judged"]
+    assert totals["damaged"] == 1 and totals["failed_reads"] == 1
+    assert totals["violations"] == 0 == totals["gave_up"]
+    assert totals["acknowledged"] == 6 and totals["refused"] == 1 and totals["in_doubt"] == 2
+    assert totals["read_back"] == 3
 
-say("the histories of two processes are merged")
-one, two = History(), History()
-one.op(10, 20, PUT, b"k", 1 << 40, 100)
-two.op(30, 40, GET, b"k", 1 << 40, 100)
-ended = run(CHECK, one.write("one"), two.write("two"))
-ended = run(CHECK, path("two"), expect=1)
-check("no write of this key" in ended.text, str(ended))
+
+def test_the_histories_of_two_processes_are_merged():
+    one, two = History(), History()
+    one.op(10, 20, PUT, b"k", 1 << 40, 100)
+    two.op(30, 40, GET, b"k", 1 << 40, 100)
+    ended = run(CHECK, one.write("one"), two.write("two"))
+    ended = run(CHECK, path("two"), expect=1)
+    assert "no write of this key" in ended.text, str(ended)
+
 
 FAULTS = {
     "an acknowledged record is gone": lambda h: h.op(200, 210, GET, b"b"),
@@ -126,52 +129,67 @@ FAULTS = {
     "a damaged read after every write has completed": lambda h: h.damaged(200, 210, b"b"),
     "an append without a key": lambda h: h.op(200, 210, APPEND, b"", 11, 100),
 }
-for what, make in FAULTS.items():
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_violation_is_detected(fault):
     history = valid_history()
-    make(history)
+    FAULTS[fault](history)
     ended = run_checker(history, 1)
-    check("VIOLATION" in ended.text and ended.json()["violations"] >= 1, "%s: %s" % (what, ended))
-say("%d broken histories refused" % len(FAULTS))
+    assert "VIOLATION" in ended.text and ended.json()["violations"] >= 1, str(ended)
 
-say("a stale read is detected at each position of a long history")
-found = 0
-for broken in range(0, 60):
+
+def test_a_stale_read_is_detected_at_each_position_of_a_long_history():
+    found = 0
+    for broken in range(0, 60):
+        h = History()
+        for number in range(1, 61):
+            at = number * 100
+            h.op(at, at + 80, PUT, b"k", number, number)
+            h.op(at + 10, at + 130, PUT, b"k", 1000 + number, 0, IN_DOUBT)
+            h.op(at + 85, at + 95, GET, b"k",
+                 number if number - 1 != broken or broken == 0 else number - 1, 0)
+        found += run_checker(h, 1 if broken else 0).code
+    assert found == 59, "found %d" % found
+
+
+def test_a_key_that_was_never_read_back_is_reported():
+    h = valid_history()
+    h.op(600, 610, PUT, b"c", 20, 100)
+    run_checker(h, 0)
+    assert "not read back" in run_checker(h, 1, "--read-back").text, "the missing read is reported"
+
+
+def test_a_search_that_exceeds_its_limit_does_not_pass():
     h = History()
-    for number in range(1, 61):
-        at = number * 100
-        h.op(at, at + 80, PUT, b"k", number, number)
-        h.op(at + 10, at + 130, PUT, b"k", 1000 + number, 0, IN_DOUBT)
-        h.op(at + 85, at + 95, GET, b"k",
-             number if number - 1 != broken or broken == 0 else number - 1, 0)
-    found += run_checker(h, 1 if broken else 0).code
-check(found == 59, "found %d" % found)
+    for number in range(1, 17000):  # The checker searches at most 16,384 operations per key.
+        h.op(number * 10, number * 10 + 5, PUT, b"k", number, number)
+    ended = run_checker(h, 3)
+    assert ended.json()["gave_up"] == 1 and ended.json()["keys_judged"] == 0, str(ended)
 
-say("--read-back reports a key that was never read back")
-h = valid_history()
-h.op(600, 610, PUT, b"c", 20, 100)
-run_checker(h, 0)
-check("not read back" in run_checker(h, 1, "--read-back").text, "the missing read is reported")
 
-say("a search that exceeds its limit does not count as a pass")
-h = History()
-for number in range(1, 17000):  # The checker searches at most 16,384 operations per key.
-    h.op(number * 10, number * 10 + 5, PUT, b"k", number, number)
-ended = run_checker(h, 3)
-check(ended.json()["gave_up"] == 1 and ended.json()["keys_judged"] == 0, str(ended))
-
-say("files that are not histories are rejected")
-for content in (b"", b"khoH", b"khoX" + bytes(84), b"khoH" + struct.pack("<I", 2) + bytes(80),
-                b"khoH" + struct.pack("<I", 1) + bytes(80)):
+@pytest.mark.parametrize("content", [
+    pytest.param(b"", id="empty"),
+    pytest.param(b"khoH", id="short header"),
+    pytest.param(b"khoX" + bytes(84), id="wrong magic"),
+    pytest.param(b"khoH" + struct.pack("<I", 2) + bytes(80), id="unknown version"),
+    pytest.param(b"khoH" + struct.pack("<I", 1) + bytes(80), id="invalid line")])
+def test_a_file_that_is_not_a_history_is_rejected(content):
     with open(path("h"), "wb") as file:
         file.write(content)
     run(CHECK, path("h"), expect=2)
-run(CHECK, path("absent"), expect=2)
-run(CHECK, expect=2)
-run(CHECK, "--odd", path("h"), expect=2)
-# A partial last line, as a killed client leaves it, is ignored.
-content = valid_history()
-content.write()
-with open(path("h"), "ab") as file:
-    file.write(bytes(79))
-check(run(CHECK, "--json", path("h")).json()["operations"] == 21, "the partial line is ignored")
-done()
+
+
+def test_invalid_arguments_are_rejected():
+    valid_history().write()
+    run(CHECK, path("absent"), expect=2)
+    run(CHECK, expect=2)
+    run(CHECK, "--odd", path("h"), expect=2)
+
+
+def test_the_partial_last_line_of_a_killed_client_is_ignored():
+    content = valid_history()
+    content.write()
+    with open(path("h"), "ab") as file:
+        file.write(bytes(79))
+    assert run(CHECK, "--json", path("h")).json()["operations"] == 21, "the partial line is ignored"

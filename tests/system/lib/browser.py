@@ -12,7 +12,9 @@ import select
 import shutil
 import signal
 
-from harness import check, cleanups, fail, path, skip, wait_for
+from pytest import skip
+
+from harness import add_cleanup, check, fail, path, wait_for
 
 DESKTOP, PHONE = (1920, 1080), (360, 740)
 TIMEOUT_SECONDS = 120
@@ -26,6 +28,7 @@ class Browser:
         program = shutil.which("chromium") or skip("chromium is not installed")
         self.errors, self.requests = [], []
         self._input, self._last_id, self._session = b"", 0, None
+        self._log = path("chromium.log")
         commands, self._commands = os.pipe()
         self._responses, responses = os.pipe()
         # Copies above 4 cannot be overwritten while they are moved to their places.
@@ -39,16 +42,18 @@ class Browser:
              "--user-data-dir=" + path("chromium"), *(["--no-sandbox"] * (os.geteuid() == 0)),
              "about:blank"],
             dict(os.environ, HOME=path("chromium"), TMPDIR=path()), setsid=True,
-            file_actions=[(os.POSIX_SPAWN_OPEN, 2, path("chromium.log"), os.O_WRONLY | os.O_CREAT,
+            file_actions=[(os.POSIX_SPAWN_OPEN, 2, self._log, os.O_WRONLY | os.O_CREAT,
                            0o644), (os.POSIX_SPAWN_DUP2, 2, 1),
                           (os.POSIX_SPAWN_DUP2, ends[0], 3), (os.POSIX_SPAWN_DUP2, ends[1], 4)])
-        cleanups.append(self._end)
+        add_cleanup(self._end)
         for end in (commands, responses, *ends):
             os.close(end)
 
     def _end(self):
         os.killpg(self._pid, signal.SIGKILL)
         os.waitpid(self._pid, 0)
+        os.close(self._commands)
+        os.close(self._responses)
 
     def _attach(self):
         """Waits until the browser has started. A test can do other work before its first open()."""
@@ -66,7 +71,7 @@ class Browser:
             ready = select.select([self._responses], [], [], TIMEOUT_SECONDS)[0]
             more = os.read(self._responses, 1 << 20) if ready else b""
             if not more:
-                with open(path("chromium.log"), errors="replace") as log:
+                with open(self._log, errors="replace") as log:
                     fail("Chromium has exited or does not respond:\n" + log.read()[-3000:])
             self._input += more
         message, self._input = self._input.split(b"\0", 1)

@@ -1,12 +1,13 @@
 """Small file systems that a test can fill or freeze. Without root or a loop device, the test is
 skipped."""
 
-import atexit
 import ctypes
 import os
 import subprocess
 
-from harness import check, cleanups, path, run, skip
+from pytest import skip
+
+from harness import add_cleanup, check, path, run
 
 
 def enter_mount_namespace():
@@ -28,7 +29,7 @@ def disk(name, size):
     result = run("mount", "-o", "loop", image, directory, expect=None)
     if result.code != 0:
         skip("cannot mount a file system image: %s" % result.text.strip())
-    cleanups.append(lambda: subprocess.run(("umount", directory), check=False))
+    add_cleanup(lambda: subprocess.run(("umount", directory), check=False))
     return directory
 
 
@@ -55,6 +56,6 @@ def freeze(directory):
     def thaw():
         guard.stdin.close()
         guard.wait()
-    atexit.register(thaw)  # before the harness ends the nodes
+    add_cleanup(thaw, before_processes=True)
     check(guard.stdout.readline() == b"frozen\n", "the file system is frozen")
     return thaw

@@ -11,7 +11,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from harness import check, cleanups, path, run, wait_for
+from harness import add_cleanup, check, path, run, wait_for
 from members import free_ports
 
 
@@ -31,7 +31,7 @@ class Etcd:
         self.name, self.ports, self.cluster, self.tls = name, ports, cluster, tls
         self.url = "%s://127.0.0.1:%d" % ("https" if tls else "http", ports[0])
         self.process = None
-        cleanups.append(self.kill)
+        add_cleanup(self.kill)
 
     def start(self):
         peer = "http://127.0.0.1:%d" % self.ports[1]

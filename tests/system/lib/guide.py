@@ -11,7 +11,6 @@ import shutil
 import textwrap
 
 from harness import BIN, KHO, Program, check, path, run, wait_for
-from members import Member, free_ports
 
 GUIDES = os.path.join(os.path.dirname(__file__), "../../../node/doc")
 
@@ -47,8 +46,8 @@ def hexed(*texts):
 class Site:
     """The three nodes of the guides' examples. They are not started yet."""
 
-    def __init__(self):
-        self.nodes = [Member(name, "127.0.0.1:%d" % port) for name, port in zip("abc", free_ports(3))]
+    def __init__(self, clusters):
+        self.nodes = [clusters.member(name) for name in "abc"]
         self.addresses = [node.address for node in self.nodes]
         self.seeds = ",".join(self.addresses)
 

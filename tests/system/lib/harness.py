@@ -1,34 +1,28 @@
-"""Shared code of the system tests: a test directory on a real disk, processes with timeouts, and
-nodes and local clusters that are always cleaned up.
+"""Shared code of the system tests: sandboxes, processes with timeouts, nodes and local clusters.
 
-Only processes that were started here are signalled, by pid. A test is a script that takes the
-directory of the built programs as its argument, calls check(), and finishes with done(). The first
-failure ends the test and prints the logs of the nodes. The description given to check() or
-wait_for() states what is expected.
+Everything that a test starts belongs to the innermost open Sandbox, which cleans it up. Only
+processes that were started here are signalled, by pid. The description given to check() or
+wait_for() states what is expected. The environment variable KHO_BIN names the directory of the
+programs under test.
 """
 
-import atexit
+import contextlib
 import ctypes
 import fcntl
 import json
 import os
 import re
+import resource
 import shutil
 import signal
 import socket
 import struct
 import subprocess
-import sys
 import tempfile
 import time
-import traceback
-import types
 
-if len(sys.argv) < 2 or not os.access(os.path.join(sys.argv[1], "kho-node"), os.X_OK):
-    sys.exit("usage: %s BIN [--NAME VALUE…], where BIN is the directory with the programs kho and "
-             "kho-node; a test's docstring lists its options" % sys.argv[0])
-
-BIN = os.path.abspath(sys.argv[1])
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
+BIN = os.path.abspath(os.environ.get("KHO_BIN", os.path.join(ROOT, "build-release", "bin")))
 KHO = os.path.join(BIN, "kho")
 NODE = os.path.join(BIN, "kho-node")
 # `kho status` for tests that only observe: it writes nothing, and waits for a slow node.
@@ -40,42 +34,78 @@ os.environ.pop("KHO_CLUSTER", None)
 os.environ.pop("KHO_ETCD", None)
 os.environ.pop("KHO_CERTS", None)
 
-TEST_DIR = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
-_programs = []
-_nodes = []
-_clusters = []
-cleanups = []  # called at exit, after all processes have ended
+sandboxes = []  # those that are open, with the innermost last
 
 
-def _clean():
-    signal.alarm(0)
-    for program in list(_programs):
-        program.end()
-    for cluster in _clusters:
-        cluster.end()
-    for node in _nodes:
-        node.end()
-    for cleanup in reversed(cleanups):
-        cleanup()
-    shutil.rmtree(TEST_DIR, ignore_errors=True)
+class Sandbox:
+    """A context that owns a directory on a real disk, and the processes that are started while it is
+    the innermost one. Leaving it also restores the environment variables."""
+
+    def __enter__(self):
+        self.dir = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
+        self.environment = dict(os.environ)
+        self.programs, self.nodes, self.clusters = [], [], []
+        self.before_processes, self.after_processes = contextlib.ExitStack(), contextlib.ExitStack()
+        sandboxes.append(self)
+        return self
+
+    def __exit__(self, *exception):
+        # The steps run in reverse order, and a step that fails does not prevent the others.
+        with contextlib.ExitStack() as steps:
+            steps.callback(sandboxes.remove, self)
+            steps.callback(os.environ.update, self.environment)
+            steps.callback(os.environ.clear)
+            steps.callback(shutil.rmtree, self.dir, ignore_errors=True)
+            steps.push(self.after_processes)
+            for process in self.nodes + self.clusters + self.programs:
+                steps.callback(process.end)
+            steps.push(self.before_processes)
+
+    def logs(self):
+        """Returns the log of each node, keyed by its data directory."""
+        logs = {cluster.data(name): cluster.log(name)
+                for cluster in self.clusters for name in cluster.names}
+        return {**logs, **{node.data: node.log() for node in self.nodes}}
+
+    def shut_down(self):
+        """Stops all nodes cleanly, because LeakSanitizer reports only then, and checks their logs."""
+        for cluster in self.clusters:
+            if os.path.isdir(cluster.dir):
+                cluster.kho("local", "down", expect=None)
+        for node in self.nodes:
+            if node.process is not None and node.process.poll() is None:
+                node.signal(signal.SIGTERM)
+                check(node.wait() == 0,
+                      "the node in %s shuts down cleanly:\n%s" % (node.data, node.log()[-6000:]))
+        for data, log in self.logs().items():
+            check(not has_sanitizer_report(log),
+                  "a sanitizer reported an error in %s:\n%s" % (data, log[-6000:]))
 
 
-atexit.register(_clean)
-signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(1))
+def path(*names):
+    """Returns a path in the directory of the innermost sandbox."""
+    return os.path.join(sandboxes[-1].dir, *names)
 
 
-def _too_long(number, frame):
-    fail("the test timed out at\n" + "".join(traceback.format_stack(frame)))
+def add_cleanup(function, before_processes=False):
+    """Calls the function when the innermost sandbox closes, by default after its processes have ended."""
+    sandbox = sandboxes[-1]
+    (sandbox.before_processes if before_processes else sandbox.after_processes).callback(function)
 
 
-# ctest kills a test that exceeds this time, which prints no logs and leaves the nodes running. To
-# avoid that, the test fails by itself shortly before.
-if "KHO_TEST_SECONDS" in os.environ:
-    signal.signal(signal.SIGALRM, _too_long)
-    signal.alarm(int(os.environ["KHO_TEST_SECONDS"]) - 20)
+def raise_file_limit():
+    """Allows as many open files as possible until the sandbox closes, and returns their number."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    add_cleanup(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard)))
+    return hard
 
 
-def _own_network():
+def has_sanitizer_report(text):
+    return "Sanitizer" in text or "runtime error:" in text
+
+
+def enter_network_namespace():
     """Moves the test and its children to a new network namespace, so that ports of other programs
     cannot interfere. Returns False if that is not allowed (it needs root); the test then uses the
     machine's loopback interface."""
@@ -93,44 +123,14 @@ def _own_network():
     return True
 
 
-OWN_NETWORK = _own_network()
-
-
-def options(**defaults):
-    """Parses options such as `--seconds 60`. Returns an object with one attribute per option."""
-    opts = types.SimpleNamespace(**defaults)
-    for at in range(2, len(sys.argv), 2):
-        name = sys.argv[at][2:].replace("-", "_")
-        if not sys.argv[at].startswith("--") or name not in defaults or at + 1 == len(sys.argv):
-            sys.exit("%s: invalid option %s; the options are --%s, and each takes a value" % (
-                sys.argv[0], sys.argv[at], ", --".join(defaults)))
-        default = defaults[name]
-        setattr(opts, name, type(default)(sys.argv[at + 1]))
-    return opts
-
-
-def skip(reason):
-    """Ends a test that this machine cannot run. ctest reports it as skipped."""
-    say("SKIPPED: " + reason)
-    sys.exit(77)
-
-
-def path(*names):
-    return os.path.join(TEST_DIR, *names)
-
-
 def fail(text):
-    print("FAILED: " + text)
-    for cluster in _clusters:
-        for name in cluster.names:
-            print("--- log of node %s\n%s" % (name, cluster.log(name)[-6000:]))
-    for node in _nodes:
-        print("--- log of %s\n%s" % (node.data, node.log()[-6000:]))
-    sys.stdout.flush()
-    sys.exit(1)
+    __tracebackhide__ = True
+    raise AssertionError(text)
 
 
 def check(condition, text):
+    """An assertion for shared code. Tests use `assert`."""
+    __tracebackhide__ = True
     if not condition:
         fail(text)
 
@@ -162,8 +162,9 @@ class Program:
         self.args, self.started = args, time.monotonic()
         self.process = subprocess.Popen(
             args, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-            cwd=TEST_DIR, env=dict(os.environ, **(environment or {})))
-        _programs.append(self)
+            cwd=path(), env=dict(os.environ, **(environment or {})))
+        self.sandbox = sandboxes[-1]
+        self.sandbox.programs.append(self)
 
     def running(self):
         return self.process.poll() is None
@@ -176,11 +177,10 @@ class Program:
             out, err = self.end()
             fail("%s did not exit within %d s:\n%s" % (
                 " ".join(self.args), within, (out + err).decode(errors="replace")))
-        _programs.remove(self)
+        self.sandbox.programs.remove(self)
         result = Result(self.args, self.process.returncode, out, err,
                         time.monotonic() - self.started)
-        check("Sanitizer" not in result.text and "runtime error:" not in result.text,
-              "a sanitizer reported an error: %s" % result)
+        check(not has_sanitizer_report(result.text), "a sanitizer reported an error: %s" % result)
         check(expect is None or result.code == expect,
               "expected exit code %s, but %s" % (expect, result))
         return result
@@ -207,6 +207,15 @@ def run(*args, **options):
     return Program(*args).wait(**options)
 
 
+def start_subprocess(args, **options):
+    """Returns a subprocess.Popen that is killed when the sandbox closes. Unlike a Program, it leaves
+    the standard streams to the caller."""
+    process = subprocess.Popen(args, **options)
+    add_cleanup(process.wait)
+    add_cleanup(process.kill)
+    return process
+
+
 def wait_for(what, condition, within=30):
     end = time.monotonic() + within
     while time.monotonic() < end:
@@ -229,7 +238,7 @@ class Node:
         self.port = 0
         if init:
             run(NODE, "init", self.data, "--segment-size", "32M", "--shards", str(shards))
-        _nodes.append(self)
+        sandboxes[-1].nodes.append(self)
 
     def start(self, serving=True):
         log_offset = len(self.log())
@@ -271,16 +280,15 @@ class Node:
 class Cluster:
     """A three-node cluster that `kho local up` creates in its own directory. If it is `secure`, it
     enforces TLS and grants, and kho() acts as its admin unless it is given --certs. With
-    `encrypt`, each node has a master key in key_file()."""
+    `encrypt`, each node has a master key in key_file(). Tests get one from clusters.py."""
 
     names = ("a", "b", "c")
 
-    def __init__(self, collection="records", directory="cluster", shards=1, secure=False,
-                 encrypt=False):
+    def __init__(self, collection, directory, shards, secure, encrypt):
         self.dir = path(directory)
         self.ca = os.path.join(self.dir, "pki")
         self.admin = os.path.join(self.ca, "admin", "local")
-        _clusters.append(self)
+        sandboxes[-1].clusters.append(self)
         self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []),
                  *(["--encrypt"] if encrypt else []))
         if collection:
@@ -355,8 +363,7 @@ class Cluster:
     def check_sanitizer_logs(self):
         for name in self.names:
             text = self.log(name)
-            check("Sanitizer" not in text and "runtime error:" not in text,
-                  "a sanitizer reported an error in node " + name)
+            check(not has_sanitizer_report(text), "a sanitizer reported an error in node " + name)
 
     def end(self):
         """Terminates all nodes, including those that are paused by SIGSTOP."""
@@ -419,18 +426,3 @@ def receive(connection, count):
     except ConnectionResetError:
         return None
     return data
-
-
-def done():
-    """Finishes a test. All nodes are shut down cleanly, because LeakSanitizer reports only then."""
-    for cluster in _clusters:
-        if os.path.isdir(cluster.dir):
-            cluster.kho("local", "down", expect=None)
-        cluster.check_sanitizer_logs()
-    for node in _nodes:
-        if node.process is not None and node.process.poll() is None:
-            node.signal(signal.SIGTERM)
-            check(node.wait() == 0, "the node in %s shuts down cleanly" % node.data)
-        check("Sanitizer" not in node.log() and "runtime error:" not in node.log(),
-              "a sanitizer reported an error in " + node.data)
-    say("passed")

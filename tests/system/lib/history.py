@@ -15,7 +15,7 @@ import signal
 import subprocess
 import time
 
-from harness import BIN, check, cleanups, fail, path, run, say
+from harness import BIN, add_cleanup, check, fail, path, run, say
 
 LOAD = os.path.join(BIN, "history_load")
 READ_BACK = os.path.join(BIN, "history_back")
@@ -42,7 +42,7 @@ class Load:
         self.process = subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                         env=dict(os.environ, **(environment or {})))
         story.loads.append(self)
-        cleanups.append(self.end)
+        add_cleanup(self.end)
 
     def end(self):
         if self.process.poll() is None:

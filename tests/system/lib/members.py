@@ -31,6 +31,7 @@ class Member(harness.Node):
         self.program = program
         super().__init__(name, *options, init=False, environment=environment)
         self.data = data or self.data
+        self.port = int(address.rpartition(":")[2])
         self.shards = shards
         self.init_data_dir()
 
@@ -117,10 +118,3 @@ class Members:
         wait_for("a repair", lambda: self.kho("repair", expect=None, within=120).code == 0, 120)
         self.kho("verify", within=60)
         self.kho(*STATUS, expect=0)
-
-
-def loopback(names="abc", mode=None, **options):
-    """Starts a cluster on loopback and returns it."""
-    ports = free_ports(len(names))
-    return Members([Member(name, "127.0.0.1:%d" % port, **options)
-                    for name, port in zip(names, ports)], mode=mode)

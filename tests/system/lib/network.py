@@ -10,8 +10,10 @@ import shutil
 import subprocess
 import time
 
+from pytest import skip
+
 import harness
-from harness import check, run, skip
+from harness import check, run
 
 BRIDGE = "kho0"
 
@@ -21,7 +23,7 @@ def need():
     for program in ("ip", "nft", "nsenter", "unshare"):
         if not shutil.which(program):
             skip("'%s' is not installed; run tests/lib/install-deps --tests" % program)
-    if not harness.OWN_NETWORK:
+    if not harness.enter_network_namespace():
         skip("creating a network namespace requires CAP_SYS_ADMIN")
     for args in (("ip", "link", "add", BRIDGE, "type", "bridge"),
                  ("ip", "address", "add", "10.77.0.254/24", "dev", BRIDGE),
@@ -44,10 +46,10 @@ class Machine:
         self.name, self.host = name, "10.77.0.%d" % Machine.count
         self.holder = subprocess.Popen(["unshare", "--net", "sleep", "infinity"],
                                        stdin=subprocess.DEVNULL)
-        harness.cleanups.append(self.end)
+        harness.add_cleanup(self.end)
         self.prefix = ["nsenter", "--net=/proc/%d/ns/net" % self.holder.pid]
         end = time.monotonic() + 20
-        ours = os.readlink("/proc/self/ns/net")
+        ours = os.readlink("/proc/thread-self/ns/net")
         while os.readlink("/proc/%d/ns/net" % self.holder.pid) == ours:
             check(time.monotonic() < end, "%s has a namespace of its own" % name)
             time.sleep(0.005)

@@ -2,7 +2,7 @@
 and never presents stale data as current.
 
 A small server stands in for the monitor, so that the page also gets documents that a real cluster
-does not produce on demand. `--screenshots DIR` saves an image of each state.
+does not produce on demand. `--set screenshots=DIR` saves an image of each state.
 """
 
 import http.server
@@ -13,20 +13,20 @@ import re
 import threading
 import time
 
-from browser import DESKTOP, PHONE, Browser
-from harness import check, done, options, say, wait_for
+import pytest
 
-OPTIONS = options(screenshots="")
-ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
+from browser import DESKTOP, PHONE, Browser
+from harness import ROOT, add_cleanup, wait_for
+
+pytestmark = pytest.mark.unsanitized
+
 FILES = {"": ("index.html", "text/html"), "page.css": ("page.css", "text/css"),
          "page.js": ("page.js", "text/javascript")}
 PREFIX = "/behind/a/proxy/"  # only relative URLs work here
 NOW, GIB = int(time.time() * 1000), 1 << 30
 FIVE = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
-browser = Browser()
-served = None  # the content of status.json; None makes the request fail
-responding = threading.Event()
-responding.set()
+REPLACE = "kho node replace hn2 hn2 HOST:PORT"
+MANY = {"n%02d" % i: ("hanoi", "danang", "hcm")[i % 3] for i in range(48)}
 
 
 def source(name):
@@ -36,7 +36,8 @@ def source(name):
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        responding.wait()
+        self.server.responding.wait()
+        served = self.server.status
         name = self.path.split("?")[0].removeprefix(PREFIX)
         code, kind, body = 204, "text/plain", ""
         if name in FILES:
@@ -52,6 +53,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *args):
         pass
+
+
+class Server(http.server.ThreadingHTTPServer):
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.origin = "http://127.0.0.1:%d" % self.server_port
+        self.url = self.origin + PREFIX
+        self.status = None  # the content of status.json; None makes the request fail
+        self.responding = threading.Event()
+        self.responding.set()
 
 
 def healthy(zones=None):
@@ -174,156 +185,198 @@ def silent_cluster():
     return status
 
 
-def verdict():
+def verdict(browser):
     return browser.evaluate("document.getElementById('verdict').dataset.health")
 
 
-def node_states():
+def node_states(browser):
     return browser.evaluate("Object.fromEntries([...document.querySelectorAll('[data-node]')]"
                             ".map(node => [node.dataset.node, node.dataset.state]))")
 
 
-def show(status, query="?lang=en"):
-    global served
-    served = status
-    browser.open(URL + query)
+def show(browser, server, status, query="?lang=en"):
+    server.status = status
+    browser.open(server.url + query)
     wait_for("the page shows the document", lambda: browser.text("#updated"), 60)
 
 
-def expect(selector, *phrases):
+def expect(browser, selector, *phrases):
     text = browser.text(selector)
     for phrase in phrases:
-        check(phrase in text, "%s contains '%s': %s" % (selector, phrase, text))
+        assert phrase in text, "%s contains '%s': %s" % (selector, phrase, text)
 
 
-def check_layout(name, one_screen=True):
+def check_layout(browser, name, one_screen=True):
     """Checks the page that is open, in both languages."""
     for size in (PHONE, DESKTOP):
         browser.resize(size)
         for language in ("vi", "en"):
             browser.click("[data-language=%s]" % language)
             width, height = browser.page_size()
-            check(width == size[0] and (size == PHONE or not one_screen or height == size[1]),
-                  "%s in %s fits %s, but needs %s" % (name, language, size, (width, height)))
+            assert width == size[0] and (size == PHONE or not one_screen or height == size[1]), \
+                "%s in %s fits %s, but needs %s" % (name, language, size, (width, height))
             text = browser.text("body")
-            check(not re.search(r"undefined|null|NaN|Infinity|[{}|]|\b[a-z]+\.[a-z_]+\b", text),
-                  "%s in %s has no gaps in its text: %s" % (name, language, text))
+            assert not re.search(r"undefined|null|NaN|Infinity|[{}|]|\b[a-z]+\.[a-z_]+\b", text), \
+                "%s in %s has no gaps in its text: %s" % (name, language, text)
 
 
-def screenshots(name):
-    if OPTIONS.screenshots:
-        browser.screenshots(OPTIONS.screenshots, name)
+@pytest.fixture
+def server():
+    with Server() as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        yield server
+        server.responding.set()
+        server.shutdown()
 
 
-server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-threading.Thread(target=server.serve_forever, daemon=True).start()
-ORIGIN = "http://127.0.0.1:%d" % server.server_port
-URL = ORIGIN + PREFIX
-REPLACE = "kho node replace hn2 hn2 HOST:PORT"
-MANY = {"n%02d" % i: ("hanoi", "danang", "hcm")[i % 3] for i in range(48)}
+@pytest.fixture(scope="module")
+def chromium():
+    return Browser()
 
-for name, status, query, phrases in (
-        ("healthy", healthy(), "?lang=en", ("HEALTHY", "any one zone", "About 212 days left")),
-        ("one-down", troubled("node_down", command=REPLACE), "?lang=en",
-         ("DEGRADED", "hn2 is down", "connection refused", "zone danang or hcm", "down 7 min",
-          REPLACE + " (about 12 min)")),
-        ("two-down", troubled("node_down", (1, 2), REPLACE), "?lang=vi&theme=dark",
-         ("GIÁN ĐOẠN", "25 % số bản ghi không đọc và không ghi được", "3.072 phân vùng")),
-        ("corruption", troubled("damaged", command="kho repair"), "?lang=en&theme=dark",
-         ("3 corrupt blocks", "hn2 has damaged data")),
-        ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
-        ("secured", secured(), "?lang=en",
-         ("enforced", "certificate of node hn2 expires", "2 more will", "grant of tax on people",
-          "people uses 93 % of its quota", "Requests without permission 1,520", "Quota of people")),
-        ("permissive", secured("permissive"), "?lang=vi&theme=dark",
-         ("Chứng thư số của nút hn2", "Kết nối không mã hóa 7")),
-        ("private", private(), "?lang=en",
-         ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect", "4 of 5",
-          "310 files left", "1 file left", "GiB to rewrite", "Legal hold permits")),
-        ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
-        ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
-         ("13 more are listed", "0 of 16 respond")),
-        ("3-nodes", healthy(dict.fromkeys("abc", "")), "?lang=en", ("any one node",)),
-        ("48-nodes", troubled("disk_stalled", zones=MANY), "?lang=en", ("n01 disk stalled",))):
-    say(name)
-    show(status, query)
+
+@pytest.fixture
+def browser(chromium, server):
+    """An empty tab. The page that a test opens must request only its own files."""
+    chromium.errors.clear()
+    chromium.requests.clear()
+    yield chromium
+    requests = list(chromium.requests)
+    chromium.open("about:blank")
+    chromium.resize(DESKTOP)
+    assert server.url + "status.json" in requests
+    assert {url for url in requests if not url.startswith(server.url)} <= {server.origin + "/favicon.ico"}
+
+
+@pytest.fixture
+def screenshots(browser, settings):
+    """A function that saves images of the page under a name, if the setting asks for them."""
+    directory = settings(screenshots="").screenshots
+    return lambda name: directory and browser.screenshots(directory, name)
+
+
+@pytest.fixture
+def strings(browser, server):
+    """The page's table of texts."""
+    show(browser, server, healthy())
+    return browser.evaluate("TEXT")
+
+
+STATES = (
+    ("healthy", healthy(), "?lang=en", ("HEALTHY", "any one zone", "About 212 days left")),
+    ("one-down", troubled("node_down", command=REPLACE), "?lang=en",
+     ("DEGRADED", "hn2 is down", "connection refused", "zone danang or hcm", "down 7 min",
+      REPLACE + " (about 12 min)")),
+    ("two-down", troubled("node_down", (1, 2), REPLACE), "?lang=vi&theme=dark",
+     ("GIÁN ĐOẠN", "25 % số bản ghi không đọc và không ghi được", "3.072 phân vùng")),
+    ("corruption", troubled("damaged", command="kho repair"), "?lang=en&theme=dark",
+     ("3 corrupt blocks", "hn2 has damaged data")),
+    ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
+    ("secured", secured(), "?lang=en",
+     ("enforced", "certificate of node hn2 expires", "2 more will", "grant of tax on people",
+      "people uses 93 % of its quota", "Requests without permission 1,520", "Quota of people")),
+    ("permissive", secured("permissive"), "?lang=vi&theme=dark",
+     ("Chứng thư số của nút hn2", "Kết nối không mã hóa 7")),
+    ("private", private(), "?lang=en",
+     ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect", "4 of 5",
+      "310 files left", "1 file left", "GiB to rewrite", "Legal hold permits")),
+    ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
+    ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
+     ("13 more are listed", "0 of 16 respond")),
+    ("3-nodes", healthy(dict.fromkeys("abc", "")), "?lang=en", ("any one node",)),
+    ("48-nodes", troubled("disk_stalled", zones=MANY), "?lang=en", ("n01 disk stalled",)))
+
+
+@pytest.mark.parametrize("name, status, query, phrases", STATES, ids=[state[0] for state in STATES])
+def test_page_shows_the_state(browser, server, screenshots, name, status, query, phrases):
+    show(browser, server, status, query)
     screenshots(name)
-    check(verdict() == status["snapshot"]["health"], "the verdict is the document's")
-    check(node_states() == {node["name"]: node["state"] for node in status["snapshot"]["nodes"]},
-          "each node has its state: %s" % node_states())
-    expect("body", *phrases)
-    check_layout(name, one_screen=name != "zone-down")
+    assert verdict(browser) == status["snapshot"]["health"], "the verdict is the document's"
+    assert node_states(browser) == {node["name"]: node["state"] for node in status["snapshot"]["nodes"]}, \
+        "each node has its state: %s" % node_states(browser)
+    expect(browser, "body", *phrases)
+    check_layout(browser, name, one_screen=name != "zone-down")
+    assert not browser.errors, "the console is empty: %s" % browser.errors
 
-say("both languages have every string, with the same placeholders")
-strings = browser.evaluate("TEXT")
-for key, pair in strings.items():
-    check(len(pair) == 2 and all(pair), "%s has both languages" % key)
-    english, vietnamese = (set(re.findall(r"{\w+}", one)) for one in pair)
-    check(english == vietnamese, "%s has the same placeholders in both languages" % key)
-conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("## Conditions")[1]
-                        .split("\n#")[0], re.M)
-check("disk_full" in conditions, "the documented conditions were found: %s" % conditions)
-REPAIRED = ("next.map_conflict", "next.map_outdated", "next.suspect", "next.damaged")
-for key in (kind + "." + code for code in conditions for kind in ("problem", "next", "state")):
-    check(key in strings or key in REPAIRED, "the page has the string " + key)
-table = source("client/cli/health/findings.c").split("advices[] = {")[1].split("};")[0]
-advices = re.findall(r'{"(\w+)",\s*((?:"[^"]*"\s*)+)}', table)
-check(len(advices) > 20, "the advice of kho status was found")
-warnings = re.findall(r"^\| `(\w+)` \|", source("client/doc/status-json.md").split("| warning |")[1]
-                      .split("\n#")[0], re.M)
-check("no_auditor" in warnings and all("warning." + code in strings for code in warnings),
-      "the page has a string for each of %s" % warnings)
-for code, literals in advices:
-    check(strings["next." + code][0] == "".join(re.findall(r'"([^"]*)"', literals)),
-          "the page gives the same advice as kho status for " + code)
 
-say("the browser chooses the language unless the address does")
-browser.call("Emulation.setUserAgentOverride", userAgent="test", acceptLanguage="fr,vi-VN,en")
-show(healthy(), "")
-expect("body", "ỔN ĐỊNH", "Đúng", "Đủ", "Sạch", "Sống")
-show(healthy(), "?lang=en")
-expect("h1", "HEALTHY")
+def test_both_languages_have_every_string_with_the_same_placeholders(strings):
+    for key, pair in strings.items():
+        assert len(pair) == 2 and all(pair), "%s has both languages" % key
+        english, vietnamese = (set(re.findall(r"{\w+}", one)) for one in pair)
+        assert english == vietnamese, "%s has the same placeholders in both languages" % key
 
-say("hostile names stay text, and unknown codes show their English message")
-HOSTILE = "<img src=//example/x onerror=alert(1)>\"'&amp;$&" + "W" * 32
-show(troubled("from_the_future", command=HOSTILE, zones={"a": HOSTILE, HOSTILE: "b"}), "?lang=vi")
-expect("body", "A problem.", "A remedy.", "An event.")
-for selector in ("h3", "code", "#capacity", "#problems", ".node.warn"):
-    expect(selector, HOSTILE)
-check(browser.evaluate("document.images.length") == 0, "no element was injected")
-check_layout("hostile", one_screen=False)
-future = troubled("node_down", command="kho node unheard-of hn2")
-future["snapshot"]["next"]["advice"] = "unheard_of"
-show(future)
-expect("#next", "A remedy. kho node unheard-of hn2")
-check(not browser.errors, "the console is empty: %s" % browser.errors)
 
-say("stale data is never shown as current")
-show(healthy())
-for name, status, notice in (("stale", dict(healthy(), stale=True, age_ms=300000), "is stale"),
-                             ("no-monitor", None, "The monitor does not respond"),
-                             ("malformed", dict(healthy(), events=0), "does not respond")):
-    check(not browser.text("#stale"), "current data has no notice")
-    served = status
+def test_every_documented_condition_and_warning_has_strings(strings):
+    conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("## Conditions")[1]
+                            .split("\n#")[0], re.M)
+    assert "disk_full" in conditions, "the documented conditions were found: %s" % conditions
+    repaired = ("next.map_conflict", "next.map_outdated", "next.suspect", "next.damaged")
+    for key in (kind + "." + code for code in conditions for kind in ("problem", "next", "state")):
+        assert key in strings or key in repaired, "the page has the string " + key
+    warnings = re.findall(r"^\| `(\w+)` \|", source("client/doc/status-json.md").split("| warning |")[1]
+                          .split("\n#")[0], re.M)
+    assert "no_auditor" in warnings and all("warning." + code in strings for code in warnings), \
+        "the page has a string for each of %s" % warnings
+
+
+def test_page_gives_the_same_advice_as_kho_status(strings):
+    table = source("client/cli/health/findings.c").split("advices[] = {")[1].split("};")[0]
+    advices = re.findall(r'{"(\w+)",\s*((?:"[^"]*"\s*)+)}', table)
+    assert len(advices) > 20, "the advice of kho status was found"
+    for code, literals in advices:
+        assert strings["next." + code][0] == "".join(re.findall(r'"([^"]*)"', literals)), \
+            "the page gives the same advice as kho status for " + code
+
+
+def test_browser_chooses_the_language_unless_the_address_does(browser, server):
+    browser.call("Emulation.setUserAgentOverride", userAgent="test", acceptLanguage="fr,vi-VN,en")
+    add_cleanup(lambda: browser.call("Emulation.setUserAgentOverride", userAgent=""))
+    show(browser, server, healthy(), "")
+    expect(browser, "body", "ỔN ĐỊNH", "Đúng", "Đủ", "Sạch", "Sống")
+    show(browser, server, healthy(), "?lang=en")
+    expect(browser, "h1", "HEALTHY")
+    assert not browser.errors, "the console is empty: %s" % browser.errors
+
+
+def test_hostile_names_stay_text_and_unknown_codes_show_their_message(browser, server):
+    hostile = "<img src=//example/x onerror=alert(1)>\"'&amp;$&" + "W" * 32
+    show(browser, server, troubled("from_the_future", command=hostile, zones={"a": hostile, hostile: "b"}),
+         "?lang=vi")
+    expect(browser, "body", "A problem.", "A remedy.", "An event.")
+    for selector in ("h3", "code", "#capacity", "#problems", ".node.warn"):
+        expect(browser, selector, hostile)
+    assert browser.evaluate("document.images.length") == 0, "no element was injected"
+    check_layout(browser, "hostile", one_screen=False)
+    future = troubled("node_down", command="kho node unheard-of hn2")
+    future["snapshot"]["next"]["advice"] = "unheard_of"
+    show(browser, server, future)
+    expect(browser, "#next", "A remedy. kho node unheard-of hn2")
+    assert not browser.errors, "the console is empty: %s" % browser.errors
+
+
+@pytest.mark.parametrize("name, status, notice", [
+    ("stale", dict(healthy(), stale=True, age_ms=300000), "is stale"),
+    ("no-monitor", None, "The monitor does not respond"),
+    ("malformed", dict(healthy(), events=0), "does not respond")], ids=["stale", "no-monitor", "malformed"])
+def test_stale_data_is_never_shown_as_current(browser, server, screenshots, name, status, notice):
+    show(browser, server, healthy())
+    assert not browser.text("#stale"), "current data has no notice"
+    server.status = status
     browser.evaluate("poll()")  # instead of waiting for the timer
     wait_for("the notice", lambda: notice in browser.text("#stale"), 60)
-    check(verdict() == "unknown" and set(node_states().values()) == {"unknown"},
-          "the verdict and the states of the nodes are withdrawn")
-    check("Healthy" not in browser.evaluate("document.title") and
-          "OK" not in browser.text("#quality"), "neither the title nor a tile claims health")
+    assert verdict(browser) == "unknown" and set(node_states(browser).values()) == {"unknown"}, \
+        "the verdict and the states of the nodes are withdrawn"
+    assert "Healthy" not in browser.evaluate("document.title") and "OK" not in browser.text("#quality"), \
+        "neither the title nor a tile claims health"
     screenshots(name)
-    served = healthy()
+    server.status = healthy()
     browser.evaluate("poll()")
-    wait_for("the page recovers", lambda: verdict() == "healthy", 60)
+    wait_for("the page recovers", lambda: verdict(browser) == "healthy", 60)
+    assert not browser.text("#stale"), "current data has no notice"
 
-say("the page notices by itself that the monitor hangs")
-responding.clear()
-browser.evaluate("{const timeout = AbortSignal.timeout.bind(AbortSignal);"
-                 "AbortSignal.timeout = ms => timeout(ms / 8)}")
-wait_for("the notice", lambda: "does not respond" in browser.text("#stale"), 60)
 
-foreign = [url for url in browser.requests
-           if not url.startswith(URL) and url != ORIGIN + "/favicon.ico"]
-check(URL + "status.json" in browser.requests and not foreign,
-      "the page requests only its own files: %s" % foreign)
-done()
+def test_page_notices_that_the_monitor_hangs(browser, server):
+    show(browser, server, healthy())
+    server.responding.clear()
+    browser.evaluate("{const timeout = AbortSignal.timeout.bind(AbortSignal);"
+                     "AbortSignal.timeout = ms => timeout(ms / 8)}")
+    wait_for("the notice", lambda: "does not respond" in browser.text("#stale"), 60)

@@ -6,9 +6,9 @@ and a rebalance. Some are combined with the loss of a node, which shows whether 
 still counts towards quorums. For random sets of stopped nodes, the verdict and `kho node
 ok-to-stop` match the outcome of reading every partition.
 
-    states_test.py BIN [--seed N] [--rounds N] [--screenshots DIR]
+The settings are `seed`, `rounds` and `screenshots` (a directory).
 
-One node has a file system of its own, so the test is skipped without root or a loop device.
+One node has a file system of its own, so two tests are skipped without root or a loop device.
 """
 
 import http.client
@@ -18,29 +18,32 @@ import random
 import re
 import struct
 import time
+import types
+
+import pytest
 
 from browser import DESKTOP, Browser
 from disks import disk, enter_mount_namespace, fill_disk, freeze
-from harness import BIN, KHO, Program, check, done, flip_bit, options, path, say, wait_for
-from members import Member, Members, free_ports
+from harness import BIN, KHO, Program, flip_bit, path, say, wait_for
+from members import free_ports
 
-opts = options(seed=1, rounds=2, screenshots="")
-random.seed(opts.seed)
+pytestmark = pytest.mark.unsanitized
+
 ZONES = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
 PARTITIONS, VALUE_BYTES = 256, 2000
-VALUES = random.randbytes(PARTITIONS * VALUE_BYTES)  # incompressible, so they can be found on disk
 EXIT_CODES = {"healthy": 0, "degraded": 8, "unavailable": 3}
 
 
-def create(prefix, **special):
+def create(clusters, generator, **special):
     """Starts a cluster with a record in every partition. `special` has arguments for some nodes."""
-    cluster = Members([Member(prefix + name, "127.0.0.1:%d" % port, **special.get(name, {}))
-                       for name, port in zip(ZONES, free_ports(len(ZONES)))],
-                      zones=ZONES.values(), partitions=PARTITIONS)
-    cluster.map = path(prefix + "saved-map")
-    os.remove(path("map"))
+    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, **special.get(name, {}))
+                           for name, port in zip(ZONES, free_ports(len(ZONES)))],
+                          zones=ZONES.values(), partitions=PARTITIONS)
+    cluster.map = path("saved-map")
+    # The values are incompressible, so they can be found on disk.
+    cluster.values = generator.randbytes(PARTITIONS * VALUE_BYTES)
     cluster.kho("cluster", "map", "--export", cluster.map)
-    check(every_partition(cluster, "put", "old").wait(stdin=VALUES).json() == [], "all are stored")
+    assert every_partition(cluster, "put", "old").wait(stdin=cluster.values).json() == [], "all are stored"
     cluster.repair()
     return cluster
 
@@ -55,7 +58,7 @@ def expect_view(what, view, expected):
     """Waits until a view shows the expected state. Each view is updated at its own pace."""
     end = time.monotonic() + 60
     while (found := view()) != expected:
-        check(time.monotonic() < end, "%s shows %s, but it shows %s" % (what, expected, found))
+        assert time.monotonic() < end, "%s shows %s, but it shows %s" % (what, expected, found)
         time.sleep(0.1)
 
 
@@ -82,8 +85,8 @@ def expect_status(cluster, seen, health, counts, faulty):
         expect_view("kho status", lambda: status_view(cluster), expected)
 
 
-def fetch(name):
-    connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=60)
+def fetch(port, name):
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     try:
         connection.request("GET", name)
         response = connection.getresponse()
@@ -94,13 +97,13 @@ def fetch(name):
         connection.close()
 
 
-def health_view():
-    code, body = fetch("/health")
+def health_view(port):
+    code, body = fetch(port, "/health")
     return json.loads(body).get("health"), code
 
 
-def metrics_view():
-    text = fetch("/metrics")[1]
+def metrics_view(port):
+    text = fetch(port, "/metrics")[1]
     return (re.findall(r'^kho_cluster_health{state="(\w+)"} 1$', text, re.M),
             [int(count) for kind in ("unreadable", "unwritable")
              for count in re.findall(r"^kho_cluster_%s_partitions (\d+)$" % kind, text, re.M)],
@@ -108,7 +111,7 @@ def metrics_view():
                 re.findall(r'^kho_node_condition{node="(\w+)".*} 1$', text, re.M)))
 
 
-def page_view():
+def page_view(browser):
     states = browser.evaluate("Object.fromEntries([...document.querySelectorAll('[data-node]')]"
                               ".map(node => [node.dataset.node, node.dataset.state]))")
     return (browser.evaluate("document.getElementById('verdict').dataset.health"),
@@ -116,42 +119,43 @@ def page_view():
             {name for name, state in states.items() if state not in ("up", "draining")})
 
 
-def agree(name, health, faulty=(), phrase=""):
+def agree(site, name, health, faulty=(), phrase=""):
     """Checks that the puts and gets confirm `health`, and that every view shows their outcome.
     `faulty` are the nodes with a problem, and `phrase` is a regular expression for the page."""
+    members, browser, port = site.members, site.browser, site.port
     say(name)
     faulty = {node.name for node in faulty}
     seen = wait_for("kho status reports exactly the nodes %s" % faulty, lambda: (
         view if (view := status_view(members))["faulty"] == faulty else None), 60)
     gets, puts = every_partition(members, "get", "old"), every_partition(members, "put", "new")
-    unwritable, unreadable = set(puts.wait(stdin=VALUES).json()), set(gets.wait().json())
+    unwritable, unreadable = set(puts.wait(stdin=members.values).json()), set(gets.wait().json())
     counts = [len(unreadable), len(unwritable)]
     say("  %d partitions cannot be read, and %d cannot be written" % tuple(counts))
-    check(any(counts) == (health == "unavailable"), "the fault has the intended effect")
+    assert any(counts) == (health == "unavailable"), "the fault has the intended effect"
 
     expect_status(members, seen, health, counts, faulty)
-    expect_view("/metrics", metrics_view, ([health], counts, faulty))
-    expect_view("/health", health_view, (health, 503 if any(counts) else 200))
+    expect_view("/metrics", lambda: metrics_view(port), ([health], counts, faulty))
+    expect_view("/health", lambda: health_view(port), (health, 503 if any(counts) else 200))
     shares = [int(100 * count / PARTITIONS + 0.5) for count in counts if count > 0]
     shares = shares[:1] if unreadable == unwritable else shares
-    expect_view("the page", page_view, (health, health.upper(), shares, faulty))
+    expect_view("the page", lambda: page_view(browser), (health, health.upper(), shares, faulty))
     wait_for("'%s' on the page" % phrase, lambda: re.search(phrase, browser.text("body")), 60)
-    check(browser.page_size() == DESKTOP, "the page fits on one screen")
+    assert browser.page_size() == DESKTOP, "the page fits on one screen"
     browser.click("[data-language=vi]")
     text = browser.text("body")
-    check(not re.search(r"\b(the|is|of|to|node|and)\b", re.sub(r"kho node", "", text), re.I),
-          "no English message is needed in Vietnamese: " + text)
+    assert not re.search(r"\b(the|is|of|to|node|and)\b", re.sub(r"kho node", "", text), re.I), \
+        "no English message is needed in Vietnamese: " + text
     browser.click("[data-language=en]")
-    if opts.screenshots:
-        browser.screenshots(opts.screenshots, name.replace(" ", "-"))
+    if site.screenshots:
+        browser.screenshots(site.screenshots, name.replace(" ", "-"))
 
 
-def stop_at_random(cluster, first):
+def stop_at_random(cluster, generator, first):
     """Stops four of the five nodes in random groups, of which the first has `first` nodes. Returns
     the answers of `ok-to-stop`."""
-    order, stopped, lost, answers = random.sample(cluster.members, 4), [], set(), set()
+    order, stopped, lost, answers = generator.sample(cluster.members, 4), [], set(), set()
     while order:
-        count = random.choice((1, 2)) if stopped else first
+        count = generator.choice((1, 2)) if stopped else first
         group, order = order[:count], order[count:]
         answer = cluster.kho("node", "ok-to-stop", *(node.name for node in group), expect=None)
         for node in group:
@@ -161,7 +165,7 @@ def stop_at_random(cluster, first):
         before, lost = lost, set(gets.wait().json())
         say("  without %s, %d partitions cannot be read" % (
             ", ".join(node.name for node in stopped), len(lost)))
-        check((answer.code == 0) == (lost == before), "ok-to-stop predicted this: %s" % answer)
+        assert (answer.code == 0) == (lost == before), "ok-to-stop predicted this: %s" % answer
         expect_status(cluster, seen, "unavailable" if lost else "degraded", [len(lost)] * 2,
                       {node.name for node in stopped})
         answers.add(answer.code == 0)
@@ -176,7 +180,7 @@ def shift_clock(seconds):
     os.close(file)
 
 
-def recover(*stopped):
+def recover(members, *stopped):
     for node in stopped:
         node.start()
     expect_view("the exit code of a repair", lambda: members.kho(
@@ -184,80 +188,101 @@ def recover(*stopped):
     expect_view("the list of faulty nodes", lambda: status_view(members)["faulty"], set())
 
 
-enter_mount_namespace()
-browser = Browser()
-DISK = disk("dn1", 256 << 20)
-shift_clock(0)
-members = create(
-    "", dn1={"data": os.path.join(DISK, "data"), "options": ("--reserve", "32M")},
-    dn2={"environment": {
-        "LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-        "KHO_CLOCK_SHIFT": path("clock"),
-        "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}})
-hn1, hn2, dn1, dn2, hcm1 = members
-PORT = free_ports(1)[0]
-monitor = Program(KHO, "--cluster", members.cluster, "monitor", "--listen", "127.0.0.1:%d" % PORT,
-                  "--interval", "1s")
-wait_for("the monitor listens", lambda: fetch("/health")[0], 60)
-browser.open("http://127.0.0.1:%d/?lang=en" % PORT)
-agree("healthy", "healthy", phrase="can lose any one zone")
+@pytest.fixture
+def opts(settings):
+    return settings(seed=1, rounds=2, screenshots="")
 
-# A node reports a hung disk after 10 s, so the random sets run meanwhile on a second cluster.
-thaw = freeze(DISK)
-refusal = members.kho("node", "ok-to-stop", "hcm1", "--deadline", "3s", expect=None)
-check(refusal.code == 3, "an idle disk that hangs forbids a stop in another zone: %s" % refusal)
-every_partition(members, "put", "new").wait(stdin=VALUES)
-say("random sets of stopped nodes")
-second = create("x")
-check(set().union(*(stop_at_random(second, 1 + number % 2) for number in range(opts.rounds))) ==
-      {True, False}, "ok-to-stop has both agreed and refused")
-for member in second:
-    member.stop()
-# Some kernels block the shard's thread in a frozen file system. The node then appears to be down.
-agree("hung disk", "degraded", [dn1], "The disk of dn1 does not respond|dn1 is down")
-thaw()
-recover()
 
-hn2.kill()
-agree("one down", "degraded", [hn2], "hn2 is down .*connection refused.* kho node replace hn2")
-dn2.kill()
-agree("two down", "unavailable", [hn2, dn2], "of records cannot be read or written")
-recover(hn2, dn2)
+@pytest.fixture
+def site(clusters, opts):
+    """A healthy cluster whose status page is open. Node dn1 has its own disk, and dn2 its own clock."""
+    enter_mount_namespace()
+    browser = Browser()
+    mount = disk("dn1", 256 << 20)
+    shift_clock(0)
+    members = create(
+        clusters, random.Random(opts.seed),
+        dn1={"data": os.path.join(mount, "data"), "options": ("--reserve", "32M")},
+        dn2={"environment": {
+            "LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+            "KHO_CLOCK_SHIFT": path("clock"),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}})
+    port = free_ports(1)[0]
+    monitor = Program(KHO, "--cluster", members.cluster, "monitor", "--listen", "127.0.0.1:%d" % port,
+                      "--interval", "1s")
+    wait_for("the monitor listens", lambda: fetch(port, "/health")[0], 60)
+    browser.open("http://127.0.0.1:%d/?lang=en" % port)
+    site = types.SimpleNamespace(members=members, mount=mount, monitor=monitor, port=port, browser=browser,
+                                 screenshots=opts.screenshots)
+    agree(site, "healthy", "healthy", phrase="can lose any one zone")
+    return site
 
-fill_disk(DISK)
-agree("full disk", "degraded", [dn1], "The disk of dn1 is full.* No room left on dn1")
-hn2.kill()
-agree("full disk and one down", "unavailable", [dn1, hn2], "of records cannot be written")
-os.remove(os.path.join(DISK, "ballast"))
-recover(hn2)
 
-hcm1.stop()  # the restart empties its cache
-check(flip_bit(hcm1.segments(), VALUES[500:900]) > 0, "a value was found on the disk of hcm1")
-hcm1.start()
-members.kho("verify", "--deep", expect=5)
-agree("corruption", "degraded", [hcm1], r"hcm1 has damaged data.* kho repair.* [1-9]\d* corrupt")
-recover()
+def test_status_and_ok_to_stop_are_right_for_random_sets_of_stopped_nodes(clusters, opts):
+    generator = random.Random(opts.seed)
+    cluster = create(clusters, generator)
+    answers = [stop_at_random(cluster, generator, 1 + number % 2) for number in range(opts.rounds)]
+    assert set().union(*answers) == {True, False}, "ok-to-stop has both agreed and refused"
 
-shift_clock(-2 * 86400)
-agree("wrong clock", "degraded", [dn2], "The clock of dn2 is behind.* 0 corrupt blocks")
-shift_clock(0)
-recover()
 
-drain = Program(KHO, "--cluster", members.cluster, "node", "drain", "hn2", "--max-rate", "8K")
-wait_for("the rebalance has started", lambda: "rebalancing" in members.kho(
-    "status", "--json", expect=None).json(), 60)
-drain.stop(expect=None)  # the rebalance stays unfinished for as long as the checks take
-agree("rebalance", "healthy", phrase=r"rebalance is in progress.* hn2 \S+ draining")
-check(re.search("^kho_rebalance_active 1$", fetch("/metrics")[1], re.M), "/metrics shows it too")
-recover()
-wait_for("the page lists the events", lambda: re.search(
-    "rebalance finished.*rebalance started", browser.text("#events")), 60)
-check(not browser.errors, "the browser's console is empty: %s" % browser.errors)
+def test_views_agree_about_a_hung_disk(io_engine, site):
+    members, browser, mount = site.members, site.browser, site.mount
+    dn1 = members.members[2]
+    thaw = freeze(mount)
+    refusal = members.kho("node", "ok-to-stop", "hcm1", "--deadline", "3s", expect=None)
+    assert refusal.code == 3, "an idle disk that hangs forbids a stop in another zone: %s" % refusal
+    every_partition(members, "put", "new").wait(stdin=members.values)
+    # Some kernels block the shard's thread in a frozen file system. The node then appears to be down.
+    agree(site, "hung disk", "degraded", [dn1], "The disk of dn1 does not respond|dn1 is down")
+    thaw()
+    recover(members)
+    assert not browser.errors, "the browser's console is empty: %s" % browser.errors
+    site.monitor.stop()
 
-say("the monitor stops")
-monitor.stop()
-expect_view("the page", page_view, ("unknown", "UNKNOWN", [], set(ZONES)))
-check("The monitor does not respond" in browser.text("#stale"), "the page says why")
-if opts.screenshots:
-    browser.screenshots(opts.screenshots, "stale")
-done()
+
+def test_views_follow_a_series_of_faults_and_recoveries(site):
+    members, browser, mount, port = site.members, site.browser, site.mount, site.port
+    hn1, hn2, dn1, dn2, hcm1 = members
+
+    hn2.kill()
+    agree(site, "one down", "degraded", [hn2], "hn2 is down .*connection refused.* kho node replace hn2")
+    dn2.kill()
+    agree(site, "two down", "unavailable", [hn2, dn2], "of records cannot be read or written")
+    recover(members, hn2, dn2)
+
+    fill_disk(mount)
+    agree(site, "full disk", "degraded", [dn1], "The disk of dn1 is full.* No room left on dn1")
+    hn2.kill()
+    agree(site, "full disk and one down", "unavailable", [dn1, hn2], "of records cannot be written")
+    os.remove(os.path.join(mount, "ballast"))
+    recover(members, hn2)
+
+    hcm1.stop()  # the restart empties its cache
+    assert flip_bit(hcm1.segments(), members.values[500:900]) > 0, "a value was found on the disk of hcm1"
+    hcm1.start()
+    members.kho("verify", "--deep", expect=5)
+    agree(site, "corruption", "degraded", [hcm1], r"hcm1 has damaged data.* kho repair.* [1-9]\d* corrupt")
+    recover(members)
+
+    shift_clock(-2 * 86400)
+    agree(site, "wrong clock", "degraded", [dn2], "The clock of dn2 is behind.* 0 corrupt blocks")
+    shift_clock(0)
+    recover(members)
+
+    drain = Program(KHO, "--cluster", members.cluster, "node", "drain", "hn2", "--max-rate", "8K")
+    wait_for("the rebalance has started", lambda: "rebalancing" in members.kho(
+        "status", "--json", expect=None).json(), 60)
+    drain.stop(expect=None)  # the rebalance stays unfinished for as long as the checks take
+    agree(site, "rebalance", "healthy", phrase=r"rebalance is in progress.* hn2 \S+ draining")
+    assert re.search("^kho_rebalance_active 1$", fetch(port, "/metrics")[1], re.M), "/metrics shows it too"
+    recover(members)
+    wait_for("the page lists the events", lambda: re.search(
+        "rebalance finished.*rebalance started", browser.text("#events")), 60)
+    assert not browser.errors, "the browser's console is empty: %s" % browser.errors
+
+    say("the monitor stops")
+    site.monitor.stop()
+    expect_view("the page", lambda: page_view(browser), ("unknown", "UNKNOWN", [], set(ZONES)))
+    assert "The monitor does not respond" in browser.text("#stale"), "the page says why"
+    if site.screenshots:
+        browser.screenshots(site.screenshots, "stale")

@@ -4,7 +4,9 @@ names each problem with its remedy."""
 import os
 import socket
 
-from harness import NODE, Node, check, done, path, run, say
+import pytest
+
+from harness import NODE, Node, path, run
 
 NAMES = ["configuration", "address", "kernel", "io_uring", "directory", "ownership", "file_system",
          "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files",
@@ -14,14 +16,14 @@ LISTEN = ("--listen", "127.0.0.1:0")
 
 def results(*args, expect=0, prefix=()):
     document = run(*prefix, NODE, "check", *LISTEN, *args, "--json", expect=expect).json()
-    check(document["code"] == ("OK" if expect == 0 else "EFAILED"), "the code: %s" % document)
+    assert document["code"] == ("OK" if expect == 0 else "EFAILED"), "the code: %s" % document
     return {line["name"]: (line["result"], line["message"]) for line in document["checks"]}
 
 
 def finds(name, result, text, *args, prefix=()):
     found = results(*args, expect=1 if result == "failure" else 0, prefix=prefix)
-    check(found[name][0] == result and text in found[name][1],
-          "%s is %s, with '%s': %s" % (name, result, text, found))
+    assert found[name][0] == result and text in found[name][1], \
+        "%s is %s, with '%s': %s" % (name, result, text, found)
     return found
 
 
@@ -38,73 +40,94 @@ def write(name, text):
     return path(name)
 
 
-say("before init")
-os.makedirs(path("new", "empty", "shard-000"))  # as an interrupted init leaves it
-unchanged = tree(path("new"))
-found = finds("directory", "warning", "kho-node init", path("new", "absent"))
-check(list(found) == NAMES, "every check runs: %s" % found)
-check("median" in found["sync_latency"][1], "the latency is measured: %s" % found)
-finds("directory", "warning", "is empty", path("new", "empty"))
-finds("directory", "failure", "not empty", path("new"))
-finds("directory", "failure", "mount its disk", path("new", "no-parent", "data"))
-os.symlink("nowhere", path("dangling"))
-finds("directory", "failure", "symbolic link", path("dangling"))
-check(tree(path("new")) == unchanged, "nothing was created or removed")
+@pytest.fixture
+def node():
+    return Node("one", shards=2)
 
-say("after init")
-node = Node("one", shards=2)
-unchanged = tree(node.data)
-check(list(finds("directory", "ok", "2 shards; no node", node.data)) == NAMES, "every check runs")
-lines = run(NODE, "check", node.data, *LISTEN).text.splitlines()
-check(all(len(line) <= 80 or node.data in line for line in lines) and
-      any(line.split()[:2] == ["ok", "io_uring"] for line in lines) and
-      lines[-1].startswith("0 failures"), "the text is readable: %s" % lines)
-check(tree(node.data) == unchanged, "the data directory is unchanged")
 
-say("limits")
-found = finds("memory", "warning", "lower --memory", node.data,
-              "--memory", "16T", "--reserve", "16T")
-check("enlarge the volume" in found["disk_space"][1], "the volume is too small: %s" % found)
-unprivileged = ("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()
-found = finds("open_files", "warning", "ulimit -n", node.data,
-              prefix=("prlimit", "--nofile=500", "--memlock=4194304", *unprivileged))
-check(found["locked_memory"][0] == "warning", "too little memory can be locked: %s" % found)
+def test_check_before_init_creates_nothing():
+    os.makedirs(path("new", "empty", "shard-000"))  # as an interrupted init leaves it
+    unchanged = tree(path("new"))
+    found = finds("directory", "warning", "kho-node init", path("new", "absent"))
+    assert list(found) == NAMES, "every check runs: %s" % found
+    assert "median" in found["sync_latency"][1], "the latency is measured: %s" % found
+    finds("directory", "warning", "is empty", path("new", "empty"))
+    finds("directory", "failure", "not empty", path("new"))
+    finds("directory", "failure", "mount its disk", path("new", "no-parent", "data"))
+    os.symlink("nowhere", path("dangling"))
+    finds("directory", "failure", "symbolic link", path("dangling"))
+    assert tree(path("new")) == unchanged, "nothing was created or removed"
 
-say("the configuration")
-good = write("good.conf", "data = %s\n" % node.data)
-finds("directory", "ok", node.data, "--config", good)
-finds("configuration", "warning", "another data directory", path("other"), "--config", good)
-bad = write("bad.conf", "memroy = 1G\n")
-check(list(finds("configuration", "failure", "line 1", node.data, "--config", bad)) == NAMES,
-      "the other checks run although the file is invalid")
-finds("configuration", "failure", "144 MiB", node.data, "--memory", "100M")
-check(list(results("--config-only", "--config", good)) == ["configuration"], "--config-only")
-results("--config-only", "--config", bad, expect=1)
-finds("address", "failure", "--insecure", node.data, "--listen", "0.0.0.0:0")
-with socket.create_server(("127.0.0.1", 0)) as taken:
-    finds("address", "failure", "in use", node.data,
-          "--listen", "127.0.0.1:%d" % taken.getsockname()[1])
-check(run(NODE, "check", "--json", expect=2).json()["code"] == "EUSAGE", "DIR is required")
 
-say("ownership and missing shards")
-os.chmod(node.data, 0o755)
-finds("ownership", "warning", "chmod 700", node.data)
-os.chmod(node.data, 0o700)
-shard = os.path.join(node.data, "shard-001")
-if os.geteuid() == 0:
+def test_check_after_init_is_readable_and_changes_nothing(node):
+    unchanged = tree(node.data)
+    assert list(finds("directory", "ok", "2 shards; no node", node.data)) == NAMES, "every check runs"
+    lines = run(NODE, "check", node.data, *LISTEN).text.splitlines()
+    assert (all(len(line) <= 80 or node.data in line for line in lines) and
+            any(line.split()[:2] == ["ok", "io_uring"] for line in lines) and
+            lines[-1].startswith("0 failures")), "the text is readable: %s" % lines
+    assert tree(node.data) == unchanged, "the data directory is unchanged"
+
+
+def test_too_little_memory_and_disk_are_warnings(node):
+    found = finds("memory", "warning", "lower --memory", node.data,
+                  "--memory", "16T", "--reserve", "16T")
+    assert "enlarge the volume" in found["disk_space"][1], "the volume is too small: %s" % found
+
+
+def test_low_resource_limits_are_warnings(node):
+    unprivileged = ("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()
+    found = finds("open_files", "warning", "ulimit -n", node.data,
+                  prefix=("prlimit", "--nofile=500", "--memlock=4194304", *unprivileged))
+    assert found["locked_memory"][0] == "warning", "too little memory can be locked: %s" % found
+
+
+def test_configuration_is_checked(node):
+    good = write("good.conf", "data = %s\n" % node.data)
+    finds("directory", "ok", node.data, "--config", good)
+    finds("configuration", "warning", "another data directory", path("other"), "--config", good)
+    bad = write("bad.conf", "memroy = 1G\n")
+    assert list(finds("configuration", "failure", "line 1", node.data, "--config", bad)) == NAMES, \
+        "the other checks run although the file is invalid"
+    finds("configuration", "failure", "144 MiB", node.data, "--memory", "100M")
+    assert list(results("--config-only", "--config", good)) == ["configuration"], "--config-only"
+    results("--config-only", "--config", bad, expect=1)
+
+
+def test_unusable_address_is_a_failure(node):
+    finds("address", "failure", "--insecure", node.data, "--listen", "0.0.0.0:0")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        finds("address", "failure", "in use", node.data,
+              "--listen", "127.0.0.1:%d" % taken.getsockname()[1])
+
+
+def test_directory_is_required():
+    assert run(NODE, "check", "--json", expect=2).json()["code"] == "EUSAGE", "DIR is required"
+
+
+def test_directory_that_others_can_read_is_a_warning(node):
+    os.chmod(node.data, 0o755)
+    finds("ownership", "warning", "chmod 700", node.data)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="changing the owner of a file requires root")
+def test_shard_of_another_user_is_a_failure(node):
+    shard = os.path.join(node.data, "shard-001")
     os.chown(shard, 12345, 12345)
     finds("ownership", "failure", "shard-001", node.data)
-    os.chown(shard, 0, 0)
-os.rename(shard, path("away"))
-finds("directory", "failure", "mount its disk", node.data)
-os.rename(path("away"), shard)
 
-say("beside a running node")
-node.start()
-found = finds("directory", "ok", "pid %d" % node.process.pid, node.data,
-              "--listen", "127.0.0.1:%d" % node.port)
-check(list(found) == NAMES, "every check runs: %s" % found)
-node.process.terminate()
-check(node.wait() == 0, "the node was not disturbed")
-finds("directory", "ok", "no node is running", node.data)
-done()
+
+def test_missing_shard_is_a_failure(node):
+    shard = os.path.join(node.data, "shard-001")
+    os.rename(shard, path("away"))
+    finds("directory", "failure", "mount its disk", node.data)
+
+
+def test_running_node_is_not_disturbed(node):
+    node.start()
+    found = finds("directory", "ok", "pid %d" % node.process.pid, node.data,
+                  "--listen", "127.0.0.1:%d" % node.port)
+    assert list(found) == NAMES, "every check runs: %s" % found
+    node.process.terminate()
+    assert node.wait() == 0, "the node was not disturbed"
+    finds("directory", "ok", "no node is running", node.data)

@@ -5,64 +5,55 @@ import glob
 import os
 import signal
 
-from harness import KHO, STATUS, Node, check, done, run, say, wait_for
+import pytest
+
+from harness import STATUS, say, wait_for
 
 MIB = 1 << 20
 KEYS, ROUNDS = 12, 16
 
-node = Node("one", "--compact-rate", "1G", "--reserve", "64M").start()
-# keep the port, because the map will contain it
-node.options += ("--listen", "127.0.0.1:%d" % node.port)
-values = {}
 
+@pytest.mark.guard
+def test_compaction_frees_space_and_survives_a_kill(clusters):
+    node = clusters.member("one", options=("--compact-rate", "1G", "--reserve", "64M"))
+    kho = clusters.of([node]).kho
+    values = {}
 
-def kho(*args, **options):
-    return run(KHO, *args, "--cluster", "127.0.0.1:%d" % node.port, **options)
+    def put(number):
+        values[number] = os.urandom(MIB)
+        kho("put", "records", "key-%d" % number, "-", stdin=values[number])
 
+    def files():
+        return len(glob.glob(os.path.join(node.data, "**", "segment-*"), recursive=True))
 
-def put(number):
-    values[number] = os.urandom(MIB)
-    kho("put", "records", "key-%d" % number, "-", stdin=values[number])
+    def check_all():
+        for number, value in values.items():
+            assert kho("get", "records", "key-%d" % number).out == value, "key %d is intact" % number
 
+    def stats():
+        return kho(*STATUS, "--json").json()["nodes"][0]["stats"]
 
-def files():
-    return len(glob.glob(os.path.join(node.data, "**", "segment-*"), recursive=True))
-
-
-def check_all():
-    for number, value in values.items():
-        check(kho("get", "records", "key-%d" % number).out == value, "key %d is intact" % number)
-
-
-def stats():
-    return kho(*STATUS, "--json").json()["nodes"][0]["stats"]
-
-
-kho("cluster", "init", "127.0.0.1:%d" % node.port)
-kho("collection", "create", "records")
-
-say("%d MiB of %d MiB are overwritten" % (KEYS * (ROUNDS - 1), KEYS * ROUNDS))
-for number in range(KEYS):
-    put(number)
-for round_number in range(1, ROUNDS):
-    for number in range(1, KEYS):  # key 0 is written once
+    say("%d MiB of %d MiB are overwritten" % (KEYS * (ROUNDS - 1), KEYS * ROUNDS))
+    for number in range(KEYS):
         put(number)
-    if round_number == ROUNDS // 2:
-        node.signal(signal.SIGKILL)
-        node.wait()
-        node.start()
-        check_all()
-wait_for("only a few segment files remain", lambda: files() <= 3)
-wait_for("the statistics count compacted segments", lambda: stats()["compacted_segments"] > 0)
-check(stats()["zeroed_bytes"] > 0 and stats()["commit_bytes"] > 0,
-      "the statistics count the written bytes")
-check_all()
+    for round_number in range(1, ROUNDS):
+        for number in range(1, KEYS):  # key 0 is written once
+            put(number)
+        if round_number == ROUNDS // 2:
+            node.signal(signal.SIGKILL)
+            node.wait()
+            node.start()
+            check_all()
+    wait_for("only a few segment files remain", lambda: files() <= 3)
+    wait_for("the statistics count compacted segments", lambda: stats()["compacted_segments"] > 0)
+    assert stats()["zeroed_bytes"] > 0 and stats()["commit_bytes"] > 0, \
+        "the statistics count the written bytes"
+    check_all()
 
-say("the data is the same after a restart")
-node.signal(signal.SIGTERM)
-check(node.wait() == 0, "the node shuts down cleanly")
-node.start()
-check_all()
-check(stats()["damage_markers"] == 0, "no damage is reported")
-check(files() <= 3, "there are still only a few segment files")
-done()
+    say("the data is the same after a restart")
+    node.signal(signal.SIGTERM)
+    assert node.wait() == 0, "the node shuts down cleanly"
+    node.start()
+    check_all()
+    assert stats()["damage_markers"] == 0, "no damage is reported"
+    assert files() <= 3, "there are still only a few segment files"

@@ -2,7 +2,6 @@
 signal ends a node or the daemon silently. A node warns if it is configured with more memory or disk
 than the machine has."""
 
-import atexit
 import ctypes
 import json
 import os
@@ -10,11 +9,14 @@ import signal
 import struct
 import subprocess
 
-from harness import BIN, KHO, STATUS, Node, check, cleanups, done, fail, path, say, wait_for
-from members import Member, Members, free_ports
+import pytest
+
+from harness import BIN, KHO, STATUS, Node, add_cleanup, fail, path, say, start_subprocess, wait_for
 
 IGNORED = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM)
 SILENT = (signal.SIGPIPE, signal.SIGXFSZ)
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
+UP = ("up", [])
 
 
 def shift_clock(seconds):
@@ -29,7 +31,7 @@ def events(name, fact):
     return [line[fact] for line in lines if line["event"] == name]
 
 
-def conditions(expect):
+def conditions(members, expect):
     nodes = members.kho(*STATUS, "--json", expect=expect).json()["nodes"]
     return {node["name"]: (node["state"], node["conditions"]) for node in nodes}
 
@@ -47,77 +49,80 @@ def shard_thread(node):
     return fail("the node has no thread for shard 0")
 
 
-# This takes 10 s, so the other parts run meanwhile. A tracer simulates a hung file system.
-say("the thread of a shard is blocked")
-PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
-blocked = Member("blocked", "127.0.0.1:%d" % free_ports(1)[0])
-Members([blocked])
-traced = shard_thread(blocked)
-if ptrace(PTRACE_SEIZE, traced):
-    atexit.register(ptrace, PTRACE_DETACH, traced)  # after a failure, before the nodes are killed
-    check(ptrace(PTRACE_INTERRUPT, traced), "the thread is stopped")
-else:
-    say("  skipped: this machine does not allow ptrace")
-    traced = None
+def start_daemon(members):
+    with open(path("daemon.log"), "wb") as output:
+        return start_subprocess([KHO, "--cluster", members.cluster, "repair", "--watch", "--json"],
+                                stdin=subprocess.DEVNULL, stdout=output)
 
-say("a node starts with a clock that is two days behind")
-shift_clock(-2 * 86400)
-shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
-           "KHO_CLOCK_SHIFT": path("clock"),
-           "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-a, b, c = (Member(name, "127.0.0.1:%d" % port, environment=shifted if name == "c" else None)
-           for name, port in zip("abc", free_ports(3)))
-os.remove(path("map"))
-members = Members([a, b, c])
-with open(path("daemon.log"), "wb") as output:
-    daemon = subprocess.Popen([KHO, "--cluster", members.cluster, "repair", "--watch", "--json"],
-                              stdin=subprocess.DEVNULL, stdout=output)
-cleanups.append(daemon.kill)
-UP = ("up", [])
-found = conditions(expect=8)
-check(found == {"a": UP, "b": UP, "c": ("clock behind", ["clock_behind"])},
-      str(found))
-text = members.kho(*STATUS, expect=8).text
-check("Node c: clock behind: synchronise it (" in text, "the text has the skew: " + text)
-wait_for("the node logs it",
-         lambda: "warning the clock is behind the cluster's time by 48 h" in c.log())
-wait_for("the daemon logs it", lambda: events("condition_started", "condition") == ["clock_behind"])
 
-say("the clock is corrected")
-shift_clock(0)
-check(conditions(expect=0) == {"a": UP, "b": UP, "c": UP}, "all nodes are up")
-wait_for("the node logs it", lambda: "info the clock is no longer behind" in c.log())
-wait_for("the daemon logs it", lambda: events("condition_ended", "condition") == ["clock_behind"])
-wait_for("the daemon logs that the node is healthy", lambda: events("node_healthy", "node"))
-check(c.log().count("the clock is") == 2 and "the clock is" not in a.log() + b.log(),
-      "one line each")
-
-say("signals that a node and the daemon survive")
-for number in IGNORED + SILENT + (signal.SIGRTMIN + 1,):
-    a.signal(number)
-    daemon.send_signal(number)
-names = sorted([number.name for number in IGNORED] + ["signal %d" % (signal.SIGRTMIN + 1)])
-wait_for("the node logs them",
-         lambda: all("warning %s ignored" % name in a.log() for name in names))
-wait_for("the daemon logs them", lambda: sorted(events("signal_ignored", "signal")) == names)
-members.kho(*STATUS, expect=0)
-daemon.terminate()
-check(daemon.wait(20) == 0, "the daemon stops cleanly")
-
-say("a fatal signal leaves a line")
-b.signal(signal.SIGABRT)
-check(b.wait() == -signal.SIGABRT, "the signal ends the node")
-check(b.log().endswith("fatal: terminated by SIGABRT\n"), "its last line names the signal")
-
-say("more memory and more disk than the machine has")
-check("--memory is" not in a.log(), "the default memory fits")
-log = Node("greedy", "--memory", "16T", "--reserve", "16T").start().log()
-check("warning --memory is 16777216 MiB, but " in log, "the node warns about memory")
-check("is too small" in log and "16777312 MiB are needed" in log, "the node warns about the volume")
-
-if traced:
+def test_blocked_shard_thread_is_logged(clusters):
+    """A tracer simulates a hung file system."""
+    blocked, = clusters.loopback("a")
+    traced = shard_thread(blocked)
+    if not ptrace(PTRACE_SEIZE, traced):
+        pytest.skip("this machine does not allow ptrace")
+    add_cleanup(lambda: ptrace(PTRACE_DETACH, traced), before_processes=True)
+    assert ptrace(PTRACE_INTERRUPT, traced), "the thread is stopped"
     wait_for("the node logs the blocked thread",
              lambda: "warning shard 0 is stalled" in blocked.log())
-    check(ptrace(PTRACE_DETACH, traced), "the thread continues")
+    assert ptrace(PTRACE_DETACH, traced), "the thread continues"
     wait_for("the node logs the end", lambda: "info shard 0 is no longer stalled" in blocked.log())
-done()
+
+
+def test_wrong_clock_is_reported_until_it_is_corrected(clusters):
+    say("a node starts with a clock that is two days behind")
+    shift_clock(-2 * 86400)
+    shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+               "KHO_CLOCK_SHIFT": path("clock"),
+               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    a, b, c = clusters.member("a"), clusters.member("b"), clusters.member("c", environment=shifted)
+    members = clusters.of([a, b, c])
+    daemon = start_daemon(members)
+    found = conditions(members, expect=8)
+    assert found == {"a": UP, "b": UP, "c": ("clock behind", ["clock_behind"])}, str(found)
+    text = members.kho(*STATUS, expect=8).text
+    assert "Node c: clock behind: synchronise it (" in text, "the text has the skew: " + text
+    wait_for("the node logs it",
+             lambda: "warning the clock is behind the cluster's time by 48 h" in c.log())
+    wait_for("the daemon logs it", lambda: events("condition_started", "condition") == ["clock_behind"])
+
+    say("the clock is corrected")
+    shift_clock(0)
+    assert conditions(members, expect=0) == {"a": UP, "b": UP, "c": UP}, "all nodes are up"
+    wait_for("the node logs it", lambda: "info the clock is no longer behind" in c.log())
+    wait_for("the daemon logs it", lambda: events("condition_ended", "condition") == ["clock_behind"])
+    wait_for("the daemon logs that the node is healthy", lambda: events("node_healthy", "node"))
+    assert c.log().count("the clock is") == 2 and "the clock is" not in a.log() + b.log(), "one line each"
+    daemon.terminate()
+    assert daemon.wait(20) == 0, "the daemon stops cleanly"
+
+
+def test_node_and_daemon_survive_and_log_other_signals(clusters):
+    members = clusters.loopback()
+    a, daemon = members.members[0], start_daemon(members)
+    wait_for("the daemon has started", lambda: events("watching", "event"))
+    for number in IGNORED + SILENT + (signal.SIGRTMIN + 1,):
+        a.signal(number)
+        daemon.send_signal(number)
+    names = sorted([number.name for number in IGNORED] + ["signal %d" % (signal.SIGRTMIN + 1)])
+    wait_for("the node logs them",
+             lambda: all("warning %s ignored" % name in a.log() for name in names))
+    wait_for("the daemon logs them", lambda: sorted(events("signal_ignored", "signal")) == names)
+    members.kho(*STATUS, expect=0)
+    daemon.terminate()
+    assert daemon.wait(20) == 0, "the daemon stops cleanly"
+
+
+def test_fatal_signal_is_logged():
+    b = Node("b").start()
+    b.signal(signal.SIGABRT)
+    assert b.wait() == -signal.SIGABRT, "the signal ends the node"
+    assert b.log().endswith("fatal: terminated by SIGABRT\n"), "its last line names the signal"
+
+
+def test_node_warns_if_the_machine_lacks_memory_or_disk():
+    a = Node("a").start()
+    assert "--memory is" not in a.log(), "the default memory fits"
+    log = Node("greedy", "--memory", "16T", "--reserve", "16T").start().log()
+    assert "warning --memory is 16777216 MiB, but " in log, "the node warns about memory"
+    assert "is too small" in log and "16777312 MiB are needed" in log, "the node warns about the volume"

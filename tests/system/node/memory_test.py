@@ -8,7 +8,11 @@ import select
 import struct
 import time
 
-from harness import KHO, NODE, STATUS, Node, check, connect, done, hello, path, receive, run, say
+import pytest
+
+from harness import KHO, NODE, STATUS, connect, hello, path, receive, run, say
+
+pytestmark = pytest.mark.unsanitized
 
 MIB = 1 << 20
 MEMORY = 192 * MIB
@@ -30,7 +34,7 @@ xxhash.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
 class RawClient:
     """A client that sends raw frames (include/proto/wire.h) and may stop at any point."""
 
-    def __init__(self):
+    def __init__(self, node):
         for _ in range(500):  # retry until earlier connections have been released
             self.socket = connect(node.port)
             self.socket.sendall(hello())
@@ -39,8 +43,8 @@ class RawClient:
                 break
             self.socket.close()
             time.sleep(0.02)
-        check(response is not None and len(response) == 128 and response[8:12] == bytes(4),
-              "the HELLO is accepted: %r" % response)
+        assert response is not None and len(response) == 128 and response[8:12] == bytes(4), \
+            "the HELLO is accepted: %r" % response
         self.cluster, self.epoch = response[16:32], response[64:80]
         self.socket.setblocking(False)
 
@@ -74,110 +78,126 @@ def record_header(key, value_len):
                        bytes(16)) + key
 
 
-def peak_rss():
+def peak_rss(node):
     with open("/proc/%d/status" % node.process.pid) as file:
         lines = dict(line.split(":", 1) for line in file)
     return int(lines["VmHWM"].split()[0]) * 1024
 
 
-def check_memory(text):
-    peak = peak_rss()
+def check_memory(node, text):
+    peak = peak_rss(node)
     say("  at most %d MiB of memory %s" % (peak // MIB, text))
-    check(peak <= BOUND, "%d bytes are resident %s, more than %d" % (peak, text, BOUND))
+    assert peak <= BOUND, "%d bytes are resident %s, more than %d" % (peak, text, BOUND)
 
 
-def kho(*args, **options):
-    return run(KHO, "--cluster", "127.0.0.1:%d" % node.port, *args, **options)
+def kho(node, *args, **options):
+    return run(KHO, "--cluster", node.address, *args, **options)
 
 
-def check_served(text):
-    kho("put", "records", text, text, within=30)
-    check(kho("get", "records", text, within=30).out == text.encode(), "served " + text)
-    check_memory(text)
+def check_served(node, text):
+    kho(node, "put", "records", text, text, within=30)
+    assert kho(node, "get", "records", text, within=30).out == text.encode(), "served " + text
+    check_memory(node, text)
 
 
-node = Node("one", "--memory", "192M", "--connections", "256").start()
-kho("cluster", "init", "127.0.0.1:%d" % node.port)
-kho("collection", "create", "records")
-with open(path("value"), "wb") as file:
-    file.write(os.urandom(60000))
-for number in range(100):
-    kho("put", "records", "record-%d" % number, "@" + path("value"))
-check_served("at first")
+def stall_in_large_values(node):
+    say("%d clients begin a value of 16 MiB, send a part, and stop" % CLIENTS)
+    clients = [RawClient(node) for _ in range(CLIENTS)]
+    for number, client in enumerate(clients):
+        key = b"large-%d" % number
+        client.send(client.frame(WRITE_LARGE, 0, 1, 1, record_header(key, 16 * MIB)) +
+                    b"".join(client.frame(DATA, MORE, 0, 1, bytes(200000)) for _ in range(5)), 0.02)
+    check_served(node, "with values half sent")
+    for client in clients:
+        client.end()
 
-say("%d clients begin a value of 16 MiB, send a part, and stop" % CLIENTS)
-clients = [RawClient() for _ in range(CLIENTS)]
-for number, client in enumerate(clients):
-    key = b"large-%d" % number
-    client.send(client.frame(WRITE_LARGE, 0, 1, 1, record_header(key, 16 * MIB)) +
-                b"".join(client.frame(DATA, MORE, 0, 1, bytes(200000)) for _ in range(5)), 0.02)
-check_served("with values half sent")
-for client in clients:
-    client.end()
 
-say("%d clients request everything and read nothing" % CLIENTS)
-clients = [RawClient() for _ in range(CLIENTS)]
-list_request = struct.pack("<IIIBBHQII", 1, 0, 4096, 0, 1, 0, 0, 4096, 0)
-for client in clients:
-    client.send(b"".join(client.frame(LIST, 0, 1, request,
-                                      list_request) for request in range(1, 50)), 0.02)
-time.sleep(1)
-check_served("with responses that are never read")
-for client in clients:
-    client.end()
+def request_without_reading(node):
+    say("%d clients request everything and read nothing" % CLIENTS)
+    clients = [RawClient(node) for _ in range(CLIENTS)]
+    list_request = struct.pack("<IIIBBHQII", 1, 0, 4096, 0, 1, 0, 0, 4096, 0)
+    for client in clients:
+        client.send(b"".join(client.frame(LIST, 0, 1, request,
+                                          list_request) for request in range(1, 50)), 0.02)
+    time.sleep(1)
+    check_served(node, "with responses that are never read")
+    for client in clients:
+        client.end()
 
-say("%d clients stop one byte before the end of the largest frame" % CLIENTS)
-clients = [RawClient() for _ in range(CLIENTS)]
-for client in clients:
-    frame = client.frame(WRITE, 0, 1, 1,
-                         record_header(b"k", 262144 - 64 - 49) + bytes(262144 - 64 - 49))
-    check(len(frame) == 262144, "the largest frame")
-    client.send(frame[:-1], 0.02)
-check_served("with frames half sent")
-for client in clients:
-    client.end()
 
-say("as many clients as --connections allows send a HELLO and stay idle")
-clients = [RawClient() for _ in range(256)]
-check_served("with all connections used by idle clients")
-for client in clients:
-    client.end()
+def stall_in_frames(node):
+    say("%d clients stop one byte before the end of the largest frame" % CLIENTS)
+    clients = [RawClient(node) for _ in range(CLIENTS)]
+    for client in clients:
+        frame = client.frame(WRITE, 0, 1, 1,
+                             record_header(b"k", 262144 - 64 - 49) + bytes(262144 - 64 - 49))
+        assert len(frame) == 262144, "the largest frame"
+        client.send(frame[:-1], 0.02)
+    check_served(node, "with frames half sent")
+    for client in clients:
+        client.end()
 
-say("values of 16 MiB, several at once")
-with open(path("lines"), "wb") as file:
-    for number in range(12):
-        file.write(os.urandom(1 << 20).hex().encode() * 8 + b"\n")
-kho("import", "records", path("lines"), "--format", "lines", within=120)
-check_served("after values of 16 MiB")
 
-if not SANITIZED:
+def occupy_all_connections(node):
+    say("as many clients as --connections allows send a HELLO and stay idle")
+    clients = [RawClient(node) for _ in range(256)]
+    check_served(node, "with all connections used by idle clients")
+    for client in clients:
+        client.end()
+
+
+def store_large_values(node):
+    say("values of 16 MiB, several at once")
+    with open(path("lines"), "wb") as file:
+        for number in range(12):
+            file.write(os.urandom(1 << 20).hex().encode() * 8 + b"\n")
+    kho(node, "import", "records", path("lines"), "--format", "lines", within=120)
+    check_served(node, "after values of 16 MiB")
+
+
+def fill(node):
+    with open(path("keys"), "w") as file:
+        for number in range(3000000):
+            file.write("%d\n" % number)
+    result = kho(node, "import", "records", path("keys"), "--format", "lines", "--all", "--json",
+                 expect=6, within=200)
+    assert "memory limit" in result.text, "new keys are refused as full: %s" % result
+    assert "memory full: it rejects new keys" in kho(node, *STATUS, expect=3).text, \
+        "kho status reports the full memory"
+    return result.json()["stored"]
+
+
+def fill_and_restart(node):
     say("keys are stored until the memory is full")
-
-    def fill():
-        with open(path("keys"), "w") as file:
-            for number in range(3000000):
-                file.write("%d\n" % number)
-        result = kho("import", "records", path("keys"), "--format", "lines", "--all", "--json",
-                     expect=6, within=200)
-        check("memory limit" in result.text, "new keys are refused as full: %s" % result)
-        check("memory full: it rejects new keys" in kho(*STATUS, expect=3).text,
-              "kho status reports the full memory")
-        return result.json()["stored"]
-
-    stored = fill()
+    stored = fill(node)
     say("  %d keys" % stored)
-    check(stored > 500000, "more than 500,000 keys were stored")
-    check_memory("when full")
-    kho("put", "records", "at first", "an update passes")
-    check(kho("get", "records", "at first").out == b"an update passes", "reads still succeed")
-    kho("del", "records", "record-1")
-    node.signal(15)
-    check(node.wait() == 0, "the node shuts down cleanly")
-    port = node.port
-    node.options = (*node.options, "--listen", "127.0.0.1:%d" % port)
+    assert stored > 500000, "more than 500,000 keys were stored"
+    check_memory(node, "when full")
+    kho(node, "put", "records", "at first", "an update passes")
+    assert kho(node, "get", "records", "at first").out == b"an update passes", "reads still succeed"
+    kho(node, "del", "records", "record-1")
+    node.stop()
     node.start()
-    check(kho("get", "records", "at first").out == b"an update passes",
-          "the node serves after the restart")
-    say("  %d keys after a restart" % fill())
-    check_memory("after the restart")
-done()
+    assert kho(node, "get", "records", "at first").out == b"an update passes", \
+        "the node serves after the restart"
+    say("  %d keys after a restart" % fill(node))
+    check_memory(node, "after the restart")
+
+
+def test_memory_is_bounded_whatever_clients_do(clusters):
+    """All steps use one node, so the bound also covers memory that an earlier step has left behind."""
+    node = clusters.member("one", options=("--memory", "192M", "--connections", "256"))
+    clusters.of([node])
+    with open(path("value"), "wb") as file:
+        file.write(os.urandom(60000))
+    for number in range(100):
+        kho(node, "put", "records", "record-%d" % number, "@" + path("value"))
+    check_served(node, "at first")
+    stall_in_large_values(node)
+    request_without_reading(node)
+    stall_in_frames(node)
+    occupy_all_connections(node)
+    store_large_values(node)
+    if SANITIZED:
+        pytest.skip("the last step, which fills the memory, requires a build without sanitizers")
+    fill_and_restart(node)

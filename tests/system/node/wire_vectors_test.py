@@ -6,9 +6,11 @@ import ctypes
 import os
 import re
 
-from harness import Node, check, connect, done, receive
+import pytest
 
-ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
+from harness import ROOT, Node, connect, receive
+
+pytestmark = pytest.mark.quick
 
 
 class Hash128(ctypes.Structure):
@@ -45,7 +47,7 @@ class Description:
             read("include", "proto", name).split("*/")[0].replace("\n *", " ").split())
 
     def says(self, sentence):
-        check(sentence in self.text, "%s says: %s" % (self.name, sentence))
+        assert sentence in self.text, "%s says: %s" % (self.name, sentence)
 
     def pack(self, size, *fields):
         """Builds `size` bytes from (offset, length, name, value). The header must list each field."""
@@ -61,6 +63,7 @@ class Description:
 WIRE, RECORD, MAP = (Description(name) for name in ("wire.h", "record.h", "map.h"))
 CLUSTER, INCARNATION, BOOT = (bytes(range(first, first + 16)) for first in (0x10, 0x20, 0x30))
 WALL_MS = 1700000000000
+PROTOCOLS = ((4, 2, "protocol_min", 1), (6, 2, "protocol_max", 1))
 
 
 def hello(size, *fields):
@@ -168,51 +171,56 @@ def status_metrics():
     return b"1.2.3".ljust(32, b"\0") + (6).to_bytes(4, "little") + bytes(4) + counts
 
 
-WIRE.says("72 8 map_hash bytes 32 to 39 of the map")
-MAP_HASH = cluster_map()[32:40]
-MAP_FIELDS = ((24, 8, "epoch", 7), (32, 8, "map_hash", MAP_HASH))
-PROTOCOLS = ((4, 2, "protocol_min", 1), (6, 2, "protocol_max", 1))
-built = {
-    "hello_client": hello(64, *PROTOCOLS, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
-                          (32, 8, "epoch", 7)),
-    "hello_node": hello(128, (4, 2, "protocol", 1), (6, 2, "flags", 4), (8, 4, "status", 0),
-                        (12, 4, "shard_count", 2), (16, 16, "cluster", CLUSTER),
-                        (32, 16, "incarnation", INCARNATION), (48, 16, "boot", BOOT),
-                        (64, 8, "epoch", 7),
-                        (72, 8, "map_hash", MAP_HASH), (80, 8, "durable", 42),
-                        (88, 8, "wall_ms", WALL_MS),
-                        (96, 8, "features", 15)),
-    "map": cluster_map(),
-    "record": record(b"key", b"value"),
-    "tombstone": record(b"key", None),
-    "cas_record": cas_record(),
-    **prepare_entries(),
-    **changes_entries(),
-    "fence_request": frame(22, 1, numbers((8, WALL_MS << 20)), *MAP_FIELDS,
-                           (40, 16, "cluster", CLUSTER)),
-    "status_metrics": status_metrics(),
-    "map_request": frame(12, 0, b""),
-    "write_request": frame(2, 1, record(b"key", b"value"), *MAP_FIELDS,
-                           (40, 16, "cluster", CLUSTER)),
-    "refusal": frame(2, 0, b"", (5, 1, "flags", 4), *MAP_FIELDS, (40, 8, "wall_ms", WALL_MS),
-                     (48, 8, "durable", 42), (56, 4, "status", -1019)),
-}
-golden = {name: bytes.fromhex(digits) for name, digits in
-          re.findall(r"^(\w+):\n([0-9a-f \n]+)$",
-                     read("tests/unit/include/proto/wire_vectors.txt"), re.M)}
-for name, data in built.items():
-    check(golden.get(name) == data, "the description gives the vector %s: %s" % (name, data.hex()))
-check(golden.keys() == built.keys(), "every vector is checked")
+@pytest.fixture(scope="module")
+def golden():
+    text = read("tests/unit/include/proto/wire_vectors.txt")
+    return {name: bytes.fromhex(digits)
+            for name, digits in re.findall(r"^(\w+):\n([0-9a-f \n]+)$", text, re.M)}
 
-# A node without a map responds to MAP with an empty frame, and to WRITE with ENOMAP.
-connection = connect(Node("a").start().port)
-connection.sendall(hello(64, *PROTOCOLS))
-response = receive(connection, 128)
-check(response[120:] == xxh64(response[:120]).to_bytes(8, "little"), "the hash of the node's HELLO")
-for name, status in (("map_request", 0), ("write_request", -1020)):
-    connection.sendall(golden[name])
-    response = receive(connection, 64)
-    check(response[8:16] == checksum(response), "the checksum of the response to " + name)
-    check(int.from_bytes(response[56:60], "little", signed=True) == status, "the status of " + name)
-connection.close()
-done()
+
+def test_descriptions_give_the_golden_vectors(golden):
+    WIRE.says("72 8 map_hash bytes 32 to 39 of the map")
+    map_hash = cluster_map()[32:40]
+    map_fields = ((24, 8, "epoch", 7), (32, 8, "map_hash", map_hash))
+    built = {
+        "hello_client": hello(64, *PROTOCOLS, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
+                              (32, 8, "epoch", 7)),
+        "hello_node": hello(128, (4, 2, "protocol", 1), (6, 2, "flags", 4), (8, 4, "status", 0),
+                            (12, 4, "shard_count", 2), (16, 16, "cluster", CLUSTER),
+                            (32, 16, "incarnation", INCARNATION), (48, 16, "boot", BOOT),
+                            (64, 8, "epoch", 7),
+                            (72, 8, "map_hash", map_hash), (80, 8, "durable", 42),
+                            (88, 8, "wall_ms", WALL_MS),
+                            (96, 8, "features", 15)),
+        "map": cluster_map(),
+        "record": record(b"key", b"value"),
+        "tombstone": record(b"key", None),
+        "cas_record": cas_record(),
+        **prepare_entries(),
+        **changes_entries(),
+        "fence_request": frame(22, 1, numbers((8, WALL_MS << 20)), *map_fields,
+                               (40, 16, "cluster", CLUSTER)),
+        "status_metrics": status_metrics(),
+        "map_request": frame(12, 0, b""),
+        "write_request": frame(2, 1, record(b"key", b"value"), *map_fields,
+                               (40, 16, "cluster", CLUSTER)),
+        "refusal": frame(2, 0, b"", (5, 1, "flags", 4), *map_fields, (40, 8, "wall_ms", WALL_MS),
+                         (48, 8, "durable", 42), (56, 4, "status", -1019)),
+    }
+    for name, data in built.items():
+        assert golden.get(name) == data, "the description gives the vector %s: %s" % (name, data.hex())
+    assert golden.keys() == built.keys(), "every vector is checked"
+
+
+def test_node_accepts_the_golden_vectors(golden):
+    """A node without a map responds to MAP with an empty frame, and to WRITE with ENOMAP."""
+    connection = connect(Node("a").start().port)
+    connection.sendall(hello(64, *PROTOCOLS))
+    response = receive(connection, 128)
+    assert response[120:] == xxh64(response[:120]).to_bytes(8, "little"), "the hash of the node's HELLO"
+    for name, status in (("map_request", 0), ("write_request", -1020)):
+        connection.sendall(golden[name])
+        response = receive(connection, 64)
+        assert response[8:16] == checksum(response), "the checksum of the response to " + name
+        assert int.from_bytes(response[56:60], "little", signed=True) == status, "the status of " + name
+    connection.close()

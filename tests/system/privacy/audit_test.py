@@ -11,10 +11,13 @@ import shutil
 import socket
 import struct
 
+import pytest
+
 from certs import tls_context
 from guide import Site, blocks
-from harness import KHO, Program, check, connect, done, hello, path, receive, run, say, wait_for
-from members import Member, free_ports
+from harness import KHO, Program, connect, hello, path, receive, run, say, wait_for
+
+pytestmark = pytest.mark.guard
 
 PROBE, READ, EAUDIT = 1, 6, -1092
 KEY, VALUE = "001099012345/id", "An-" + os.urandom(8).hex()
@@ -34,7 +37,7 @@ xxh64.argtypes = xxh128.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_u
 class Replica:
     """Sends requests about KEY to one node, as a service that ignores the quorum protocol."""
 
-    def __init__(self, node, service):
+    def __init__(self, site, node, service):
         site.kho("cluster", "map", "--export", path("current.map"))
         with open(path("current.map"), "rb") as file:
             self.map = file.read()
@@ -45,8 +48,7 @@ class Replica:
                         for key in (KEY.encode(), KEY.split("/")[0].encode()))
         self.partition = group.low % partitions
         self.hash = struct.pack("<QQ", whole.low, group.high >> 48 << 48 | whole.high % (1 << 48))
-        self.socket = tls_context(path("pki", "service", service)).wrap_socket(
-            connect(int(node.address.split(":")[1])))
+        self.socket = tls_context(path("pki", "service", service)).wrap_socket(connect(node.port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(hello())
         receive(self.socket, 128)
@@ -72,7 +74,7 @@ class Replica:
         return self.send(READ, 1, entry + KEY.encode())[1]
 
 
-def collect(archive="audit", **options):
+def collect(site, archive="audit", **options):
     return site.kho("audit", "collect", archive, "--once", certs=AUDITOR, **options)
 
 
@@ -88,156 +90,173 @@ def summary(answer):
     return [(row["service"], row["purpose"], row["action"], row["outcome"]) for row in answer["accesses"]]
 
 
-def collector(certs=AUDITOR):
+def collector(site, certs=AUDITOR):
     return Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", certs)
 
 
-site = Site()
-site.follow(blocks("security.md", "Create a secured cluster")[0], certs=None)
-for node in site.nodes:
-    node.options = "--certs", path("pki", "node", node.name), "--audit-max", "1M"
-    node.start()
-site.follow(blocks("security.md", "Create a secured cluster")[2], certs=None)
-site.kho("collection", "create", "people", "--separator", "/")
-run(KHO, "cert", "issue", "service", "civil", "reader", "prober", "outsider", "--ca", "pki")
-for service, rights in ("civil", "write,list"), ("reader", "read"), ("prober", "read"):
-    site.kho("grant", "add", service, "people", rights, "--purpose", service + "-work", "--until", "1d")
+@pytest.fixture
+def site(clusters):
+    """The guide's secured cluster, with small audit logs, an auditor and four services."""
+    site = Site(clusters)
+    site.follow(blocks("security.md", "Create a secured cluster")[0], certs=None)
+    for node in site.nodes:
+        node.options = "--certs", path("pki", "node", node.name), "--audit-max", "1M"
+        node.start()
+    site.follow(blocks("security.md", "Create a secured cluster")[2], certs=None)
+    site.kho("collection", "create", "people", "--separator", "/")
+    run(KHO, "cert", "issue", "service", "civil", "reader", "prober", "outsider", "--ca", "pki")
+    for service, rights in ("civil", "write,list"), ("reader", "read"), ("prober", "read"):
+        site.kho("grant", "add", service, "people", rights, "--purpose", service + "-work", "--until", "1d")
+    site.follow("".join(blocks("audit.md", "Set up an auditor")[:3]))
+    return site
 
-say("only an auditor collects")
-site.follow("".join(blocks("audit.md", "Set up an auditor")[:3]))
-site.kho("audit", "collect", "stolen", "--once", expect=10)
-check(not os.path.exists(path("stolen")), "an admin gets no archive")
 
-say("each access appears once, also one that goes to a single replica")
-running = collector()
-site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
-site.kho("get", "people", KEY, certs="pki/service/civil")
-check(VALUE.encode() in Replica(site.nodes[1], "reader").read(), "one replica serves the value")
-check(Replica(site.nodes[2], "prober").probe() == 0, "one replica answers the probe")
-check(VALUE.encode() not in Replica(site.nodes[0], "outsider").read(), "the outsider gets nothing")
-site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
-site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
-site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
-wait_for("the collector to archive the listing", lambda: "list" in [row[2] for row in summary(who())])
-check("another 'kho audit collect'" in collect(expect=6).text, "the archive is locked")
-running.process.kill()
-running.wait(expect=-9)
-collect()
-answer = who()
-for access, nodes in ((("civil", "civil-work", "put", "ok"), None),
-                      (("reader", "reader-work", "read", "ok"), ["b"]),
-                      (("prober", "prober-work", "probe", "ok"), ["c"]),
-                      (("outsider", "", "read", "denied"), ["a"])):
-    check(summary(answer).count(access) == 1, "%s is in %s" % (access, summary(answer)))
-    found = answer["accesses"][summary(answer).index(access)]["nodes"]
-    check(found == nodes if nodes else len(found) >= 2, "%s was logged by %s" % (access, found))
-check(("civil", "civil-work", "read", "ok") in summary(answer), "the get is there")
-check(answer["gaps"] == [] and answer["complete_until_ms"] > 0, "the archive is complete")
-table, group = (site.follow(block) for block in blocks("audit.md", "Who has looked at a record?"))
-check("prober-work" in table.text and "up to date" in table.text, "the table: %s" % table)
-check([row[2] for row in summary(group.json())].count("put") == 2, "the group has two records")
-check(who(KEY, "--until", "2001-01-01")["accesses"] == [], "the period is applied")
-events = site.follow(*blocks("audit.md", "What have the admins done?")).text
-check("admin lan" in events and "reader" in events, "the grants are events: " + events)
-for event in run(KHO, "audit", "events", "audit", "--json").json()["events"]:
-    check(event["nodes"] == sorted(set(event["nodes"])), "the nodes are sorted: %s" % event)
-check("--group" in run(KHO, "audit", "who", "audit", "people", "001099012345").text
-      and "--group" not in table.text, "a group that is given as a key gets a hint")
-status = site.kho("status", "--json", "--deadline", "10s", certs=AUDITOR).json()
-check("probe_denied" not in str(status["warnings"]), "an auditor's status does not write: %s" % status)
-details = site.kho("status", "--details", "--deadline", "10s").text
-check(re.search(r"^a +- +0 +all ", details, re.M), "a node without a key is unencrypted: " + details)
+def test_only_an_auditor_collects(site):
+    site.kho("audit", "collect", "stolen", "--once", expect=10)
+    assert not os.path.exists(path("stolen")), "an admin gets no archive"
 
-say("an admin who turns auditing off for a moment appears in the answer")
-for setting in "off", "on":
-    site.kho("collection", "set", "people", "--audit", setting)
-collect()
-notes = who(KEY, "--since", "2100-01-01")["notes"]
-check({(note["service"], note["text"].split()[-1]) for note in notes} == {("lan", "off"), ("lan", "on")},
-      "the notes: %s" % notes)
-check(who(KEY, "--until", "2001-01-01")["notes"] == [], "later changes do not matter")
-check("turned off" in run(KHO, "audit", "who", "audit", "people", KEY).text, "the table has them too")
 
-say("nothing audited is served while the logs are full")
-for node in site.nodes:
-    replica = Replica(node, "reader")
-    for count in 4000, 300, 20, 1:
-        check(any(replica.probe(count, other=True) == EAUDIT for _ in range(5000)), "the log fills up")
-    check(VALUE.encode() not in replica.read(), "node %s does not serve the value" % node.name)
-refused = site.kho("get", "people", KEY, "--json", "--deadline", "300ms", certs="pki/service/reader",
-                   expect=3)
-check(refused.json()["code"] == "EAUDIT", "the client names the cause: %s" % refused)
+def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
+    running = collector(site)
+    site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+    site.kho("get", "people", KEY, certs="pki/service/civil")
+    assert VALUE.encode() in Replica(site, site.nodes[1], "reader").read(), "one replica serves the value"
+    assert Replica(site, site.nodes[2], "prober").probe() == 0, "one replica answers the probe"
+    assert VALUE.encode() not in Replica(site, site.nodes[0], "outsider").read(), "the outsider gets nothing"
+    site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
+    site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
+    site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
+    wait_for("the collector to archive the listing", lambda: "list" in [row[2] for row in summary(who())])
+    assert "another 'kho audit collect'" in collect(site, expect=6).text, "the archive is locked"
+    running.process.kill()
+    running.wait(expect=-9)
+    collect(site)
+    answer = who()
+    for access, nodes in ((("civil", "civil-work", "put", "ok"), None),
+                          (("reader", "reader-work", "read", "ok"), ["b"]),
+                          (("prober", "prober-work", "probe", "ok"), ["c"]),
+                          (("outsider", "", "read", "denied"), ["a"])):
+        assert summary(answer).count(access) == 1, "%s is in %s" % (access, summary(answer))
+        found = answer["accesses"][summary(answer).index(access)]["nodes"]
+        assert found == nodes if nodes else len(found) >= 2, "%s was logged by %s" % (access, found)
+    assert ("civil", "civil-work", "read", "ok") in summary(answer), "the get is there"
+    assert answer["gaps"] == [] and answer["complete_until_ms"] > 0, "the archive is complete"
+    table, group = (site.follow(block) for block in blocks("audit.md", "Who has looked at a record?"))
+    assert "prober-work" in table.text and "up to date" in table.text, "the table: %s" % table
+    assert [row[2] for row in summary(group.json())].count("put") == 2, "the group has two records"
+    assert who(KEY, "--until", "2001-01-01")["accesses"] == [], "the period is applied"
+    events = site.follow(*blocks("audit.md", "What have the admins done?")).text
+    assert "admin lan" in events and "reader" in events, "the grants are events: " + events
+    for event in run(KHO, "audit", "events", "audit", "--json").json()["events"]:
+        assert event["nodes"] == sorted(set(event["nodes"])), "the nodes are sorted: %s" % event
+    assert ("--group" in run(KHO, "audit", "who", "audit", "people", "001099012345").text and
+            "--group" not in table.text), "a group that is given as a key gets a hint"
+    status = site.kho("status", "--json", "--deadline", "10s", certs=AUDITOR).json()
+    assert "probe_denied" not in str(status["warnings"]), "an auditor's status does not write: %s" % status
+    details = site.kho("status", "--details", "--deadline", "10s").text
+    assert re.search(r"^a +- +0 +all ", details, re.M), "a node without a key is unencrypted: " + details
 
-say("the collector outlasts a full disk, and then frees the logs")
-shutil.copytree(path(AUDITOR), path("installed"))
-running = collector("installed")
-resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (200000, resource.RLIM_INFINITY))
-while b"retrying" not in running.process.stderr.readline():
-    check(running.running(), "the collector keeps running")
-resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
-for node in site.nodes:
-    replica = Replica(node, "reader")
-    wait_for("node %s to serve again" % node.name, lambda: VALUE.encode() in replica.read())
 
-say("a renamed and then dropped collection is still found")
-site.kho("collection", "rename", "people", "citizens")
-wait_for("the new name", lambda: run(KHO, "audit", "who", "audit", "citizens", KEY, expect=None).code == 0)
-site.kho("collection", "drop", "citizens", "--yes")
+def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
+    for setting in "off", "on":
+        site.kho("collection", "set", "people", "--audit", setting)
+    collect(site)
+    notes = who(KEY, "--since", "2100-01-01")["notes"]
+    assert ({(note["service"], note["text"].split()[-1]) for note in notes} ==
+            {("lan", "off"), ("lan", "on")}), "the notes: %s" % notes
+    assert who(KEY, "--until", "2001-01-01")["notes"] == [], "later changes do not matter"
+    assert "turned off" in run(KHO, "audit", "who", "audit", "people", KEY).text, "the table has them too"
 
-say("the running collector follows a new node")
-run(KHO, "cert", "issue", "node", "d", "--ca", "pki")
-added = Member("d", "127.0.0.1:%d" % free_ports(1)[0], options=("--certs", path("pki", "node", "d")))
-site.kho("node", "add", "d", added.start().address)
-wait_for("a block of d", lambda: any(shard["node"] == "d" and shard["last_block"] > 0
-                                     for shard in who()["shards"]))
 
-say("it exits if another auditor's certificate is installed, and has signed nothing with that")
-run(KHO, "cert", "issue", "auditor", "other", "--ca", "pki")
-shutil.copytree(path("pki", "auditor", "other"), path("installed"), dirs_exist_ok=True)
-check("belongs to the auditor main" in running.wait(expect=10).text, "the error names the archive's auditor")
-collect()
-check(summary(who(collection="citizens")) == summary(who()) != [], "both names find the accesses")
-site.follow(*blocks("audit.md", "Is the archive genuine?"))
-check(verify()["gaps"] == [], "nothing was lost")
+def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, site):
+    site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
 
-say("a truncated archive names the block")
-shutil.copytree(path("audit"), path("copy"))
-last = sorted(glob.glob(path("copy", "*.log")))[-1]
-os.truncate(last, os.path.getsize(last) - 1)
-change = verify("copy", expect=5)["changes"][-1]
-blocks_of = {shard["node"]: shard["last_block"] for shard in who()["shards"]}
-check(change["block"] == blocks_of[change["node"]], "the last block is missing: %s" % change)
-text = run(KHO, "audit", "verify", "copy", "--ca", "pki/ca.pem", expect=5).text
-check("No gap" not in text and "up to date" not in text, "the text does not call it complete: " + text)
+    say("nothing audited is served while the logs are full")
+    for node in site.nodes:
+        replica = Replica(site, node, "reader")
+        for count in 4000, 300, 20, 1:
+            assert any(replica.probe(count, other=True) == EAUDIT for _ in range(5000)), "the log fills up"
+        assert VALUE.encode() not in replica.read(), "node %s does not serve the value" % node.name
+    refused = site.kho("get", "people", KEY, "--json", "--deadline", "300ms", certs="pki/service/reader",
+                       expect=3)
+    assert refused.json()["code"] == "EAUDIT", "the client names the cause: %s" % refused
 
-say("a crash is a gap, and a node that deletes its log stays on record")
-site.nodes[0].kill()
-site.nodes[1].stop()
-for file in glob.glob(os.path.join(site.nodes[1].data, "shard-000", "audit-*")):
-    os.remove(file)
-for node in site.nodes[:2]:
-    node.start()
-check("node b, shard 0" in collect(expect=8).text, "the collector names the node")
-report = verify(expect=8)
-check({(gap["node"], gap["kind"]) for gap in report["gaps"]} == {("a", "crash"), ("b", "fork")}
-      and report["changes"] == [], "the gaps: %s" % report)
-site.kho("collection", "create", "later")
-collect(expect=8)
-events = run(KHO, "audit", "events", "audit", "--json").json()["events"]
-check(any("later" in event["text"] and "b" in event["nodes"] for event in events), "collection goes on")
+    say("the collector outlasts a full disk, and then frees the logs")
+    shutil.copytree(path(AUDITOR), path("installed"))
+    running = collector(site, "installed")
+    resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (200000, resource.RLIM_INFINITY))
+    while b"retrying" not in running.process.stderr.readline():
+        assert running.running(), "the collector keeps running"
+    resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+    for node in site.nodes:
+        replica = Replica(site, node, "reader")
+        wait_for("node %s to serve again" % node.name, lambda: VALUE.encode() in replica.read())
 
-say("a block that a node cannot read is skipped only after the given time")
-site.kho("collection", "create", "unreadable")
-site.nodes[2].stop()
-newest = sorted(glob.glob(os.path.join(site.nodes[2].data, "shard-000", "audit-0*")))[-1]
-with open(newest, "r+b") as file:
-    file.seek(file.read().rindex(b"unreadable"))
-    file.write(b"X")
-site.nodes[2].start()
-check("--skip-after" in collect(expect=5).text, "one run does not give the block up")
-check("hole" not in [gap["kind"] for gap in verify(expect=8)["gaps"]], "nothing was skipped")
-running = Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR,
-                  "--skip-after", "1s")
-wait_for("the hole", lambda: ("c", "hole") in [(gap["node"], gap["kind"]) for gap in who()["gaps"]])
-running.stop()
-done()
+    say("a renamed and then dropped collection is still found")
+    site.kho("collection", "rename", "people", "citizens")
+    wait_for("the new name",
+             lambda: run(KHO, "audit", "who", "audit", "citizens", KEY, expect=None).code == 0)
+    site.kho("collection", "drop", "citizens", "--yes")
+
+    say("the running collector follows a new node")
+    run(KHO, "cert", "issue", "node", "d", "--ca", "pki")
+    added = clusters.member("d", options=("--certs", path("pki", "node", "d")))
+    site.kho("node", "add", "d", added.start().address)
+    wait_for("a block of d", lambda: any(shard["node"] == "d" and shard["last_block"] > 0
+                                         for shard in who()["shards"]))
+
+    say("it exits if another auditor's certificate is installed, and has signed nothing with that")
+    run(KHO, "cert", "issue", "auditor", "other", "--ca", "pki")
+    shutil.copytree(path("pki", "auditor", "other"), path("installed"), dirs_exist_ok=True)
+    assert "belongs to the auditor main" in running.wait(expect=10).text, \
+        "the error names the archive's auditor"
+    collect(site)
+    assert summary(who(collection="citizens")) == summary(who()) != [], "both names find the accesses"
+    site.follow(*blocks("audit.md", "Is the archive genuine?"))
+    assert verify()["gaps"] == [], "nothing was lost"
+
+    say("a truncated archive names the block")
+    shutil.copytree(path("audit"), path("copy"))
+    last = sorted(glob.glob(path("copy", "*.log")))[-1]
+    os.truncate(last, os.path.getsize(last) - 1)
+    change = verify("copy", expect=5)["changes"][-1]
+    blocks_of = {shard["node"]: shard["last_block"] for shard in who()["shards"]}
+    assert change["block"] == blocks_of[change["node"]], "the last block is missing: %s" % change
+    text = run(KHO, "audit", "verify", "copy", "--ca", "pki/ca.pem", expect=5).text
+    assert "No gap" not in text and "up to date" not in text, "the text does not call it complete: " + text
+
+
+def test_lost_and_unreadable_parts_of_a_log_are_reported_as_gaps(site):
+    site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+    collect(site)
+
+    say("a crash is a gap, and a node that deletes its log stays on record")
+    site.nodes[0].kill()
+    site.nodes[1].stop()
+    for file in glob.glob(os.path.join(site.nodes[1].data, "shard-000", "audit-*")):
+        os.remove(file)
+    for node in site.nodes[:2]:
+        node.start()
+    assert "node b, shard 0" in collect(site, expect=8).text, "the collector names the node"
+    report = verify(expect=8)
+    assert ({(gap["node"], gap["kind"]) for gap in report["gaps"]} == {("a", "crash"), ("b", "fork")} and
+            report["changes"] == []), "the gaps: %s" % report
+    site.kho("collection", "create", "later")
+    collect(site, expect=8)
+    events = run(KHO, "audit", "events", "audit", "--json").json()["events"]
+    assert any("later" in event["text"] and "b" in event["nodes"] for event in events), "collection goes on"
+
+    say("a block that a node cannot read is skipped only after the given time")
+    site.kho("collection", "create", "unreadable")
+    site.nodes[2].stop()
+    newest = sorted(glob.glob(os.path.join(site.nodes[2].data, "shard-000", "audit-0*")))[-1]
+    with open(newest, "r+b") as file:
+        file.seek(file.read().rindex(b"unreadable"))
+        file.write(b"X")
+    site.nodes[2].start()
+    assert "--skip-after" in collect(site, expect=5).text, "one run does not give the block up"
+    assert "hole" not in [gap["kind"] for gap in verify(expect=8)["gaps"]], "nothing was skipped"
+    running = Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR,
+                      "--skip-after", "1s")
+    wait_for("the hole", lambda: ("c", "hole") in [(gap["node"], gap["kind"]) for gap in who()["gaps"]])
+    running.stop()

@@ -8,37 +8,36 @@ import json
 import os
 import random
 import re
-import shutil
+
+import pytest
 
 from copies import check_equal, records, refused
 from decoder import Decoder
-from harness import KHO, check, done, path, run, say, wait_for
-from members import Member, Members, free_ports
+from harness import KHO, path, run, say, wait_for
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
 OPEN, INVALID = 11, 5
 MARKER = re.compile(rb"marker:\d+/\w+:\d")
 PEOPLE, ERASED = range(100, 140), [str(person) for person in range(111, 131)]
 FIELDS = {"name": 2, "address": 20, "photo": 1000}  # the photo is compressed by its writer
-
-run(KHO, "cert", "ca", "pki", "--admin", "lan", "--nodes", "a,b,c,d,e")
-run(KHO, "cert", "issue", "service", "dpo", "--ca", "pki")
-officer, decoders = ("--certs", "pki/service/dpo"), {}
+OFFICER = "--certs", "pki/service/dpo"
 
 
-def new_node(name, encrypted=True):
+def new_node(clusters, name, encrypted=True):
     key_file = path(name + ".key")
     run(KHO, "key", "add", key_file)
-    decoders[name] = Decoder(path(name), key_file)
-    return Member(name, "127.0.0.1:%d" % free_ports(1)[0],
-                  options=("--certs", path("pki", "node", name), "--compact-rate", "1G",
-                           *(("--key-file", key_file) if encrypted else ())))
+    node = clusters.member(name, options=("--certs", path("pki", "node", name), "--compact-rate", "1G",
+                                          *(("--key-file", key_file) if encrypted else ())))
+    node.decoder = Decoder(node.data, key_file)
+    return node
 
 
 def marker(person, field, generation):
     return "marker:%s/%s:%d" % (person, field, generation)
 
 
-def write(generation):
+def write(cluster, generation):
     rows = [{"id": "%d/%s" % (person, field), "text": marker(person, field, generation) * repeats}
             for person in PEOPLE for field, repeats in FIELDS.items()]
     cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--all",
@@ -50,118 +49,133 @@ def markers(people, generations):
             for person in people for field in FIELDS for generation in generations}
 
 
-def on_disk(*names):
+def on_disk(cluster, *names):
+    decoders = {node.name: node.decoder for node in cluster}
     return set().union(*(decoders[name].search(MARKER) for name in names))
 
 
-def add_node(name, encrypted=True):
-    node = new_node(name, encrypted).start()
+def add_node(clusters, cluster,name, encrypted=True):
+    node = new_node(clusters, name, encrypted).start()
     result = cluster.kho("node", "add", name, node.address, "--max-rate", "1G", "--json")
-    warned = [warning["node"] for warning in result.json()["warnings"] if warning["code"] == "encryption_mixed"]
-    check(warned == ([] if encrypted else [name]), "only an unencrypted node gets a warning: %s" % result)
+    warned = [warning["node"]
+              for warning in result.json()["warnings"] if warning["code"] == "encryption_mixed"]
+    assert warned == ([] if encrypted else [name]), "only an unencrypted node gets a warning: %s" % result
+    cluster.members.append(node)
     return node
 
 
-def waits(*args):
+def waits(cluster, *args):
     """Advances the receipts, and returns what they wait for, by node."""
     result = cluster.kho("receipt", "check", "receipts", "--online", "--json", *args, expect=None)
     waiting = {node["name"]: node["waiting_for"] for receipt in result.json()["receipts"]
                for node in receipt["nodes"] if node["waiting_for"] != "nothing"}
-    check(result.code == (OPEN if waiting else 0), "the exit code matches the state: %s" % result)
+    assert result.code == (OPEN if waiting else 0), "the exit code matches the state: %s" % result
     return waiting
 
 
-def after_rewrites():
-    wait_for("the end of the rewrites", lambda: "rewrite" not in waits("--now").values())
-    waiting = waits()
+def after_rewrites(cluster):
+    wait_for("the end of the rewrites", lambda: "rewrite" not in waits(cluster, "--now").values())
+    waiting = waits(cluster)
     say("  waiting for: %s" % waiting)
     return waiting
 
 
-say("markers are written, compacted, overwritten and rebalanced")
-a, b, c = map(new_node, "abc")
-cluster = Members([a, b, c], "filler", prefix=("env", "KHO_CERTS=pki/admin/lan"), partitions=16)
-cluster.kho("collection", "create", "citizens", "--separator", "/", "--compression", "zstd")
-cluster.kho("grant", "add", "dpo", "citizens", "erase", "--purpose", "test", "--until", "1d")
-write(1)
-check(on_disk(*"abc") == markers(PEOPLE, (1,)), "the decoder finds the markers")
-for _ in range(5):
-    cluster.kho("put", "filler", "scan", "-", stdin=random.randbytes(8 << 20))
-cluster.kho("del", "filler", "scan")
-wait_for("a compaction on every node",
-         lambda: all(node["stats"]["compacted_segments"] for node in cluster.status().values()))
-write(2)
-add_node("d")
-write(3)
-erased, kept = markers(ERASED, (1, 2, 3)), markers(set(map(str, PEOPLE)) - set(ERASED), (3,))
-check(erased | kept <= on_disk(*"abcd"), "the decoder finds every version before the erasure")
-expected = {key: row for key, row in records(cluster, "citizens").items() if key[:3] not in ERASED}
+@pytest.fixture
+def cluster(clusters):
+    """Three encrypted nodes. The service dpo may only erase in the collection `citizens`."""
+    run(KHO, "cert", "ca", "pki", "--admin", "lan", "--nodes", "a,b,c,d,e")
+    run(KHO, "cert", "issue", "service", "dpo", "--ca", "pki")
+    cluster = clusters.of([new_node(clusters, name) for name in "abc"], "filler",
+                          prefix=("env", "KHO_CERTS=pki/admin/lan"), partitions=16)
+    cluster.kho("collection", "create", "citizens", "--separator", "/", "--compression", "zstd")
+    cluster.kho("grant", "add", "dpo", "citizens", "erase", "--purpose", "test", "--until", "1d")
+    return cluster
 
-say("a legal hold and a missing right stop the erasure before it deletes")
-erase = ("erase", "citizens", "--keys", "-", "--group", "--receipt", "receipts", "--json", *officer)
-groups = "\r\n".join(ERASED).encode()
-cluster.kho("collection", "set", "citizens", "--hold", "on")
-refused(cluster.kho(*erase, stdin=groups, expect=6), "EHELD", "legal hold", "--hold off")
-cluster.kho("collection", "set", "citizens", "--hold", "off")
-refused(cluster.kho(*erase, "--now", stdin=groups, expect=10), "EDENIED", "role admin")
-refused(cluster.kho("erase", "filler", "x", "--receipt", "receipts", "--json", *officer, expect=10),
-        "EDENIED", "the right 'erase'")
-check(len(records(cluster, "citizens")) == len(PEOPLE) * len(FIELDS), "nothing was deleted")
 
-say("a service with only the right to erase erases twenty people while a node is away")
-c.kill()
-receipt, = cluster.kho(*erase, stdin=groups).json()["receipts"]
-check((receipt["state"], receipt["key_count"]) == ("open", 60), "an open receipt: %s" % receipt)
-check(os.stat(path(receipt["file"])).st_mode & 0o777 == 0o600, "only its owner can read it")
-check(erased & on_disk("c"), "the absent node still has the values")
-c.start()
-waiting = after_rewrites()
-# A service cannot copy a tombstone to a replica that has refused its ballot, so others may wait too.
-check("c" in waiting and set(waiting.values()) == {"deletion"}, "the returned node is waited for")
-check(not erased & on_disk(*(set("abd") - set(waiting))), "the nodes that have finished have none")
+def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, cluster):
+    c = cluster.members[2]
+    say("markers are written, compacted, overwritten and rebalanced")
+    write(cluster, 1)
+    assert on_disk(cluster, *"abc") == markers(PEOPLE, (1,)), "the decoder finds the markers"
+    for _ in range(5):
+        cluster.kho("put", "filler", "scan", "-", stdin=random.randbytes(8 << 20))
+    cluster.kho("del", "filler", "scan")
+    wait_for("a compaction on every node",
+             lambda: all(node["stats"]["compacted_segments"] for node in cluster.status().values()))
+    write(cluster, 2)
+    add_node(clusters, cluster,"d")
+    write(cluster, 3)
+    erased, kept = markers(ERASED, (1, 2, 3)), markers(set(map(str, PEOPLE)) - set(ERASED), (3,))
+    assert erased | kept <= on_disk(cluster, *"abcd"), "the decoder finds every version before the erasure"
+    expected = {key: row for key, row in records(cluster, "citizens").items() if key[:3] not in ERASED}
 
-say("the receipt completes after a repair, and no file holds a marker")
-cluster.kho("repair")
-check(not after_rewrites(), "the receipt is complete")
-found = on_disk(*"abcd")
-check(not erased & found, "no erased marker is left, but: %s" % (erased & found))
-check(kept <= found, "the decoder still finds the other records")
-check_equal(records(cluster, "citizens"), expected, "every other record is intact")
-cluster.kho("verify", "--deep")
+    say("a legal hold and a missing right stop the erasure before it deletes")
+    erase = ("erase", "citizens", "--keys", "-", "--group", "--receipt", "receipts", "--json", *OFFICER)
+    groups = "\r\n".join(ERASED).encode()
+    cluster.kho("collection", "set", "citizens", "--hold", "on")
+    refused(cluster.kho(*erase, stdin=groups, expect=6), "EHELD", "legal hold", "--hold off")
+    cluster.kho("collection", "set", "citizens", "--hold", "off")
+    refused(cluster.kho(*erase, "--now", stdin=groups, expect=10), "EDENIED", "role admin")
+    refused(cluster.kho("erase", "filler", "x", "--receipt", "receipts", "--json", *OFFICER, expect=10),
+            "EDENIED", "the right 'erase'")
+    assert len(records(cluster, "citizens")) == len(PEOPLE) * len(FIELDS), "nothing was deleted"
 
-say("it is verified with the CA's certificate alone, and an edit or another CA makes it invalid")
-offline = (KHO, "receipt", "check", "--ca", "pki/ca.pem")
-text = run(*offline, "receipts", "--show-keys").text
-check(": complete" in text and "123/photo" in text, "the receipt lists its keys: " + text)
-with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("edited"), "wb") as edited:
-    edited.write(file.read().replace(b"123/photo", b"123/phone"))
-refused(run(*offline, "edited", "receipts", "--json", expect=INVALID), "ERECEIPT", "other keys")
-run(KHO, "cert", "ca", "other", "--admin", "local")
-refused(run(KHO, "receipt", "check", "receipts", "--ca", "other/ca.pem", "--json", expect=INVALID),
-        "ERECEIPT", "not signed by an admin")
+    say("a service with only the right to erase erases twenty people while a node is away")
+    c.kill()
+    receipt, = cluster.kho(*erase, stdin=groups).json()["receipts"]
+    assert (receipt["state"], receipt["key_count"]) == ("open", 60), "an open receipt: %s" % receipt
+    assert os.stat(path(receipt["file"])).st_mode & 0o777 == 0o600, "only its owner can read it"
+    assert erased & on_disk(cluster, "c"), "the absent node still has the values"
+    c.start()
+    waiting = after_rewrites(cluster)
+    # A service cannot copy a tombstone to a replica that has refused its ballot, so others may wait too.
+    assert "c" in waiting and set(waiting.values()) == {"deletion"}, "the returned node is waited for"
+    assert not erased & on_disk(cluster, *(set("abd") - set(waiting))), \
+        "the nodes that have finished have none"
 
-say("a node is erased before it is removed")
-cluster.kho("node", "drain", "d", "--max-rate", "1G")
-check(on_disk("d"), "a drained node still has records")
-removal = cluster.kho("node", "remove", "d").text
-check(not on_disk("d"), "the removed node has no record")
-check("audit log" in removal and "destroyed" not in removal, "only its log is missed: " + removal)
+    say("the receipt completes after a repair, and no file holds a marker")
+    cluster.kho("repair")
+    assert not after_rewrites(cluster), "the receipt is complete"
+    found = on_disk(cluster, *"abcd")
+    assert not erased & found, "no erased marker is left, but: %s" % (erased & found)
+    assert kept <= found, "the decoder still finds the other records"
+    check_equal(records(cluster, "citizens"), expected, "every other record is intact")
+    cluster.kho("verify", "--deep")
 
-say("an unreachable node becomes a lost data directory, which keeps a receipt open")
-e = add_node("e", encrypted=False)
-cluster.kho("node", "drain", "e", "--max-rate", "1G")
-e.kill()
-check("kho node destroyed e" in cluster.kho("node", "remove", "e").text, "the removal warns")
-shutil.rmtree(path("receipts"))
-many = ["%d/name" % person for person in range(1000, 5097)]
-cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--all",
-            stdin="".join('{"id": "9/%d"}\n' % number for number in range(3100)).encode())
-parts = cluster.kho("erase", "citizens", "9", "--group", "--receipt", "receipts", "--json").json()["receipts"]
-check([part["part"] for part in parts] == [1, 2] and sum(part["key_count"] for part in parts) == 3100,
-      "a large group is erased in two parts: %s" % parts)
-check(cluster.kho("erase", "citizens", *many, "--receipt", "receipts", "--json").json()["open"] == 2,
-      "4,097 keys get two receipts")
-check(after_rewrites() == {"e": "lost_directory"}, "only the lost directory is waited for")
-cluster.kho("node", "destroyed", "e", "--yes")
-check(not waits(*officer), "all receipts are complete")
-done()
+    say("it is verified with the CA's certificate alone, and an edit or another CA makes it invalid")
+    offline = (KHO, "receipt", "check", "--ca", "pki/ca.pem")
+    text = run(*offline, "receipts", "--show-keys").text
+    assert ": complete" in text and "123/photo" in text, "the receipt lists its keys: " + text
+    with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("edited"), "wb") as edited:
+        edited.write(file.read().replace(b"123/photo", b"123/phone"))
+    refused(run(*offline, "edited", "receipts", "--json", expect=INVALID), "ERECEIPT", "other keys")
+    run(KHO, "cert", "ca", "other", "--admin", "local")
+    refused(run(KHO, "receipt", "check", "receipts", "--ca", "other/ca.pem", "--json", expect=INVALID),
+            "ERECEIPT", "not signed by an admin")
+
+    say("a node is erased before it is removed")
+    cluster.kho("node", "drain", "d", "--max-rate", "1G")
+    assert on_disk(cluster, "d"), "a drained node still has records"
+    removal = cluster.kho("node", "remove", "d").text
+    assert not on_disk(cluster, "d"), "the removed node has no record"
+    assert "audit log" in removal and "destroyed" not in removal, "only its log is missed: " + removal
+
+
+def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters, cluster):
+    write(cluster, 1)
+    e = add_node(clusters, cluster,"e", encrypted=False)
+    cluster.kho("node", "drain", "e", "--max-rate", "1G")
+    e.kill()
+    assert "kho node destroyed e" in cluster.kho("node", "remove", "e").text, "the removal warns"
+    many = ["%d/name" % person for person in range(1000, 5097)]
+    cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--all",
+                stdin="".join('{"id": "9/%d"}\n' % number for number in range(3100)).encode())
+    parts = cluster.kho("erase", "citizens", "9", "--group", "--receipt", "receipts",
+                        "--json").json()["receipts"]
+    assert [part["part"] for part in parts] == [1, 2] and sum(part["key_count"] for part in parts) == 3100, \
+        "a large group is erased in two parts: %s" % parts
+    assert cluster.kho("erase", "citizens", *many, "--receipt", "receipts", "--json").json()["open"] == 2, \
+        "4,097 keys get two receipts"
+    assert after_rewrites(cluster) == {"e": "lost_directory"}, "only the lost directory is waited for"
+    cluster.kho("node", "destroyed", "e", "--yes")
+    assert not waits(cluster, *OFFICER), "all receipts are complete"

@@ -5,17 +5,17 @@ import glob
 import os
 import re
 
+import pytest
+
 from copies import check_equal, records, refused
 from decoder import Decoder
 from guide import blocks
-from harness import BIN, Cluster, Program, check, done, path, say, wait_for
+from harness import BIN, Program, path, say, wait_for
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
 MARKER = re.compile(rb"marker-\w+")
 SLOT, PROGRESS = 452, 224  # the statements of one shard in a receipt, and the last of them
-main = Cluster(None, "main", secure=True)
-spare = Cluster(None, "spare", secure=True, encrypt=True)
-decoders = [Decoder(spare.data(name), spare.key_file(name)) for name in spare.names]
-os.symlink(main.ca, path("pki"))
 
 
 def follow(heading, cluster, certs, **options):
@@ -25,7 +25,7 @@ def follow(heading, cluster, certs, **options):
     return Program("bash", "-ec", commands, environment=environment).wait(**options)
 
 
-def mirror():
+def mirror(main, spare):
     main.kho("mirror", "citizens", "--once", "--to", spare.seeds(), "--to-certs", spare.admin)
 
 
@@ -34,89 +34,114 @@ def complete(cluster, directory):
              lambda: cluster.kho("receipt", "check", directory, "--now", expect=None).code == 0)
 
 
-def in_mirror():
+def in_mirror(decoders):
     return set().union(*(decoder.search(MARKER) for decoder in decoders))
 
 
-main.kho("collection", "create", "citizens", "--separator", "/")
-for key, value in ("001099012345/name", "a"), ("001099012345/tax", "b"), ("2/name", "c"), ("3/name", "d"):
-    main.kho("put", "citizens", key, "marker-" + value)
-mirror()
+@pytest.fixture
+def main(clusters):
+    main = clusters.local(None, "main", secure=True)
+    os.symlink(main.ca, path("pki"))
+    main.kho("collection", "create", "citizens", "--separator", "/")
+    for key, value in ("001099012345/name", "a"), ("001099012345/tax", "b"), ("2/name", "c"), ("3/name", "d"):
+        main.kho("put", "citizens", key, "marker-" + value)
+    follow("Get the right to erase", main, main.admin)
+    return main
 
-say("the mirror repeats one erasure, and is stopped during another")
-follow("Get the right to erase", main, main.admin)
-follow("Erase a person's records", main, "pki/service/dpo")
-main.kho("put", "citizens", "001099012345/tax", "marker-new")
-mirror()
-check("001099012345/name" not in records(spare, "citizens"), "the mirror has repeated the deletion")
-text = main.kho("erase", "citizens", "2/name", "--receipt", "receipts", "--certs", "pki/service/dpo").text
-check(re.search(r"--online .*--certs pki/service/dpo", text), "the next command is complete: " + text)
-check(re.search(r"written before .* UTC", text), "the time names its zone: " + text)
-text = main.kho("receipt", "check", "receipts", "--now", "--certs", "pki/service/dpo", expect=10).text
-check("use --online" in text, "the officer learns what to do instead of --now: " + text)
-complete(main, "receipts")
-follow("Follow a receipt until it is complete", main, "pki/service/dpo")
-check("001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown")
-check(in_mirror() == {b"marker-" + x for x in b"a b c d new".split()}, "the mirror's disks have all")
 
-say("a receipt that only one node has signed could have any keys, and erases nothing")
-with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("forged"), "wb") as forged:
-    original, others = file.read(), len(main.names) - 1
-    forged.write(original[:-others * SLOT - PROGRESS] + bytes(others * SLOT + PROGRESS))
-refused(spare.kho("erase", "citizens", "--from-receipt", "forged", "--ca", "pki/ca.pem", "--receipt", "x",
-                  "--json", expect=5), "ERECEIPT", "too few nodes have signed")
+@pytest.fixture
+def spare(clusters, main):
+    """A mirror of `main`."""
+    spare = clusters.local(None, "spare", secure=True, encrypt=True)
+    mirror(main, spare)
+    return spare
 
-say("one command erases both in the target")
-check("a newer record of 1 key" in follow("Erase in a mirror", spare, spare.admin).text, "one is kept")
-complete(spare, "mirror-receipts")
-check(in_mirror() == {b"marker-d", b"marker-new"}, "only the live records are left")
-main.kho("put", "citizens", "2/name", "again")
-mirror()
-check_equal(records(spare, "citizens"), records(main, "citizens"), "the mirror continues")
 
-say("a register collection could not keep its newer records, so receipts erase nothing there")
-spare.kho("collection", "create", "plain", "--mode", "register")
-spare.kho("put", "plain", "2/name", "newer")
-refused(spare.kho("erase", "plain", "--from-receipt", "receipts", "--source", "citizens", "--ca", "pki/ca.pem",
-                  "--receipt", "x", "--json", expect=2), "EMODE", "erase them with --keys")
-check("2/name" in records(spare, "plain"), "nothing was deleted")
+def test_receipts_repeat_an_erasure_in_the_mirror(main, spare):
+    decoders = [Decoder(spare.data(name), spare.key_file(name)) for name in spare.names]
 
-say("the unverified name of a dropped collection selects nothing, unless its id is confirmed")
-main.kho("collection", "create", "drafts")
-main.kho("erase", "drafts", "3/name", "--receipt", "drafts")
-main.kho("collection", "drop", "drafts", "--yes")
-text = main.kho("receipt", "check", "drafts", "--online", "--certs", "pki/service/dpo", expect=10).text
-check("ask an admin" in text and "grant add" not in text, "the officer gets a remedy that works: " + text)
-receipt, = main.kho("receipt", "check", "drafts", "--online", "--json", expect=None).json()["receipts"]
-check((receipt["collection"], receipt["claimed_name"]) == (None, "drafts"), "no name: %s" % receipt)
-text = main.kho("receipt", "check", "drafts", expect=None).text
-check("in 'drafts'" not in text and "cannot be verified" in text, "the name is only a claim: " + text)
-repeat = ("erase", "citizens", "--from-receipt", "drafts", "--source", "drafts", "--ca", "pki/ca.pem",
-          "--receipt", "x")
-check("--dropped" in spare.kho(*repeat, expect=2).text, "the warning names the remedy")
-check("3/name" in records(spare, "citizens"), "nothing was deleted")
-spare.kho(*repeat, "--dropped", str(receipt["collection_id"]))
-check("3/name" not in records(spare, "citizens"), "the confirmed receipt is used")
+    say("the mirror repeats one erasure, and is stopped during another")
+    follow("Erase a person's records", main, "pki/service/dpo")
+    main.kho("put", "citizens", "001099012345/tax", "marker-new")
+    mirror(main, spare)
+    assert "001099012345/name" not in records(spare, "citizens"), "the mirror has repeated the deletion"
+    text = main.kho("erase", "citizens", "2/name", "--receipt", "receipts", "--certs", "pki/service/dpo").text
+    assert re.search(r"--online .*--certs pki/service/dpo", text), "the next command is complete: " + text
+    assert re.search(r"written before .* UTC", text), "the time names its zone: " + text
+    text = main.kho("receipt", "check", "receipts", "--now", "--certs", "pki/service/dpo", expect=10).text
+    assert "use --online" in text, "the officer learns what to do instead of --now: " + text
+    complete(main, "receipts")
+    follow("Follow a receipt until it is complete", main, "pki/service/dpo")
+    assert "001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown"
+    assert in_mirror(decoders) == {b"marker-" + x for x in b"a b c d new".split()}, \
+        "the mirror's disks have all"
 
-say("a group is also erased where only the copy has its keys, and an open receipt can be repeated")
-main.kho("put", "citizens", "5/kept", "old")
-spare.kho("collection", "create", "copy", "--separator", "/")
-spare.kho("put", "copy", "5/name", "older")
-main.kho("erase", "citizens", "5", "/empty-group", "--group", "--receipt", "fifth")
-main.kho("put", "citizens", "5/kept", "new")
-spare.kho("put", "copy", "5/address", "newer")
-repeat = ("--from-receipt", "fifth", "--source", "citizens", "--ca", "pki/ca.pem", "--receipt", "x")
-spare.kho("erase", "copy", *repeat)
-check(set(records(spare, "copy")) == {"5/address"}, "only the newer record is left")
-check("a newer record of 1 key" in main.kho("erase", "citizens", *repeat).text, "no tombstone counts as kept")
-check("5/kept" in records(main, "citizens"), "the original keeps its newer record")
+    say("a receipt that only one node has signed could have any keys, and erases nothing")
+    with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("forged"), "wb") as forged:
+        original, others = file.read(), len(main.names) - 1
+        forged.write(original[:-others * SLOT - PROGRESS] + bytes(others * SLOT + PROGRESS))
+    refused(spare.kho("erase", "citizens", "--from-receipt", "forged", "--ca", "pki/ca.pem", "--receipt", "x",
+                      "--json", expect=5), "ERECEIPT", "too few nodes have signed")
 
-text = spare.kho("erase", "copy", "--from-receipt", "mirror-receipts", "--source", "citizens", "--receipt", "x").text
-check("repeats another erasure" in text, "the versions of a repeated erasure are not used: " + text)
+    say("one command erases both in the target")
+    assert "a newer record of 1 key" in follow("Erase in a mirror", spare, spare.admin).text, "one is kept"
+    complete(spare, "mirror-receipts")
+    assert in_mirror(decoders) == {b"marker-d", b"marker-new"}, "only the live records are left"
+    main.kho("put", "citizens", "2/name", "again")
+    mirror(main, spare)
+    check_equal(records(spare, "citizens"), records(main, "citizens"), "the mirror continues")
 
-say("a UUID whose bytes contain the separator does not select the group before that byte")
-main.kho("put", "citizens", "A/name", "unrelated")
-for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):
-    receipt, = main.kho("erase", "citizens", uuid, "--group", "--receipt", "x", "--json").json()["receipts"]
-    check((receipt["group_count"], receipt["key_count"]) == (groups, 0), "no other group: %s" % receipt)
-done()
+    say("a register collection could not keep its newer records, so receipts erase nothing there")
+    spare.kho("collection", "create", "plain", "--mode", "register")
+    spare.kho("put", "plain", "2/name", "newer")
+    refused(spare.kho("erase", "plain", "--from-receipt", "receipts", "--source", "citizens", "--ca",
+                      "pki/ca.pem", "--receipt", "x", "--json", expect=2), "EMODE", "erase them with --keys")
+    assert "2/name" in records(spare, "plain"), "nothing was deleted"
+
+    say("the receipt of a repeated erasure is not repeated again")
+    spare.kho("collection", "create", "copy", "--separator", "/")
+    text = spare.kho("erase", "copy", "--from-receipt", "mirror-receipts", "--source", "citizens",
+                     "--receipt", "x").text
+    assert "repeats another erasure" in text, "the versions of a repeated erasure are not used: " + text
+
+
+def test_unverified_name_of_a_dropped_collection_selects_nothing_unless_its_id_is_confirmed(main, spare):
+    main.kho("collection", "create", "drafts")
+    main.kho("erase", "drafts", "3/name", "--receipt", "drafts")
+    main.kho("collection", "drop", "drafts", "--yes")
+    text = main.kho("receipt", "check", "drafts", "--online", "--certs", "pki/service/dpo", expect=10).text
+    assert "ask an admin" in text and "grant add" not in text, "the officer gets a remedy that works: " + text
+    receipt, = main.kho("receipt", "check", "drafts", "--online", "--json", expect=None).json()["receipts"]
+    assert (receipt["collection"], receipt["claimed_name"]) == (None, "drafts"), "no name: %s" % receipt
+    text = main.kho("receipt", "check", "drafts", expect=None).text
+    assert "in 'drafts'" not in text and "cannot be verified" in text, "the name is only a claim: " + text
+    repeat = ("erase", "citizens", "--from-receipt", "drafts", "--source", "drafts", "--ca", "pki/ca.pem",
+              "--receipt", "x")
+    assert "--dropped" in spare.kho(*repeat, expect=2).text, "the warning names the remedy"
+    assert "3/name" in records(spare, "citizens"), "nothing was deleted"
+    spare.kho(*repeat, "--dropped", str(receipt["collection_id"]))
+    assert "3/name" not in records(spare, "citizens"), "the confirmed receipt is used"
+
+
+def test_group_is_also_erased_where_only_the_copy_has_its_keys(main, spare):
+    """The receipt is still open when it is repeated."""
+    main.kho("put", "citizens", "5/kept", "old")
+    spare.kho("collection", "create", "copy", "--separator", "/")
+    spare.kho("put", "copy", "5/name", "older")
+    main.kho("erase", "citizens", "5", "/empty-group", "--group", "--receipt", "fifth")
+    main.kho("put", "citizens", "5/kept", "new")
+    spare.kho("put", "copy", "5/address", "newer")
+    repeat = ("--from-receipt", "fifth", "--source", "citizens", "--ca", "pki/ca.pem", "--receipt", "x")
+    spare.kho("erase", "copy", *repeat)
+    assert set(records(spare, "copy")) == {"5/address"}, "only the newer record is left"
+    assert "a newer record of 1 key" in main.kho("erase", "citizens", *repeat).text, \
+        "no tombstone counts as kept"
+    assert "5/kept" in records(main, "citizens"), "the original keeps its newer record"
+
+
+def test_uuid_that_contains_the_separator_does_not_select_the_group_before_it(main):
+    main.kho("put", "citizens", "A/name", "unrelated")
+    for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):
+        receipt, = main.kho("erase", "citizens", uuid, "--group", "--receipt", "x",
+                            "--json").json()["receipts"]
+        assert (receipt["group_count"], receipt["key_count"]) == (groups, 0), "no other group: %s" % receipt

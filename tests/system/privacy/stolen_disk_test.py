@@ -8,8 +8,12 @@ import secrets
 import signal
 import struct
 
+import pytest
+
 from disks import disk, enter_mount_namespace
-from harness import KHO, NODE, Node, check, done, path, run, say
+from harness import KHO, NODE, Node, path, run
+
+pytestmark = pytest.mark.guard
 
 RECORDS = 200
 records = {secrets.token_urlsafe(18).replace("-", "_"): secrets.token_urlsafe(24) for _ in range(RECORDS)}
@@ -59,22 +63,22 @@ def search(name, *key_options):
     kho("import", "people", path("people.jsonl"), "--key", "id")
     kho("put", "people", "large", "-", stdin=large)
     kho("del", "people", next(iter(records)))
-    check(kho("get", "people", "large").out == large, "the node returns the value")
+    assert kho("get", "people", "large").out == large, "the node returns the value"
     collection = next(entry["id"] for entry in kho("cluster", "map", "--json").json()["collections"]
                       if entry["name"] == "people")
     kho("collection", "create", "other")  # A new epoch makes the next write add a footer.
     kho("put", "other", "name", "value")
     node.signal(signal.SIGTERM)
-    check(node.wait() == 0, "the node stops cleanly")
+    assert node.wait() == 0, "the node stops cleanly"
 
     seed, = struct.unpack_from("<Q", read(node.data + "/shard-000/map"), 48)
     fingerprints = [fingerprint(seed, collection, key) for key in records]
     audit = b"".join(map(read, glob.glob(node.data + "/shard-000/audit-0*")))
     segments = b"".join(map(used_blocks, glob.glob(node.data + "/shard-000/segment-*")))
-    check(len(audit.replace(b"\0", b"")) > RECORDS * 16, "the audit log has entries")
+    assert len(audit.replace(b"\0", b"")) > RECORDS * 16, "the audit log has entries"
     run("sync", "--file-system", mount)
     image = used_blocks(path("image-" + name))
-    check(b"kho-node 1\nincarnation" in image, "the image has the node's files")
+    assert b"kho-node 1\nincarnation" in image, "the image has the node's files"
     master_key = read(path("master-key")).strip()
     return {kind: sum(item in content for item in items) for kind, content, items in (
         ("keys", image, [key.encode() for key in records]),
@@ -87,18 +91,21 @@ def search(name, *key_options):
         ("master keys", image, [master_key, bytes.fromhex(master_key.decode())]))}
 
 
-enter_mount_namespace()
-run(KHO, "cert", "ca", path("pki"), "--admin", "root", "--nodes", "a")
-run(KHO, "key", "add", path("master-key"))
-with open(path("people.jsonl"), "w", encoding="utf-8") as people:
-    people.writelines(json.dumps({"id": key, "note": value}) + "\n" for key, value in records.items())
+@pytest.fixture(autouse=True)
+def input_files(sandbox):
+    enter_mount_namespace()
+    run(KHO, "cert", "ca", path("pki"), "--admin", "root", "--nodes", "a")
+    run(KHO, "key", "add", path("master-key"))
+    with open(path("people.jsonl"), "w", encoding="utf-8") as people:
+        people.writelines(json.dumps({"id": key, "note": value}) + "\n" for key, value in records.items())
 
-say("the search finds the data of a plain node")
-found = search("plain")
-check(found.pop("master keys") == 0 and found.pop("plain node keys") == 1 and
-      min(found.values()) > RECORDS // 2, "most items are found, despite compression: %s" % found)
 
-say("it finds nothing on an encrypted node")
-found = search("encrypted", "--key-file", path("master-key"))
-check(not any(found.values()), "nothing is found: %s" % found)
-done()
+def test_search_finds_the_data_of_a_plain_node():
+    found = search("plain")
+    assert (found.pop("master keys") == 0 and found.pop("plain node keys") == 1 and
+            min(found.values()) > RECORDS // 2), "most items are found, despite compression: %s" % found
+
+
+def test_search_finds_nothing_on_an_encrypted_node():
+    found = search("encrypted", "--key-file", path("master-key"))
+    assert not any(found.values()), "nothing is found: %s" % found

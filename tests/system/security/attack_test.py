@@ -6,8 +6,12 @@ import os
 import socket
 import struct
 
+import pytest
+
 from certs import tls_context
-from harness import OWN_NETWORK, Cluster, check, connect, done, hello, path, receive, say, wait_for
+from harness import connect, hello, path, receive, wait_for
+
+pytestmark = pytest.mark.guard
 
 MAP_PUSH, COMMITTED, COMMIT, RELAYED = 13, 0, 1, 2
 EDENIED, EPLAINTEXT, EUNSIGNED = -1039, -1086, -1090
@@ -31,10 +35,10 @@ def capture_session(cluster):
         tap.setsockopt(socket.SOL_SOCKET, so_rcvbufforce, 64 << 20)
         tap.bind(("lo", every_protocol))
         cluster.kho("put", "records", KEY.decode(), "-", stdin=VALUE)
-        check(cluster.kho("get", "records", KEY.decode()).out == VALUE, "the value is read")
-        check(KEY in cluster.kho("ls", "records").out, "the key is listed")
+        assert cluster.kho("get", "records", KEY.decode()).out == VALUE, "the value is read"
+        assert KEY in cluster.kho("ls", "records").out, "the key is listed"
         count, dropped = struct.unpack("II", tap.getsockopt(sol_packet, packet_statistics, 8))
-        check(count > 0 and dropped == 0, "the capture is complete")
+        assert count > 0 and dropped == 0, "the capture is complete"
         return b"".join(tap.recv(1 << 17) for _ in range(count))
 
 
@@ -80,40 +84,52 @@ def records(cluster):
     return [node["stats"]["records"] for node in cluster.status().values()]
 
 
-plain, secured = Cluster(directory="plain"), Cluster(directory="secured", secure=True)
-
-if OWN_NETWORK:
-    say("only the packets of an unsecured cluster contain keys and values")
-    packets = capture_session(plain)
-    check(KEY in packets and VALUE in packets and b"records" in packets, "plaintext is readable")
-    packets = capture_session(secured)
-    for secret in KEY, VALUE[:16], VALUE[-16:], b"records", b"khoH", b"kho://":
-        check(secret not in packets, "the packets do not contain %r" % secret)
-else:
-    say("the packet capture is left out, because it needs root")
-
-for cluster in plain, secured:
+def store_record(cluster):
     cluster.kho("put", "records", KEY.decode(), "-", stdin=VALUE)
     cluster.kho("repair")
-    check(records(cluster) == [1, 1, 1], "each node has the record")
+    assert records(cluster) == [1, 1, 1], "each node has the record"
 
-say("a forged map and a repair empty an unsecured cluster")
-check(push(plain.port("a"), None, COMMITTED, *forge_map(plain, False)) == 0, "the node accepts")
-plain.kho("repair")
-wait_for("no records on any node", lambda: records(plain) == [0, 0, 0])
 
-say("a secured cluster refuses that map from everybody, and loses nothing")
-senders = [secured.issue(role, "mallory") for role in ("service", "monitor", "auditor")]
-port = secured.port("a")
-for keep_signature in False, True:
-    maps = forge_map(secured, keep_signature)
-    for commit in COMMITTED, COMMIT, RELAYED:
-        expected = {None: EPLAINTEXT, secured.admin: EUNSIGNED,
-                    **dict.fromkeys(senders, EUNSIGNED if commit == RELAYED else EDENIED)}
-        statuses = {certs: push(port, certs, commit, *maps) for certs in expected}
-        check(statuses == expected, "each push of kind %d is refused: %s" % (commit, statuses))
-secured.kho("repair")
-check(forge_map(secured, False)[0] == maps[0], "the map is unchanged")
-check(records(secured) == [1, 1, 1], "each node still has the record")
-check(secured.kho("get", "records", KEY.decode()).out == VALUE, "the record is intact")
-done()
+@pytest.fixture
+def plain(clusters):
+    return clusters.local(secure=False)
+
+
+@pytest.fixture
+def secured(clusters):
+    return clusters.local(secure=True)
+
+
+def test_packets_of_an_unsecured_cluster_contain_keys_and_values(own_network, plain):
+    packets = capture_session(plain)
+    assert KEY in packets and VALUE in packets and b"records" in packets, "plaintext is readable"
+
+
+def test_packets_of_a_secured_cluster_reveal_nothing(own_network, secured):
+    packets = capture_session(secured)
+    for secret in KEY, VALUE[:16], VALUE[-16:], b"records", b"khoH", b"kho://":
+        assert secret not in packets, "the packets do not contain %r" % secret
+
+
+def test_forged_map_and_a_repair_empty_an_unsecured_cluster(plain):
+    store_record(plain)
+    assert push(plain.port("a"), None, COMMITTED, *forge_map(plain, False)) == 0, "the node accepts"
+    plain.kho("repair")
+    wait_for("no records on any node", lambda: records(plain) == [0, 0, 0])
+
+
+def test_secured_cluster_refuses_a_forged_map_from_everybody(secured):
+    store_record(secured)
+    senders = [secured.issue(role, "mallory") for role in ("service", "monitor", "auditor")]
+    port = secured.port("a")
+    for keep_signature in False, True:
+        maps = forge_map(secured, keep_signature)
+        for commit in COMMITTED, COMMIT, RELAYED:
+            expected = {None: EPLAINTEXT, secured.admin: EUNSIGNED,
+                        **dict.fromkeys(senders, EUNSIGNED if commit == RELAYED else EDENIED)}
+            statuses = {certs: push(port, certs, commit, *maps) for certs in expected}
+            assert statuses == expected, "each push of kind %d is refused: %s" % (commit, statuses)
+    secured.kho("repair")
+    assert forge_map(secured, False)[0] == maps[0], "the map is unchanged"
+    assert records(secured) == [1, 1, 1], "each node still has the record"
+    assert secured.kho("get", "records", KEY.decode()).out == VALUE, "the record is intact"

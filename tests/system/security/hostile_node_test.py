@@ -1,6 +1,7 @@
 """A compromised node lies to the admin's programs. Its text and numbers do them no harm, and a
 forged state does not make a mirror drop a collection."""
 
+import contextlib
 import ctypes
 import json
 import os
@@ -10,8 +11,12 @@ import ssl
 import struct
 import threading
 
+import pytest
+
 from certs import CA, tls_context
-from harness import BIN, KHO, STATUS, Node, Program, check, connect, done, receive, run, say
+from harness import BIN, KHO, STATUS, Node, Program, add_cleanup, connect, receive, run
+
+pytestmark = pytest.mark.guard
 
 STATUS_TYPE, LEASE, PRINCIPALS = 11, 16, 24
 HOSTILE_TEXT = b"\x1b[2J\nforged line \xff"
@@ -24,18 +29,20 @@ class Liar:
     """A proxy with a node's certificate. `lies` maps a type of response to a function that alters
     its body."""
 
-    def __init__(self, node, certs):
-        self.node, self.lies = node, {}
+    def __init__(self, node, certs, admin):
+        self.node, self.admin, self.lies = node, admin, {}
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.load_cert_chain(certs + "/cert.pem", certs + "/key.pem")
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
+        add_cleanup(lambda: self.listener.shutdown(socket.SHUT_RDWR))
 
     def accept(self):
-        while True:
-            accepted, _ = self.listener.accept()
-            threading.Thread(target=self.serve, args=(accepted,), daemon=True).start()
+        with self.listener, contextlib.suppress(OSError):  # The shutdown ends the loop.
+            while True:
+                accepted, _ = self.listener.accept()
+                threading.Thread(target=self.serve, args=(accepted,), daemon=True).start()
 
     def alter(self, frame):
         if frame[4] not in self.lies or len(frame) == 64:
@@ -47,7 +54,7 @@ class Liar:
     def serve(self, accepted):
         try:
             with self.context.wrap_socket(accepted, server_side=True) as client, \
-                 tls_context(admin).wrap_socket(connect(self.node.port)) as node:
+                 tls_context(self.admin).wrap_socket(connect(self.node.port)) as node:
                 node.sendall(receive(client, 64) or b"")
                 client.sendall(receive(node, 128) or b"")
                 while True:
@@ -65,11 +72,11 @@ class Liar:
             pass  # one side has closed its connection
 
 
-def start(name):
+def start(ca, name):
     return Node(name, "--certs", ca.issue("node", name), "--memory", "256M").start()
 
 
-def cluster_of(node):
+def cluster_of(admin, node):
     address = "127.0.0.1:%d" % node.port
     run(KHO, "cluster", "init", address, "--partitions", "16", "--certs", admin)
     return KHO, "--cluster", address, "--certs", admin
@@ -79,41 +86,58 @@ def is_plain(output):
     return b"\x1b" not in output and b"\nforged" not in output
 
 
-ca = CA()
-admin = ca.issue("admin", "lan")
-liar = Liar(start("a"), ca.dir + "/node/a")
-hostile, honest = cluster_of(liar), cluster_of(start("b"))
+@pytest.fixture(scope="module")
+def ca():
+    return CA()
 
-say("the name of the lease holder cannot write to the repair daemon's log")
-liar.lies = {LEASE: lambda body: struct.pack("<B3xI40s", 0, 15000, HOSTILE_TEXT)}
-daemon = Program(*hostile, "repair", "--watch")
-line = next(line for line in daemon.process.stderr if b"standing by" in line)
-check(is_plain(line) and b"holds the repair lease" in line, "the name is escaped: %r" % line)
-daemon.stop()
 
-say("extreme statistics and hostile principals leave the status readable")
-for number in (2**63 - 1, 2**63, 2**64 - 1):
-    numbers = struct.pack("<Q", number) * 1000
-    for name in (b"x", HOSTILE_TEXT):
-        principal = struct.pack("<32sB3xI", name, 2, 2**32 - 1) + numbers[:32]
-        liar.lies = {STATUS_TYPE: lambda body: numbers[:512] + body[512:],
-                     PRINCIPALS: lambda body: principal * (len(body) // len(principal))}
-        text = run(*hostile, *STATUS, expect=None)
-        check(text.code >= 0 and is_plain(text.out + text.err), "the status is plain: %s" % text)
-        check("health" in run(*hostile, *STATUS, "--json", expect=None).json(), "the JSON is valid")
-liar.lies = {}
+@pytest.fixture(scope="module")
+def admin(ca):
+    return ca.issue("admin", "lan")
 
-say("a mirror drops no collection that a forged state names")
-run(*honest, "collection", "create", "people")
-run(*hostile, "collection", "create", "taxes")
-mirror = (*honest, "mirror", "people", "--to", hostile[2], "--once", "--json")
-run(*mirror)
-state = json.loads(run(*hostile, "get", "kho.mirror", "people").out)
-state.update(staging="taxes", source="00" * 16, named_id=0)
-record = (b"kho.mirror", b"people", json.dumps(state).encode())
-run(os.path.join(BIN, "conformance_driver"), stdin=b"open %s certs=%s\nput %s\n" % (
-    hostile[2].encode(), admin.encode(), " ".join(part.hex() for part in record).encode()))
-refusal = run(*mirror, "--take-over", expect=None)
-check("taxes" in run(*hostile, "collection", "ls").text, "the collection still exists")
-check(refusal.code != 0 and "is forged" in refusal.text, "the mirror refuses: %s" % refusal)
-done()
+
+@pytest.fixture
+def liar(ca, admin):
+    return Liar(start(ca, "a"), ca.dir + "/node/a", admin)
+
+
+@pytest.fixture
+def hostile(admin, liar):
+    """The start of a command line for a cluster whose only node is behind the liar."""
+    return cluster_of(admin, liar)
+
+
+def test_name_of_the_lease_holder_cannot_write_to_the_log_of_the_repair_daemon(liar, hostile):
+    liar.lies = {LEASE: lambda body: struct.pack("<B3xI40s", 0, 15000, HOSTILE_TEXT)}
+    daemon = Program(*hostile, "repair", "--watch")
+    line = next(line for line in daemon.process.stderr if b"standing by" in line)
+    assert is_plain(line) and b"holds the repair lease" in line, "the name is escaped: %r" % line
+    daemon.stop()
+
+
+def test_extreme_statistics_and_hostile_principals_leave_the_status_readable(liar, hostile):
+    for number in (2**63 - 1, 2**63, 2**64 - 1):
+        numbers = struct.pack("<Q", number) * 1000
+        for name in (b"x", HOSTILE_TEXT):
+            principal = struct.pack("<32sB3xI", name, 2, 2**32 - 1) + numbers[:32]
+            liar.lies = {STATUS_TYPE: lambda body: numbers[:512] + body[512:],
+                         PRINCIPALS: lambda body: principal * (len(body) // len(principal))}
+            text = run(*hostile, *STATUS, expect=None)
+            assert text.code >= 0 and is_plain(text.out + text.err), "the status is plain: %s" % text
+            assert "health" in run(*hostile, *STATUS, "--json", expect=None).json(), "the JSON is valid"
+
+
+def test_mirror_drops_no_collection_that_a_forged_state_names(ca, admin, hostile):
+    honest = cluster_of(admin, start(ca, "b"))
+    run(*honest, "collection", "create", "people")
+    run(*hostile, "collection", "create", "taxes")
+    mirror = (*honest, "mirror", "people", "--to", hostile[2], "--once", "--json")
+    run(*mirror)
+    state = json.loads(run(*hostile, "get", "kho.mirror", "people").out)
+    state.update(staging="taxes", source="00" * 16, named_id=0)
+    record = (b"kho.mirror", b"people", json.dumps(state).encode())
+    run(os.path.join(BIN, "conformance_driver"), stdin=b"open %s certs=%s\nput %s\n" % (
+        hostile[2].encode(), admin.encode(), " ".join(part.hex() for part in record).encode()))
+    refusal = run(*mirror, "--take-over", expect=None)
+    assert "taxes" in run(*hostile, "collection", "ls").text, "the collection still exists"
+    assert refusal.code != 0 and "is forged" in refusal.text, "the mirror refuses: %s" % refusal

@@ -7,16 +7,15 @@ import os
 import shutil
 import struct
 
+import pytest
+
 from guide import Client, Site, blocks, install, install_roots, installed
-from harness import BIN, KHO, NODE, check, done, path, run, say, wait_for
+from harness import BIN, KHO, NODE, path, run, say, wait_for
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
 RECORD = "people", "001099012345"
 LIBRARY = os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so")
-check(os.path.exists(LIBRARY), "libclock_shift.so is built")
-os.environ.update(LD_PRELOAD=LIBRARY, KHO_CLOCK_SHIFT=path("clock"),
-                  ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
-with open(path("clock"), "wb") as file:
-    file.write(bytes(8))
 
 
 def advance(days):
@@ -29,116 +28,133 @@ def issue(role, *names, lifetime="1y"):
     run(KHO, "cert", "issue", role, *names, "--ca", "pki", "--renew", "--lifetime", lifetime)
 
 
-def open_reader():
+def open_reader(site):
     client = Client(site.seeds, installed("service", "tax"))
-    check(client.get(*RECORD) == "An" and client.connections(), "the service reads")
+    assert client.get(*RECORD) == "An" and client.connections(), "the service reads"
     return client
 
 
 def check_cut_off(client, cause):
     wait_for("the end of the connections", lambda: not client.connections())
     response = client.get(*RECORD)
-    check(cause in response, "the next get fails with %s: %s" % (cause, response))
+    assert cause in response, "the next get fails with %s: %s" % (cause, response)
 
 
-def check_recovered(admin):
+def check_recovered(site, admin):
     site.kho("put", *RECORD, "An", certs=admin)
     site.kho("verify", certs=admin)
     epoch = site.kho("cluster", "map", "--json", certs=admin).json()["epoch"]
     rows = site.kho("status", "--no-probe", "--json", certs=admin).json()["nodes"]
-    check([row["epoch"] for row in rows] == [epoch] * 3, "all nodes have the map: %s" % rows)
+    assert [row["epoch"] for row in rows] == [epoch] * 3, "all nodes have the map: %s" % rows
 
 
-site = Site()
-a, b, c = site.nodes
-run(KHO, "cert", "ca", "pki", "--admin", "lan,spare", "--nodes", "a,b,c")
-site.start_secured()
-run(KHO, "cluster", "init", *site.addresses, "--partitions", "16", "--certs", "pki/admin/lan")
-site.follow(blocks("security.md", "Give a service access")[0])
-site.kho("put", *RECORD, "An")
-
-say("a revocation closes the connections of each of the service's keys")
-install("service", "tax")
-first = open_reader()
-issue("service", "tax")
-second = Client(site.seeds, path("pki/service/tax"))
-check(second.get(*RECORD) == "An", "the renewed certificate works")
-revoke, reissue = blocks("security.md", "Revoke a certificate")
-site.follow(revoke)
-for client in first, second:
-    check_cut_off(client, "ECERTREVOKED")
-site.follow(reissue)
-check(wait_for("the new key", lambda: second.get(*RECORD) == "An"), "the grant still applies")
-first.close()
-
-say("a grant ends for an open connection")
-connections = second.connections()
-advance(91)
-check("'assessment' has expired" in second.get(*RECORD), "the service is denied")
-site.kho("grant", "add", "tax", "people", "read", "--purpose", "assessment", "--until", "20y")
-check(second.get(*RECORD) == "An" and connections <= second.connections(), "the grant is extended")
-second.close()
-
-say("a service's certificate expires, and so does that of the admin who signed while c was down")
-c.stop()
-issue("service", "tax", lifetime="1d")
-issue("admin", "lan", lifetime="1d")
-install("service", "tax")
-site.kho("collection", "create", "missed")
-reader = open_reader()
-advance(2)
-check_cut_off(reader, "certificate has expired")
-check("expired" in site.kho("status", expect=None).text, "the admin is told why")
-check(len(site.kho("cert", "revoke", "pki/service/tax", "--json", certs="pki/admin/spare")
-          .json()["skipped"]) == 1, "an expired certificate needs no revocation")
-issue("service", "tax")
-install("service", "tax")
-wait_for("the service works without an admin", lambda: reader.get(*RECORD) == "An")
-c.start()
-site.follow(*blocks("runbook.md", "An admin certificate has expired"), certs=None)
-check_recovered("pki/admin/lan")
-
-add_root, renew, sign, drop_root = blocks("runbook.md", "All certificates have expired")
-for years, with_ca in (1, False), (10, True):
-    say("all certificates expire" + (", and the CA too" if with_ca else ""))
-    c.stop()
-    advance(366 * years)
-    check_cut_off(reader, "expired")
-    check("expired" in run(NODE, "run", c.data, *c.options, expect=1).text, "c does not start")
-    state = run(KHO, "cert", "show", "pki/ca.pem", "--json", expect=None).json()["certificates"]
-    check((state[0]["state"] == "expired") == with_ca, "the CA's state is shown: %s" % state)
-    site.follow(add_root + renew if with_ca else renew, certs=None)
-    with site.reloading():
-        install("node", *"abc")
-    c.start()
+@pytest.fixture
+def site(clusters):
+    """A secured cluster with one record, which the service tax may read for 90 days."""
+    assert os.path.exists(LIBRARY), "libclock_shift.so is built"
+    os.environ.update(LD_PRELOAD=LIBRARY, KHO_CLOCK_SHIFT=path("clock"),
+                      ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+    with open(path("clock"), "wb") as file:
+        file.write(bytes(8))
+    site = Site(clusters)
+    run(KHO, "cert", "ca", "pki", "--admin", "lan,spare", "--nodes", "a,b,c")
+    site.start_secured()
+    run(KHO, "cluster", "init", *site.addresses, "--partitions", "16", "--certs", "pki/admin/lan")
+    site.follow(blocks("security.md", "Give a service access")[0])
+    site.kho("put", *RECORD, "An")
     install("service", "tax")
-    site.follow(sign, certs=None)
-    if with_ca:
-        site.follow(drop_root, certs=None)
-        with site.reloading():
-            install_roots()
-    wait_for("the service reads without a restart", lambda: reader.get(*RECORD) == "An")
-    check_recovered("pki/admin/lan")
+    return site
 
-say("a thief with an admin's key revokes the other admin and a node, and grants itself a right")
-thief = shutil.copytree(path("pki/admin/lan"), path("thief"))
-run(KHO, "cert", "issue", "admin", "other", "--ca", "pki")
-site.kho("grant", "add", "tax", "missed", "list", "--purpose", "theft", "--until", "9y", certs=thief)
-site.kho("cert", "revoke", "pki/admin/other", certs=thief)
-site.kho("cert", "revoke", "pki/node/a", "--force", certs=thief, expect=None)
-intruder = Client(site.seeds, thief)
-check(intruder.get(*RECORD) == "An", "the thief reads")
-with site.reloading():
-    issue("node", *"abc")
-    install("node", *"abc")
-revoke, review = blocks("runbook.md", "An admin certificate is lost or stolen")
-text = site.follow(revoke, certs=None).text
-check("its root is no longer" in text, "the certificates of the old root are skipped: " + text)
-check_cut_off(intruder, "ECERTREVOKED")
-intruder.close()
-site.check_refused("ECERTREVOKED", "collection", "create", "mine", certs=thief)
-check("theft" in site.follow(review, certs=None).text, "the review shows the thief's grant")
-check_recovered("pki/admin/minh")
-check(reader.get(*RECORD) == "An", "the service still reads")
-reader.close()
-done()
+
+def test_revocation_closes_the_connections_of_each_key_of_a_service(site):
+    first = open_reader(site)
+    issue("service", "tax")
+    second = Client(site.seeds, path("pki/service/tax"))
+    assert second.get(*RECORD) == "An", "the renewed certificate works"
+    revoke, reissue = blocks("security.md", "Revoke a certificate")
+    site.follow(revoke)
+    for client in first, second:
+        check_cut_off(client, "ECERTREVOKED")
+    site.follow(reissue)
+    assert wait_for("the new key", lambda: second.get(*RECORD) == "An"), "the grant still applies"
+    first.close()
+    second.close()
+
+
+def test_grant_ends_for_an_open_connection(site):
+    reader = open_reader(site)
+    connections = reader.connections()
+    advance(91)
+    assert "'assessment' has expired" in reader.get(*RECORD)
+    site.kho("grant", "add", "tax", "people", "read", "--purpose", "assessment", "--until", "20y")
+    assert reader.get(*RECORD) == "An" and connections <= reader.connections()
+    reader.close()
+
+
+def test_runbook_recovers_from_expired_and_stolen_certificates(site):
+    c = site.nodes[2]
+    site.kho("grant", "add", "tax", "people", "read", "--purpose", "assessment", "--until", "20y")
+
+    say("a service's certificate expires, and so does that of the admin who signed while c was down")
+    c.stop()
+    issue("service", "tax", lifetime="1d")
+    issue("admin", "lan", lifetime="1d")
+    install("service", "tax")
+    site.kho("collection", "create", "missed")
+    reader = open_reader(site)
+    advance(2)
+    check_cut_off(reader, "certificate has expired")
+    assert "expired" in site.kho("status", expect=None).text, "the admin is told why"
+    assert (len(site.kho("cert", "revoke", "pki/service/tax", "--json",
+                         certs="pki/admin/spare") .json()["skipped"]) == 1), \
+        "an expired certificate needs no revocation"
+    issue("service", "tax")
+    install("service", "tax")
+    wait_for("the service works without an admin", lambda: reader.get(*RECORD) == "An")
+    c.start()
+    site.follow(*blocks("runbook.md", "An admin certificate has expired"), certs=None)
+    check_recovered(site, "pki/admin/lan")
+
+    add_root, renew, sign, drop_root = blocks("runbook.md", "All certificates have expired")
+    for years, with_ca in (1, False), (10, True):
+        say("all certificates expire" + (", and the CA too" if with_ca else ""))
+        c.stop()
+        advance(366 * years)
+        check_cut_off(reader, "expired")
+        assert "expired" in run(NODE, "run", c.data, *c.options, expect=1).text, "c does not start"
+        state = run(KHO, "cert", "show", "pki/ca.pem", "--json", expect=None).json()["certificates"]
+        assert (state[0]["state"] == "expired") == with_ca, "the CA's state is shown: %s" % state
+        site.follow(add_root + renew if with_ca else renew, certs=None)
+        with site.reloading():
+            install("node", *"abc")
+        c.start()
+        install("service", "tax")
+        site.follow(sign, certs=None)
+        if with_ca:
+            site.follow(drop_root, certs=None)
+            with site.reloading():
+                install_roots()
+        wait_for("the service reads without a restart", lambda: reader.get(*RECORD) == "An")
+        check_recovered(site, "pki/admin/lan")
+
+    say("a thief with an admin's key revokes the other admin and a node, and grants itself a right")
+    thief = shutil.copytree(path("pki/admin/lan"), path("thief"))
+    run(KHO, "cert", "issue", "admin", "other", "--ca", "pki")
+    site.kho("grant", "add", "tax", "missed", "list", "--purpose", "theft", "--until", "9y", certs=thief)
+    site.kho("cert", "revoke", "pki/admin/other", certs=thief)
+    site.kho("cert", "revoke", "pki/node/a", "--force", certs=thief, expect=None)
+    intruder = Client(site.seeds, thief)
+    assert intruder.get(*RECORD) == "An", "the thief reads"
+    with site.reloading():
+        issue("node", *"abc")
+        install("node", *"abc")
+    revoke, review = blocks("runbook.md", "An admin certificate is lost or stolen")
+    text = site.follow(revoke, certs=None).text
+    assert "its root is no longer" in text, "the certificates of the old root are skipped: " + text
+    check_cut_off(intruder, "ECERTREVOKED")
+    intruder.close()
+    site.check_refused("ECERTREVOKED", "collection", "create", "mine", certs=thief)
+    assert "theft" in site.follow(review, certs=None).text, "the review shows the thief's grant"
+    check_recovered(site, "pki/admin/minh")
+    assert reader.get(*RECORD) == "An", "the service still reads"
+    reader.close()

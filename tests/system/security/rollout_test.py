@@ -5,74 +5,60 @@ import contextlib
 import shutil
 import threading
 
+import pytest
+
 from guide import Client, Site, blocks, hexed, install, install_roots, installed
-from harness import KHO, Program, check, done, path, run, say, wait_for
+from harness import KHO, Program, add_cleanup, path, run, say, wait_for
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
 KEYS = [(collection, "key-%d" % number) for number in range(4) for collection in ("people", "notes")]
-acknowledged = {}  # the number that the writer has last stored under each key
-failures = []
-
-
-def write(client, count):
-    key = KEYS[count % len(KEYS)]
-    response = client.call("put " + hexed(*key, str(count)))
-    if response[-1] == "ok":
-        acknowledged[key] = count
-    else:
-        failures.append("put %s: %s" % (key, response))
-
-
-def read(client, count):
-    key = KEYS[count % len(KEYS)]
-    least = acknowledged[key]
-    value = client.get(*key)
-    if not value.isdigit() or int(value) < least:
-        failures.append("get %s after %d was stored: %s" % (key, least, value))
 
 
 class Service(threading.Thread):
-    """Repeats an operation with `client`, without a pause, until that is None."""
+    """Repeats operate() with `client`, without a pause, until that is None. `acknowledged` has the
+    number that the writer has last stored under each key."""
 
-    def __init__(self, operation):
+    def __init__(self, seeds, acknowledged):
         super().__init__(daemon=True)
-        self.operation, self.client, self.count = operation, Client(site.seeds), 0
+        self.seeds, self.acknowledged, self.failures = seeds, acknowledged, []
+        self.client, self.count = Client(seeds), 0
+        add_cleanup(lambda: setattr(self, "client", None), before_processes=True)
         self.start()
 
     def run(self):
         while client := self.client:
-            self.operation(client, self.count)
+            self.operate(client, self.count)
             self.count += 1
 
     def await_progress(self):
         goal = self.count + len(KEYS)
-        wait_for("an operation on every key", lambda: self.count > goal or failures)
-        check(not failures, "no operation fails: %s" % failures[:3])
+        wait_for("an operation on every key", lambda: self.count > goal or self.failures)
+        assert not self.failures, "no operation fails: %s" % self.failures[:3]
 
     def restart_with(self, certs):
-        old, self.client = self.client, Client(site.seeds, certs)
+        old, self.client = self.client, Client(self.seeds, certs)
         self.await_progress()
         old.close()
 
 
-def await_load():
-    registry.await_progress()
-    tax.await_progress()
+class Writer(Service):
+    def operate(self, client, count):
+        key = KEYS[count % len(KEYS)]
+        response = client.call("put " + hexed(*key, str(count)))
+        if response[-1] == "ok":
+            self.acknowledged[key] = count
+        else:
+            self.failures.append("put %s: %s" % (key, response))
 
 
-def follow(commands, **options):
-    site.follow(commands, **options)
-    await_load()
-
-
-@contextlib.contextmanager
-def renewing():
-    """Waits until the nodes and the services use the files that the block replaces."""
-    before = [(service.client, service.client.connections()) for service in (registry, tax)]
-    with site.reloading():
-        yield
-    for client, connections in before:
-        wait_for("new connections", lambda: not connections & client.connections())
-    await_load()
+class Reader(Service):
+    def operate(self, client, count):
+        key = KEYS[count % len(KEYS)]
+        least = self.acknowledged[key]
+        value = client.get(*key)
+        if not value.isdigit() or int(value) < least:
+            self.failures.append("get %s after %d was stored: %s" % (key, least, value))
 
 
 def install_all():
@@ -81,82 +67,100 @@ def install_all():
     install("admin", "repair")
 
 
-def start_daemon(*options):
+def start_daemon(site, *options):
     return Program(KHO, "repair", "--watch", "--cluster", site.seeds, *options)
 
 
-site = Site()
-for node in site.nodes:
-    node.options = ("--insecure",)
-    node.start()
-run(KHO, "cluster", "init", *site.addresses, "--partitions", "16")
-site.kho("collection", "create", "people", "--mode", "cas", certs=None)
-site.kho("collection", "create", "notes", "--mode", "register", certs=None)
-daemon = start_daemon()
-registry = Service(write)
-registry.await_progress()
-tax = Service(read)
+def test_cluster_is_secured_and_its_ca_is_rotated_without_a_failed_operation(clusters):
+    site = Site(clusters)
+    for node in site.nodes:
+        node.options = ("--insecure",)
+        node.start()
+    run(KHO, "cluster", "init", *site.addresses, "--partitions", "16")
+    site.kho("collection", "create", "people", "--mode", "cas", certs=None)
+    site.kho("collection", "create", "notes", "--mode", "register", certs=None)
+    daemon = start_daemon(site)
+    registry = Writer(site.seeds, {})
+    registry.await_progress()
+    tax = Reader(site.seeds, registry.acknowledged)
 
-say("the nodes get certificates, one at a time")
-create_ca, sign, enforce = blocks("security.md", "Secure a running cluster")
-follow(create_ca, certs=None)
-install("node", *"abc")
-for node in site.nodes:
-    wait_for("permission to stop " + node.name,
-             lambda: site.kho("node", "ok-to-stop", node.name, certs=None, expect=None).code == 0)
-    node.stop()
-    await_load()
-    node.options += ("--certs", installed("node", node.name))
-    node.start()
-    wait_for("a repair", lambda: site.kho("repair", certs=None, expect=None).code == 0)
+    def await_load():
+        registry.await_progress()
+        tax.await_progress()
 
-say("the map is signed, the clients get certificates, and the cluster enforces")
-follow(sign, certs=None)
-site.kho("cert", "issue", "admin", "repair", "--ca", "pki")
-follow(blocks("security.md", "Give a service access")[0].replace("kho collection create people", ""))
-for service, rights in ("registry", "write"), ("tax", "read"):
-    site.kho("grant", "add", service, "notes", rights, "--purpose", "test", "--until", "1d")
-install_all()
-daemon.stop()
-daemon = start_daemon("--certs", installed("admin", "repair"))
-registry.restart_with(installed("service", "registry"))
-check("without TLS" in site.follow(enforce, certs=None, expect=6).text, "one client is left")
-tax.restart_with(installed("service", "tax"))
-follow(enforce, certs=None)
-site.check_refused("EPLAINTEXT", "get", *KEYS[0], certs=None)
-site.check_refused("EDENIED", "put", *KEYS[0], "0", certs=installed("service", "tax"))
+    def follow(commands, **options):
+        site.follow(commands, **options)
+        await_load()
 
-say("the certificates are renewed")
-renew, renew_admin = blocks("security.md", "Renew certificates")
-follow(renew)
-with renewing():
+    @contextlib.contextmanager
+    def renewing():
+        """Waits until the nodes and the services use the files that the block replaces."""
+        before = [(service.client, service.client.connections()) for service in (registry, tax)]
+        with site.reloading():
+            yield
+        for client, connections in before:
+            wait_for("new connections", lambda: not connections & client.connections())
+        await_load()
+
+    say("the nodes get certificates, one at a time")
+    create_ca, sign, enforce = blocks("security.md", "Secure a running cluster")
+    follow(create_ca, certs=None)
+    install("node", *"abc")
+    for node in site.nodes:
+        wait_for("permission to stop " + node.name,
+                 lambda: site.kho("node", "ok-to-stop", node.name, certs=None, expect=None).code == 0)
+        node.stop()
+        await_load()
+        node.options += ("--certs", installed("node", node.name))
+        node.start()
+        wait_for("a repair", lambda: site.kho("repair", certs=None, expect=None).code == 0)
+
+    say("the map is signed, the clients get certificates, and the cluster enforces")
+    follow(sign, certs=None)
+    site.kho("cert", "issue", "admin", "repair", "--ca", "pki")
+    follow(blocks("security.md", "Give a service access")[0].replace("kho collection create people", ""))
+    for service, rights in ("registry", "write"), ("tax", "read"):
+        site.kho("grant", "add", service, "notes", rights, "--purpose", "test", "--until", "1d")
     install_all()
-follow(renew_admin)
+    daemon.stop()
+    daemon = start_daemon(site, "--certs", installed("admin", "repair"))
+    registry.restart_with(installed("service", "registry"))
+    assert "without TLS" in site.follow(enforce, certs=None, expect=6).text, "one client is left"
+    tax.restart_with(installed("service", "tax"))
+    follow(enforce, certs=None)
+    site.check_refused("EPLAINTEXT", "get", *KEYS[0], certs=None)
+    site.check_refused("EDENIED", "put", *KEYS[0], "0", certs=installed("service", "tax"))
 
-say("the CA is rotated")
-add_root, renew, sign, drop_root = blocks("security.md", "Rotate the CA")
-follow(add_root)
-with renewing():
-    install_roots()
-old = shutil.copytree(installed("service", "tax"), path("old-tax"))
-follow(renew)
-with renewing():
-    install_all()
-follow(sign)
-site.kho("get", *KEYS[0], certs=old)
-follow(drop_root)
-with renewing():
-    install_roots()
-site.check_refused("ECERTISSUER", "get", *KEYS[0], certs=old)
+    say("the certificates are renewed")
+    renew, renew_admin = blocks("security.md", "Renew certificates")
+    follow(renew)
+    with renewing():
+        install_all()
+    follow(renew_admin)
 
-for service in registry, tax:
-    client, service.client = service.client, None
-    service.join()
-    client.close()
-daemon.stop()
-check(not failures, "no operation fails: %s" % failures[:3])
-for key in KEYS:
-    check(int(site.kho("get", *key, certs=installed("service", "tax")).out) == acknowledged[key],
-          "a new client reads the last value of %s %s" % key)
-say("%d puts and %d gets succeeded" % (registry.count, tax.count))
-done()
+    say("the CA is rotated")
+    add_root, renew, sign, drop_root = blocks("security.md", "Rotate the CA")
+    follow(add_root)
+    with renewing():
+        install_roots()
+    old = shutil.copytree(installed("service", "tax"), path("old-tax"))
+    follow(renew)
+    with renewing():
+        install_all()
+    follow(sign)
+    site.kho("get", *KEYS[0], certs=old)
+    follow(drop_root)
+    with renewing():
+        install_roots()
+    site.check_refused("ECERTISSUER", "get", *KEYS[0], certs=old)
+
+    for service in registry, tax:
+        client, service.client = service.client, None
+        service.join()
+        client.close()
+        assert not service.failures
+    daemon.stop()
+    for key in KEYS:
+        assert (int(site.kho("get", *key, certs=installed("service", "tax")).out) ==
+                registry.acknowledged[key]), "a new client reads the last value of %s %s" % key
+    say("%d puts and %d gets succeeded" % (registry.count, tax.count))

@@ -3,8 +3,9 @@
 import ctypes
 import struct
 
-from harness import check, connect, done, hello, receive
-from members import loopback
+import pytest
+
+from harness import connect, hello, receive
 
 WIRE_WRITE = 2
 
@@ -20,12 +21,12 @@ for function in (xxhash.XXH3_64bits_withSeed, xxhash.XXH3_128bits_withSeed):
     function.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
 
 
-def plant(member, key, value):
+def plant(member, collection, key, value):
     """Stores a record on one node, under the same version each time."""
     digest = xxhash.XXH3_128bits_withSeed(value, len(value), 0)
-    body = (struct.pack("<IHBBQIIII", COLLECTION, len(key), 0, 0, 1000, 7, len(value), len(value), 0) +
+    body = (struct.pack("<IHBBQIIII", collection, len(key), 0, 0, 1000, 7, len(value), len(value), 0) +
             struct.pack(">QQ", digest.high, digest.low) + key + value)
-    with connect(int(member.address.split(":")[1])) as connection:
+    with connect(member.port) as connection:
         connection.sendall(hello())
         node = receive(connection, 128)
         head = struct.pack("<IBBH", 64 + len(body), WIRE_WRITE, 0, 1)
@@ -33,30 +34,31 @@ def plant(member, key, value):
         checksum = xxhash.XXH3_64bits_withSeed(body, len(body),
                                                xxhash.XXH3_64bits_withSeed(head + tail, 56, 0))
         connection.sendall(head + struct.pack("<Q", checksum) + tail + body)
-        check(receive(connection, 68)[64:] == bytes(4), "%s stores the record" % member.name)
+        assert receive(connection, 68)[64:] == bytes(4), "%s stores the record" % member.name
 
 
-members = loopback(mode="register")
-COLLECTION = next(row["id"] for row in members.kho("collection", "ls", "--json").json()["collections"]
-                  if row["name"] == "records")
-for member, value in zip(members, (b"paid", b"paid", b"owed")):
-    plant(member, b"bill\n7", value)
-members.kho("verify")
+@pytest.mark.guard
+def test_conflicting_values_are_named_and_a_put_heals_them(clusters):
+    members = clusters.loopback(mode="register")
+    collection = next(row["id"] for row in members.kho("collection", "ls", "--json").json()["collections"]
+                      if row["name"] == "records")
+    for member, value in zip(members, (b"paid", b"paid", b"owed")):
+        plant(member, collection, b"bill\n7", value)
+    members.kho("verify")
 
-result = members.kho("verify", "records", "--values", "--json", expect=5)
-found = result.json()
-[conflict] = found["values"]["conflicts"]
-check(found["code"] == "ECONFLICT" and not found["equal"] and found["values"]["complete"] and
-      conflict["collection"] == "records" and conflict["key"] == "bill%0A7" and
-      conflict["version"] == "1000-00000007" and conflict["nodes"].count("c") == 1,
-      "the conflict is described: %s" % result)
-result = members.kho("verify", "--values", "--max-rate", "unlimited", expect=5)
-check(all(word in result.text for word in ("bill%0A7", "records", "1000-00000007", "a put")),
-      "the message names the key and the remedy: %s" % result)
+    result = members.kho("verify", "records", "--values", "--json", expect=5)
+    found = result.json()
+    [conflict] = found["values"]["conflicts"]
+    assert (found["code"] == "ECONFLICT" and not found["equal"] and found["values"]["complete"] and
+            conflict["collection"] == "records" and conflict["key"] == "bill%0A7" and
+            conflict["version"] == "1000-00000007" and conflict["nodes"].count("c") == 1), \
+        "the conflict is described: %s" % result
+    result = members.kho("verify", "--values", "--max-rate", "unlimited", expect=5)
+    assert all(word in result.text for word in ("bill%0A7", "records", "1000-00000007", "a put")), \
+        "the message names the key and the remedy: %s" % result
 
-members.kho("put", "records", "bill\n7", "paid")
-members.repair()
-result = members.kho("verify", "records", "--values")
-check("1 record, and found 0 conflicts" in result.text, "the put has healed the key: %s" % result)
-members.kho("verify", "unknown", "--values", expect=7)
-done()
+    members.kho("put", "records", "bill\n7", "paid")
+    members.repair()
+    result = members.kho("verify", "records", "--values")
+    assert "1 record, and found 0 conflicts" in result.text, "the put has healed the key: %s" % result
+    members.kho("verify", "unknown", "--values", expect=7)

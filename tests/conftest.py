@@ -1,0 +1,121 @@
+"""The fixtures and options of the tests that run real processes (system/ and bindings/)."""
+
+import ctypes
+import errno
+import os
+import re
+import signal
+import sys
+import types
+
+import pytest
+
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "system", "lib"))
+
+import harness  # noqa: E402
+from clusters import Clusters  # noqa: E402
+
+
+def pytest_addoption(parser):
+    parser.addoption("--set", action="append", default=[], metavar="NAME=VALUE",
+                     help="change a setting of a test, such as cycles=1000; its docstring lists them")
+
+
+def allows_uring():
+    io_uring_setup = 425  # the same on all architectures
+    ctypes.CDLL(None, use_errno=True).syscall(io_uring_setup, 0, None)
+    return ctypes.get_errno() not in (errno.ENOSYS, errno.EPERM, errno.EACCES)
+
+
+def pytest_configure(config):
+    if not os.access(harness.NODE, os.X_OK):
+        raise pytest.UsageError("%s does not exist; run tests/run, or set KHO_BIN to the directory "
+                                "of the built programs" % harness.NODE)
+    # Tests expect exact warnings, so only io_engine_test.py lets nodes warn about a fallback.
+    if not allows_uring():
+        os.environ["KHO_IO_ENGINE"] = "posix"
+    # An interrupted run must still close its sandboxes.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    """Adds the logs of the nodes to the report of a failure."""
+    report = (yield).get_result()
+    if report.when == "call":
+        item.passed = report.passed
+    if report.failed:
+        for sandbox in harness.sandboxes:
+            for data, log in sandbox.logs().items():
+                report.sections.append(("log of " + data, log[-6000:]))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def has_own_network():
+    """Gives each file a network namespace, if that is allowed. Fixtures with the scope "session"
+    that run between two files have the machine's network."""
+    with open("/proc/self/ns/net", "rb") as original:
+        entered = harness.enter_network_namespace()
+        yield entered
+        if entered:
+            assert ctypes.CDLL(None).setns(original.fileno(), 0) == 0
+
+
+@pytest.fixture
+def own_network(has_own_network):
+    """Skips a test that must not use the machine's network."""
+    if not has_own_network:
+        pytest.skip("creating a network namespace requires CAP_SYS_ADMIN")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def module_sandbox(has_own_network):
+    """Owns what the fixtures with the scope "module" create."""
+    with harness.Sandbox() as sandbox:
+        yield
+        sandbox.shut_down()
+
+
+@pytest.fixture(autouse=True)
+def sandbox(request, module_sandbox):
+    """Owns what one test creates."""
+    with harness.Sandbox() as sandbox:
+        yield sandbox
+        if getattr(request.node, "passed", False):
+            sandbox.shut_down()
+
+
+@pytest.fixture(scope="session")
+def clusters():
+    """The factory that builds every cluster."""
+    return Clusters()
+
+
+@pytest.fixture
+def cluster(clusters):
+    """Three local nodes with the collection `records`."""
+    return clusters.local()
+
+
+@pytest.fixture(params=["uring", "posix"])
+def io_engine(request, sandbox):
+    """Runs a test once per I/O engine. Name it before any fixture that starts a node."""
+    if request.param == "uring" and not allows_uring():
+        pytest.skip("this machine does not allow io_uring")
+    os.environ["KHO_IO_ENGINE"] = request.param
+    yield request.param
+    engines = set(re.findall(r"I/O engine: (\w+)", "".join(sandbox.logs().values())))
+    assert engines <= {request.param}
+
+
+@pytest.fixture(scope="session")
+def settings(pytestconfig):
+    """A function that takes a test's settings with their defaults, and applies --set to them."""
+    def apply(**values):
+        for setting in pytestconfig.getoption("set"):
+            name, _, value = setting.partition("=")
+            if name not in values:
+                pytest.fail("--set %s: the settings of this test are %s" % (setting, ", ".join(values)))
+            values[name] = type(values[name])(value)
+        return types.SimpleNamespace(**values)
+    return apply
