@@ -1,5 +1,5 @@
-# Each directory holds one kind of test. tests/run builds and runs them all with ctest. A test's
-# ctest label is the name of its directory.
+# Each directory holds one kind of test. pytest runs system/ and bindings/, and ctest the others. A
+# test's ctest label is the name of its directory.
 #   unit      one module in isolation (cmocka)
 #   scenario  one scripted story on the simulator (cmocka)
 #   sim       seeded random runs of both cores
@@ -7,8 +7,8 @@
 #   mutation  both cores with deliberate bugs, which the simulator must find
 #   failure   the N-th allocation, op or completion fails
 #   crash     the disk states that power cuts leave
-#   system    real processes; those also labelled "long" run only without sanitizers
-#   bindings  the clients in all languages, with real processes; these also have the label "system"
+#   system    real processes
+#   bindings  the clients in all languages, with real processes
 #   fuzz      libFuzzer targets; without KHO_FUZZ, their corpora are only replayed
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
@@ -24,9 +24,8 @@ endif()
 # Adds a test that runs the program `target` with the remaining arguments, and limits each of its
 # processes to `cpu_seconds` of CPU time. A process that exceeds the limit is ended by SIGXCPU.
 #
-# Use it for every test that tests/run --full runs in the background. Such a test has the lowest
-# priority, so its elapsed time depends mostly on the other tests. The limit on elapsed time only
-# ends a test that is blocked, and therefore adds the 30 minutes that a full run may take.
+# CPU time does not depend on what else the machine does. The limit on elapsed time is 30 minutes
+# longer, and only ends a test that is blocked.
 find_program(KHO_PRLIMIT prlimit REQUIRED)
 function(kho_cpu_limited_test name labels cpu_seconds target)
   add_test(NAME ${name} COMMAND ${KHO_PRLIMIT} --cpu=${cpu_seconds}: $<TARGET_FILE:${target}> ${ARGN})
@@ -37,8 +36,11 @@ endfunction()
 foreach(kind lib unit sim scenario failure crash system bindings fuzz)
   add_subdirectory(${kind})
 endforeach()
+option(KHO_MUTATIONS "Compile the cores a second time, with the deliberate bugs" ON)
 # These tests only compute, over millions of states or seeds, so sanitizer builds skip them.
 if(NOT KHO_SANITIZE)
   add_subdirectory(model)
-  add_subdirectory(mutation)
+  if(KHO_MUTATIONS)
+    add_subdirectory(mutation)
+  endif()
 endif()

@@ -1,14 +1,21 @@
 # Shell functions shared by tests/run, tests/fuzz/run and bench/quickstart. Sourced, not run.
 
-# Configures and builds kho, and prints the output only on failure. TARGETS may be "" for all.
-#   build_kho DIRECTORY TARGETS CMAKE-OPTIONS…
+# All source paths are absolute, so build directories with the same options can share ccache's objects.
+# In depend mode, a miss does not run the preprocessor a second time.
+export CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+
+# Configures and builds kho, with ccache if that is installed. TARGETS may be "" for all.
+#   build_verbosely DIRECTORY TARGETS CMAKE-OPTIONS…
+build_verbosely() {
+    cmake -S "$KHO_ROOT" -B "$1" -G Ninja -DCMAKE_C_COMPILER_LAUNCHER="$(command -v ccache)" "${@:3}" &&
+        cmake --build "$1" ${2:+--target $2}
+}
+
+# Does the same, and prints the output only on failure.
 build_kho() {
-    local directory=$1 targets=$2
-    shift 2
     local log
     log=$(mktemp)
-    if ! { cmake -S "$KHO_ROOT" -B "$directory" -G Ninja "$@" &&
-           cmake --build "$directory" ${targets:+--target $targets}; } >"$log" 2>&1; then
+    if ! build_verbosely "$@" >"$log" 2>&1; then
         tail -n 60 "$log" >&2
         rm -f "$log"
         return 1
@@ -18,6 +25,6 @@ build_kho() {
 
 # Does the same with the tests, and first installs the packages that they need.
 build_tests() {
-    "$KHO_ROOT/tests/lib/install-deps" --tests >&2 &&
+    "$KHO_ROOT/tests/lib/install-deps" --ci >&2 &&
         build_kho "$1" "$2" -DKHO_TESTS=ON "${@:3}"
 }

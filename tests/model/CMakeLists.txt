@@ -10,6 +10,5 @@ foreach(model register limits damage watermarks mapchange authority ballots ball
     rewrites erasure erasure-groups)
   kho_cpu_limited_test(model.${model} model 600 kho-models --model ${model})
 endforeach()
-# These take up to three minutes each, so only tests/run --full runs them.
-set_tests_properties(model.watermarks model.mapchange model.ballots-large
-  PROPERTIES LABELS "model;long")
+# These take up to three minutes each, so they start first.
+set_tests_properties(model.watermarks model.mapchange model.ballots-large PROPERTIES COST 100)

@@ -35,7 +35,7 @@ foreach(name ${programs})
   set_target_properties(mutated_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
   add_dependencies(kho-mutations mutated_${name})
   # The control: the program must pass while no mutation is enabled.
-  kho_cpu_limited_test(mutation.control.${name} "mutation;long" 120 mutated_${name})
+  kho_cpu_limited_test(mutation.control.${name} mutation 120 mutated_${name})
 endforeach()
 foreach(name encrypted_store erased_store)
   target_sources(mutated_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
@@ -44,12 +44,12 @@ endforeach()
 target_sources(mutated_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 
 # Every mutation must be detected (its known seed is tried first), and unmutated runs must pass.
-kho_cpu_limited_test(mutation.found "mutation;long" 900 kho-mutations --known --jobs 2)
+kho_cpu_limited_test(mutation.found mutation 900 kho-mutations --known --jobs 2)
 # The libraries that ship must contain no mutation.
 add_test(NAME mutation.absent COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/absent
   $<TARGET_FILE:kho_node_core> $<TARGET_FILE:kho_client_core>
   --there $<TARGET_FILE:kho_mutation_node> $<TARGET_FILE:kho_mutation_client>)
-# The default test run tries one mutation in each core.
+# A single mutation of each core, with more runs that must pass without it.
 foreach(name commit_not_synced read_quorum_one)
   kho_cpu_limited_test(mutation.${name} mutation 900 kho-mutations --known --bug ${name} --control 2)
 endforeach()

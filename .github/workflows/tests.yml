@@ -1,0 +1,49 @@
+# Runs tests/run --ci for each change, and every stage of tests/run --full each night.
+name: Tests
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 19 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  tests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: debian:12
+      # The tests use io_uring, namespaces and loop devices. The volume gives them a real file system.
+      options: --privileged --init --volume /dev:/dev --volume /var/tmp
+    env:
+      CCACHE_DIR: /var/cache/ccache
+      CCACHE_MAXSIZE: 1G
+    steps:
+      - name: Install git, and let clang 14's sanitizers map their memory
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          echo 28 > /proc/sys/vm/mmap_rnd_bits
+      - uses: actions/checkout@v4
+      - uses: actions/cache@v4
+        with:
+          path: /var/cache/ccache
+          key: ccache-${{ github.run_id }}
+          restore-keys: ccache-
+      - name: Test the change
+        if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: .ci/run
+      - name: Run all tests
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: tests/run --full
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          path: build-logs

@@ -1,0 +1,176 @@
+# The stages of tests/run, which sources this file and sets $tier. The stage NAME is the function
+# stage_NAME. It builds what it needs, and fails at its first failed command. A test that cannot run
+# prints a line of the form "SKIPPED test: reason".
+
+STAGES='build             quick  the release build with all test programs
+core              quick  unit tests, scenarios, simulator, crash states and fuzz replays
+library           quick  the cores do no I/O; the installed library works
+system            quick  real processes, and the clients in all languages
+format            ci     clang-format
+abi               ci     the binary interface of libkho is unchanged
+asan-core         ci     unit tests, scenarios and fuzz replays with ASan and UBSan
+guards            ci     the system tests that guard durability and access
+system-long       full   the remaining system tests that need the release build
+asan-system       full   the remaining system tests with ASan and UBSan
+asan-simulator    full   simulator and crash states with ASan and UBSan
+failures          full   a failure of each allocation site and kind of I/O
+models            full   the exhaustive models of the protocol
+mutations         full   the tests find every deliberate bug
+seeds             full   150 seeds that cover every fault, and 150 new ones
+tsan              full   the tests of threads with ThreadSanitizer
+fuzz              full   each fuzzer for three seconds
+tidy              full   clang-tidy
+portable          full   builds with Make, without the node, and for arm64
+packages          full   the Debian packages and the installation guide under systemd'
+
+release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
+
+# With the threshold, ASan overwrites shadow memory instead of mapping it again, which saves 15 %.
+export ASAN_OPTIONS=detect_leaks=1:abort_on_error=0:detect_stack_use_after_return=1
+ASAN_OPTIONS+=:clear_shadow_mmap_threshold=1000000000
+export UBSAN_OPTIONS=print_stacktrace=1:halt_on_error=1
+
+# --- Builds and runners ---------------------------------------------------------------------------
+
+# The warnings of a newer compiler do not fail the quick tier. Only the full tier compiles the cores
+# again, with mutations and with the link-time optimisation of the packages.
+build_release() {
+    local strict=ON full=OFF
+    [ "$tier" != quick ] || strict=OFF
+    [ "$tier" != full ] || full=ON
+    build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_WERROR=$strict \
+        -DKHO_MUTATIONS=$full -DKHO_LTO=$full
+}
+
+build_asan() {
+    build_verbosely "$asan" '' -DKHO_TESTS=ON -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=Debug \
+        -DCMAKE_C_FLAGS_DEBUG='-O1 -gline-tables-only' -DKHO_SANITIZE=address,undefined
+}
+
+# Huge pages save 20 to 30 % in tests that start a process for each seed or failure.
+with_huge_pages() { GLIBC_TUNABLES=glibc.malloc.hugetlb=1 "$@"; }
+
+# run_ctest BUILD OPTION...
+run_ctest() {
+    with_huge_pages ctest --test-dir "$1" -j "$(nproc)" --output-on-failure --no-tests=error "${@:2}"
+    sed -n '/^SKIPPED /p' "$1/Testing/Temporary/LastTest.log"
+}
+
+# run_pytest BUILD MARKERS. Real processes often wait, so more tests run at once than there are cores.
+run_pytest() {
+    KHO_BIN=$1/bin tests/system/run tests/system tests/bindings -n 3 --dist loadfile --durations 20 -m "$2"
+}
+
+# --- The quick tier -------------------------------------------------------------------------------
+
+stage_build() { build_release; }
+
+stage_core() {
+    build_release
+    run_ctest "$release" -LE 'model|mutation|failure|sites'
+}
+
+stage_library() {
+    build_release
+    tests/lib/purity "$release"
+    tests/lib/installed "$release"
+}
+
+stage_system() {
+    build_release
+    run_pytest "$release" quick
+}
+
+# --- The tier of every change ---------------------------------------------------------------------
+
+stage_format() {
+    if command -v clang-format-14 >/dev/null; then
+        find include node client bench tests -name '*.[ch]' -print0 |
+            xargs -0 -n 100 -P "$(nproc)" clang-format-14 --dry-run -Werror
+    else
+        echo 'SKIPPED clang-format-14 is not installed, and other versions format differently'
+    fi
+}
+
+stage_abi() {
+    build_release
+    tests/lib/abi "$release"
+}
+
+stage_asan_core() {
+    build_asan
+    run_ctest "$asan" -LE 'sim|crash|failure|sites'
+}
+
+stage_guards() {
+    build_asan
+    run_pytest "$asan" 'guard and not unsanitized'
+    build_release
+    run_pytest "$release" 'guard and unsanitized and not quick'
+}
+
+# --- The full tier --------------------------------------------------------------------------------
+
+stage_system_long() {
+    build_release
+    run_pytest "$release" 'unsanitized and not guard and not quick'
+}
+
+stage_asan_system() {
+    build_asan
+    run_pytest "$asan" 'not unsanitized and not guard'
+}
+
+stage_asan_simulator() {
+    build_asan
+    run_ctest "$asan" -L 'sim|crash'
+}
+
+stage_failures() {
+    build_asan
+    run_ctest "$asan" -L failure
+    build_release
+    run_ctest "$release" -L sites
+}
+
+stage_models() {
+    build_release
+    run_ctest "$release" -L model
+}
+
+stage_mutations() {
+    build_release
+    run_ctest "$release" -L mutation
+}
+
+stage_seeds() {
+    local first=$((1000000 + RANDOM * 32768 + RANDOM))
+    build_release
+    with_huge_pages "$release/bin/kho-sim" --seeds 1001..1150 --all-classes
+    echo "The new seeds are $first..$((first + 149))."
+    with_huge_pages "$release/bin/kho-sim" --seeds "$first..$((first + 149))"
+}
+
+stage_tsan() {
+    local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
+    programs+=' example_service_epoll unit_api_test unit_completion_queue_test unit_io_engine_test'
+    build_verbosely "$tsan" "$programs" -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Debug \
+        -DCMAKE_C_FLAGS_DEBUG='-O1 -g1' -DKHO_SANITIZE=thread
+    run_ctest "$tsan" -L threads
+    run_pytest "$tsan" threads
+    KHO_IO_ENGINE=posix run_pytest "$tsan" threads
+}
+
+stage_fuzz() { tests/fuzz/run --seconds 3; }
+
+stage_tidy() {
+    build_release
+    tests/lib/tidy "$release"
+}
+
+stage_portable() {
+    tests/lib/make-build
+    tests/lib/portable
+}
+
+stage_packages() { tests/packages; }
