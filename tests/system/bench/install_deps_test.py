@@ -1,0 +1,90 @@
+"""install-deps installs what it can, names what is missing, and fails only if that is required."""
+
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+pytestmark = [pytest.mark.quick, pytest.mark.unsanitized]
+
+SCRIPT = pathlib.Path(__file__).resolve().parents[2] / "lib" / "install-deps"
+LIBRARIES = "libuv liblz4 libxxhash jansson inih libcurl zlib libmicrohttpd libssl liburing libzstd"
+
+
+class Machine:
+    """A directory with the programs and libraries that a build requires, and a user who is not root."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        for name in ("bash", "awk", "env", "true", "pkg-config"):
+            (directory / name).symlink_to(shutil.which(name))
+        for name in ("cc", "cmake", "ninja", "cmp", "find"):
+            self.add_program(name)
+        self.add_program("id", "echo 1000")
+        for name in LIBRARIES.split():
+            self.add_library(name, "99")
+
+    def add_program(self, name, script=""):
+        (self.directory / name).write_text("#!/bin/sh\n%s\n" % script)
+        (self.directory / name).chmod(0o755)
+
+    def add_library(self, name, version):
+        (self.directory / (name + ".pc")).write_text("Name: x\nDescription: x\nVersion: %s\n" % version)
+
+    def remove(self, name):
+        (self.directory / name).unlink()
+
+    def install_deps(self, *args, expect):
+        env = {"PATH": str(self.directory), "PKG_CONFIG_LIBDIR": str(self.directory)}
+        result = subprocess.run([SCRIPT, *args], env=env, cwd=self.directory, capture_output=True, text=True)
+        assert result.returncode == expect, result.stderr
+        return result.stderr
+
+
+@pytest.fixture
+def machine(tmp_path):
+    return Machine(tmp_path)
+
+
+def test_optional_things_do_not_stop_it(machine):
+    machine.add_program("python3")
+    printed = machine.install_deps("--bindings", expect=0)
+    for name in ("ccache", "scdoc", "go", "javac"):
+        assert "optional program %s is missing" % name in printed
+
+
+def test_it_names_everything_that_is_missing_or_too_old(machine):
+    machine.remove("ninja")
+    machine.remove("inih.pc")
+    machine.add_library("libcurl", "7.75.0")
+    printed = machine.install_deps(expect=1)
+    for thing in ("program ninja", "library inih", "library libcurl >= 7.76"):
+        assert "the required %s is missing" % thing in printed
+    assert printed.count("the required") == 3
+    assert "has no apt" in printed
+
+
+def test_the_client_does_not_need_liburing(machine):
+    machine.remove("liburing.pc")
+    machine.install_deps("--client", expect=0)
+    assert "liburing-dev" in machine.install_deps(expect=1)
+
+
+@pytest.mark.parametrize("sudo", ["missing", "refuses"])
+def test_without_root_it_probes(machine, sudo):
+    machine.add_program("apt-get", "exit 100")
+    if sudo == "refuses":
+        machine.add_program("sudo", "exit 1")
+    machine.install_deps(expect=0)
+    machine.remove("cmake")
+    assert "needs root or sudo" in machine.install_deps(expect=1)
+
+
+def test_it_updates_empty_lists_and_installs_what_the_distribution_has(machine):
+    machine.remove("cmake")
+    machine.add_program("sudo", 'case $1 in tee) awk 1 ;; chmod | rm) ;; *) "$@" ;; esac')
+    machine.add_program("apt-get", 'case "$*" in *update) : >lists ;; *" install cmake") : >installed ;; esac')
+    machine.add_program("apt-cache", r"[ -e lists ] && printf 'cmake:\n  Candidate: 3\nscdoc:\n  Candidate: (none)\n'")
+    machine.add_program("dpkg-query", "[ -e installed ] && printf 'cmake=installed '")
+    assert "optional program scdoc" in machine.install_deps(expect=0)
