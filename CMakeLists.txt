@@ -3,6 +3,7 @@
 #   cmake -S . -B build && cmake --build build -j
 #
 # Programs are written to build/bin, and libraries to build/lib. Options:
+#   KHO_NODE      OFF builds only libkho and the command line, which do not need liburing or zstd
 #   KHO_SANITIZE  the sanitizers to use: address,undefined or thread
 #   KHO_FUZZ      ON builds the libFuzzer targets of tests/fuzz (clang only)
 #   KHO_COVERAGE  ON measures line and branch coverage (gcc only); tests/coverage uses it
@@ -14,6 +15,7 @@
 cmake_minimum_required(VERSION 3.20)
 project(kho VERSION 0.1.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
+option(KHO_NODE "Build kho-node and kho-bench" ON)
 set(KHO_SANITIZE "" CACHE STRING "Sanitizers to build with, comma-separated")
 option(KHO_FUZZ "Build the fuzzers (clang)" OFF)
 option(KHO_COVERAGE "Measure code coverage (gcc)" OFF)
@@ -40,11 +42,15 @@ include(CheckIPOSupported)
 include(CheckSymbolExists)
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
-pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing)
+if(KHO_NODE)
+  pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing)
+  pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
+elseif(KHO_TESTS)
+  message(FATAL_ERROR "The tests need the node; set KHO_NODE=ON or KHO_TESTS=OFF")
+endif()
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
-pkg_check_modules(CURL REQUIRED libcurl>=7.87) # only its headers: see client/io/libcurl.h
+pkg_check_modules(CURL REQUIRED libcurl>=7.76) # only its headers: see client/io/libcurl.h
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
-pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET libmicrohttpd>=0.9.72)
@@ -142,9 +148,11 @@ if(KHO_LTO AND CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT KHO_SANITIZE AND NOT 
 endif()
 
 add_subdirectory(include)
-add_subdirectory(node)
 add_subdirectory(client)
-add_subdirectory(bench)
+if(KHO_NODE)
+  add_subdirectory(node)
+  add_subdirectory(bench)
+endif()
 if(KHO_TESTS)
   enable_testing()
   add_subdirectory(tests)

@@ -328,6 +328,9 @@ static bool set_options(struct etcd_request *request)
              sizeof header ||
          libcurl.slist_append(request->headers, header) == NULL))
         return false;
+    /* Without this, ending a request blocks the loop while a name server does not respond. libcurl
+     * rejects the option before version 7.87. */
+    (void)libcurl.easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
     return request->headers != NULL && request->body != NULL &&
            libcurl.easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers) == CURLE_OK &&
@@ -340,11 +343,9 @@ static bool set_options(struct etcd_request *request)
            libcurl.easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) ==
                CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
-           /* Without this, ending a request blocks the loop while a name server does not
-            * respond. */
-           libcurl.easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_PROXY, "") == CURLE_OK &&
-           libcurl.easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS)) ==
+               CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 5L) == CURLE_OK &&

@@ -9,8 +9,8 @@
 
 #include <kho/error.h>
 
-/* 7.87 introduced CURLOPT_QUICK_EXIT. The description of KHO_ENOLIBCURL names this version. */
-enum { VERSION_MIN = CURL_VERSION_BITS(7, 87, 0) };
+/* The description of KHO_ENOLIBCURL names this version. */
+enum { VERSION_MIN = CURL_VERSION_BITS(7, 76, 0) };
 
 struct libcurl libcurl;
 static bool loaded;

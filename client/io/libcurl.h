@@ -5,7 +5,14 @@
 #ifndef KHO_CLIENT_IO_LIBCURL_H
 #define KHO_CLIENT_IO_LIBCURL_H
 
+/* The replacement for CURLOPT_PROTOCOLS is missing before libcurl 7.85. */
+#define CURL_DISABLE_DEPRECATION
 #include <curl/curl.h>
+
+/* The library that is loaded may be newer than these headers. */
+#if !CURL_AT_LEAST_VERSION(7, 87, 0)
+#define CURLOPT_QUICK_EXIT ((CURLoption)(CURLOPTTYPE_LONG + 322))
+#endif
 
 /* X(name) for each function curl_name() that libkho calls. */
 #define LIBCURL_FUNCTIONS(X)                                                                       \

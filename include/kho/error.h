@@ -187,7 +187,7 @@
       "(--etcd-cert and --etcd-key), or a CA, certificate or key file "                            \
       "is invalid")                                                                                \
     X(ENOLIBCURL, -1070,                                                                           \
-      "the option etcd needs libcurl.so.4 (version 7.87 or later), which cannot be loaded; "       \
+      "the option etcd needs libcurl.so.4 (version 7.76 or later), which cannot be loaded; "       \
       "install the Debian package libcurl4 and restart the program")                               \
     X(EAUTHORITYUNREACHABLE, -1054,                                                                \
       "the authority node, which commits map changes, does not respond at its address in the "     \

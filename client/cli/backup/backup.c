@@ -225,7 +225,7 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     int rc = 0;
     if (point.encrypted)
         point.key_id = key_id_short(&backup->keyring.keys[0].id);
-    arc4random_buf(&point.id, sizeof point.id);
+    point.id = remote_random_id();
     point.id |= 1;
     memcpy(point.cluster, backup->remote.cluster, sizeof point.cluster);
     snprintf(point.collection, sizeof point.collection, "%s", collection->name);

@@ -125,7 +125,8 @@ void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const 
     char host[HOST_SIZE] = "?";
     gethostname(host, sizeof host - 1);
     *claim = (struct mirror_claim){.target = target, .name = name};
-    snprintf(claim->self, sizeof claim->self, "%s:%d:%08x", host, (int)getpid(), arc4random());
+    snprintf(claim->self, sizeof claim->self, "%s:%d:%08x", host, (int)getpid(),
+             (uint32_t)remote_random_id());
 }
 
 /* Returns true if the state has a holder other than this process that may still be running. A

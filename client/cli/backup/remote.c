@@ -4,6 +4,8 @@
  * the client's log events, reach kho_queue_take(). The next report discards them. */
 #include "client/cli/backup/remote.h"
 
+#include <uv.h>
+
 #include <base/base.h>
 
 #include "client/cli/health/health_store.h"
@@ -124,9 +126,18 @@ int remote_epoch(struct remote *remote, uint64_t *ret_epoch)
     return rc;
 }
 
+uint64_t remote_random_id(void)
+{
+    uint64_t id;
+    int rc = uv_random(NULL, NULL, &id, sizeof id, 0, NULL);
+    KHO_ASSERT(rc == 0);
+    return id;
+}
+
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE])
 {
-    snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.%s-%08x", name, purpose, arc4random());
+    snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.%s-%08x", name, purpose,
+             (uint32_t)remote_random_id());
 }
 
 bool remote_is_staging_name(const char *text, const char *name, const char *purpose)

@@ -40,6 +40,8 @@ int remote_find(struct remote *remote, const char *name, struct kho_collection_i
 /* Returns the epoch of the map in which the queue looks up names. It contacts no node. */
 int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 
+/* Returns random bits for a name or an id that must differ from those of other processes. */
+uint64_t remote_random_id(void);
 /* Makes up the name of a collection that will become `name` once it is complete. */
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);
 /* Returns true if remote_staging_name() could have returned `text`. */

@@ -75,10 +75,11 @@ static void add_report(json_t *reports, const char *prefix, const struct kho_res
     size_t len = strlen(prefix);
     if (result->status != 0 || result->key_len <= len || memcmp(result->key, prefix, len) != 0)
         return;
-    json_t *report = parse_object(result);
+    char *name = strndup((const char *)result->key + len, result->key_len - len);
+    json_t *report = name != NULL ? parse_object(result) : NULL;
     if (report != NULL)
-        json_object_setn_new(reports, (const char *)result->key + len, result->key_len - len,
-                             report);
+        json_object_set_new(reports, name, report);
+    free(name);
 }
 
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,

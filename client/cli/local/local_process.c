@@ -12,8 +12,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/pidfd.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 #include <uv.h>
@@ -48,7 +48,7 @@ static bool find_program(const char *program, char *path)
     }
     report_error(-ENOENT, "cannot find %s next to this program or on PATH; %s", program,
                  strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
-                                              : "build it (cmake --build build)");
+                                              : "install it, or build it with -DKHO_NODE=ON");
     return false;
 }
 
@@ -109,7 +109,7 @@ pid_t local_pid(const struct local *local, const struct local_node *node, int *r
     if (written <= 1 || written > INT_MAX)
         return 0;
     pid_t number = (pid_t)written;
-    int fd = pidfd_open(number, 0);
+    int fd = (int)syscall(SYS_pidfd_open, number, 0); /* glibc has no wrapper before 2.36 */
     if (fd < 0)
         return 0;
     if (!is_node(number, local, node)) {
@@ -130,7 +130,7 @@ int local_signal(const struct local *local, const struct local_node *node, int s
     pid_t pid = local_pid(local, node, &fd);
     if (pid == 0)
         return -ESRCH;
-    if (pidfd_send_signal(fd, signal_number, NULL, 0) != 0 && errno != ESRCH)
+    if (syscall(SYS_pidfd_send_signal, fd, signal_number, NULL, 0) != 0 && errno != ESRCH)
         rc = -errno;
     struct pollfd exit_poll = {.fd = fd, .events = POLLIN};
     if (rc == 0 && poll(&exit_poll, 1, STOP_MS) == 0)
@@ -265,19 +265,18 @@ static int write_pid(const struct start *start)
 }
 
 /* Starts a single-member etcd on loopback. */
-static int spawn_etcd(uv_loop_t *loop, struct start *start, const char *program, const char *data,
+static int spawn_etcd(uv_loop_t *loop, struct start *start, char *program, const char *data,
                       int log)
 {
-    char name[PATH_MAX], data_dir[PATH_MAX], client[40], peer[40], members[48];
+    char data_dir[PATH_MAX], client[40], peer[40], members[48];
     char flag_name[] = "--name", flag_data[] = "--data-dir", word_kho[] = "kho";
     char flag_client[] = "--listen-client-urls", flag_advertise[] = "--advertise-client-urls";
     char flag_peer[] = "--listen-peer-urls",
          flag_advertise_peer[] = "--initial-advertise-peer-urls";
     char flag_members[] = "--initial-cluster";
-    char *run[] = {name,   flag_name,      word_kho, flag_data, data_dir, flag_client,
-                   client, flag_advertise, client,   flag_peer, peer,     flag_advertise_peer,
-                   peer,   flag_members,   members,  NULL};
-    snprintf(name, sizeof name, "%s", program);
+    char *run[] = {program, flag_name,      word_kho, flag_data, data_dir, flag_client,
+                   client,  flag_advertise, client,   flag_peer, peer,     flag_advertise_peer,
+                   peer,    flag_members,   members,  NULL};
     snprintf(data_dir, sizeof data_dir, "%s", data);
     snprintf(client, sizeof client, "http://127.0.0.1:%u", start->node->port);
     snprintf(peer, sizeof peer, "http://127.0.0.1:%u", start->local->etcd_peer);
@@ -320,18 +319,18 @@ static sigset_t block_signals(void)
     return previous;
 }
 
-static int start_process(uv_loop_t *loop, struct start *start, const char *program)
+static int start_process(uv_loop_t *loop, struct start *start, char *program)
 {
     /* uv_spawn() needs writable strings. */
-    char name[PATH_MAX], data[PATH_MAX], init_marker[PATH_MAX], address[32];
+    char data[PATH_MAX], init_marker[PATH_MAX], address[32];
     char memory[sizeof start->local->memory];
     char size[sizeof start->local->segment_size], shards[16];
     char word_init[] = "init", word_run[] = "run", flag_size[] = "--segment-size";
     char flag_listen[] = "--listen", flag_memory[] = "--memory", flag_shards[] = "--shards";
     char flag_key[] = "--key-file", key[PATH_MAX];
-    char *init[10] = {name, word_init, data, flag_size, size, flag_shards, shards};
+    char *init[10] = {program, word_init, data, flag_size, size, flag_shards, shards};
     char flag_certs[] = "--certs", certs[PATH_MAX];
-    char *run[12] = {name, word_run, data, flag_listen, address, flag_memory, memory};
+    char *run[12] = {program, word_run, data, flag_listen, address, flag_memory, memory};
     if (start->local->secure)
         append_option(run, flag_certs, certs);
     if (start->local->encrypt) {
@@ -341,7 +340,6 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     local_path(start->local, start->node, LOCAL_KEY_FILE, key);
     snprintf(certs, sizeof certs, "%s/" LOCAL_NODE_CERTS "/%s", start->local->dir,
              start->node->name);
-    snprintf(name, sizeof name, "%s", program);
     snprintf(memory, sizeof memory, "%s", start->local->memory);
     snprintf(size, sizeof size, "%s", start->local->segment_size);
     snprintf(shards, sizeof shards, "%u", start->local->shards);
@@ -357,7 +355,7 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     const sigset_t mask = block_signals();
     if (rc == 0) {
         rc = is_etcd(start->node)      ? spawn_etcd(loop, start, program, data, log)
-             : is_monitor(start->node) ? spawn_monitor(loop, start, name, address, log)
+             : is_monitor(start->node) ? spawn_monitor(loop, start, program, address, log)
                                        : spawn(loop, start, run, log, UV_PROCESS_DETACHED);
         start->spawned = true;
     }

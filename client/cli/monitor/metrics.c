@@ -271,7 +271,11 @@ static const json_t *follow_path(const json_t *object, const char *path)
 {
     for (;;) {
         size_t len = strcspn(path, ".");
-        object = json_object_getn(object, path, len);
+        char name[64];
+        KHO_ASSERT(len < sizeof name);
+        memcpy(name, path, len);
+        name[len] = '\0';
+        object = json_object_get(object, name);
         if (path[len] == '\0')
             return object;
         path += len + 1;
