@@ -22,7 +22,7 @@ def need():
     """Creates the bridge, or skips the test with the reason if that is not possible."""
     for program in ("ip", "nft", "nsenter", "unshare"):
         if not shutil.which(program):
-            skip("'%s' is not installed; run tests/lib/install-deps --tests" % program)
+            skip("'%s' is not installed; run tests/lib/install-deps --ci" % program)
     if not harness.enter_network_namespace():
         skip("creating a network namespace requires CAP_SYS_ADMIN")
     for args in (("ip", "link", "add", BRIDGE, "type", "bridge"),

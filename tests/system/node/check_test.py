@@ -8,7 +8,7 @@ import pytest
 
 from harness import NODE, Node, path, run
 
-NAMES = ["configuration", "address", "kernel", "io_uring", "directory", "ownership", "file_system",
+NAMES = ["configuration", "address", "kernel", "io_engine", "directory", "ownership", "file_system",
          "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files",
          "clock"]
 LISTEN = ("--listen", "127.0.0.1:0")
@@ -64,7 +64,7 @@ def test_check_after_init_is_readable_and_changes_nothing(node):
     assert list(finds("directory", "ok", "2 shards; no node", node.data)) == NAMES, "every check runs"
     lines = run(NODE, "check", node.data, *LISTEN).text.splitlines()
     assert (all(len(line) <= 80 or node.data in line for line in lines) and
-            any(line.split()[:2] == ["ok", "io_uring"] for line in lines) and
+            any(line.split()[:3] == ["ok", "I/O", "engine"] for line in lines) and
             lines[-1].startswith("0 failures")), "the text is readable: %s" % lines
     assert tree(node.data) == unchanged, "the data directory is unchanged"
 
@@ -75,11 +75,11 @@ def test_too_little_memory_and_disk_are_warnings(node):
     assert "enlarge the volume" in found["disk_space"][1], "the volume is too small: %s" % found
 
 
-def test_low_resource_limits_are_warnings(node):
+def test_low_resource_limits_are_warnings(io_engine, node):
     unprivileged = ("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()
     found = finds("open_files", "warning", "ulimit -n", node.data,
                   prefix=("prlimit", "--nofile=500", "--memlock=4194304", *unprivileged))
-    assert found["locked_memory"][0] == "warning", "too little memory can be locked: %s" % found
+    assert found["locked_memory"][0] == {"uring": "warning", "posix": "ok"}[io_engine], found
 
 
 def test_configuration_is_checked(node):
