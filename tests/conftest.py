@@ -104,8 +104,9 @@ def io_engine(request, sandbox):
         pytest.skip("this machine does not allow io_uring")
     os.environ["KHO_IO_ENGINE"] = request.param
     yield request.param
-    engines = set(re.findall(r"I/O engine: (\w+)", "".join(sandbox.logs().values())))
-    assert engines <= {request.param}
+    logs = "".join(sandbox.logs().values())
+    if "serving on" in logs:
+        assert set(re.findall(r"I/O engine: (\w+)", logs)) == {request.param}
 
 
 @pytest.fixture(scope="session")

@@ -24,12 +24,13 @@ jobs:
       CCACHE_DIR: /var/cache/ccache
       CCACHE_MAXSIZE: 1G
     steps:
-      - name: Install git, and let clang 14's sanitizers map their memory
+      - name: Prepare the container
         run: |
           apt-get update
           apt-get install -y --no-install-recommends ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          echo 28 > /proc/sys/vm/mmap_rnd_bits
+          echo "127.0.0.1 localhost $(hostname)" > /etc/hosts # as on a Debian server
+          echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
       - uses: actions/cache@v4
         with:

@@ -23,8 +23,8 @@ build_kho() {
     rm -f "$log"
 }
 
-# Does the same with the tests, and first installs the packages that they need.
+# Does the same with the tests, and first installs the packages that they need, unless tests/run has.
 build_tests() {
-    "$KHO_ROOT/tests/lib/install-deps" --ci >&2 &&
+    { [ -n "${KHO_PACKAGES_INSTALLED-}" ] || "$KHO_ROOT/tests/lib/install-deps" --ci >&2; } &&
         build_kho "$1" "$2" -DKHO_TESTS=ON "${@:3}"
 }

@@ -6,12 +6,13 @@ STAGES='build             quick  the release build with all test programs
 core              quick  unit tests, scenarios, simulator, crash states and fuzz replays
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
-format            ci     clang-format
+format            ci     clang-format, and the static checks of Go and Java
 abi               ci     the binary interface of libkho is unchanged
 asan-core         ci     unit tests, scenarios and fuzz replays with ASan and UBSan
 guards            ci     the system tests that guard durability and access
 system-long       full   the remaining system tests that need the release build
 asan-system       full   the remaining system tests with ASan and UBSan
+posix             full   the tests of a single node and of TLS on the posix I/O engine
 asan-simulator    full   simulator and crash states with ASan and UBSan
 failures          full   a failure of each allocation site and kind of I/O
 models            full   the exhaustive models of the protocol
@@ -56,9 +57,12 @@ run_ctest() {
     sed -n '/^SKIPPED /p' "$1/Testing/Temporary/LastTest.log"
 }
 
-# run_pytest BUILD MARKERS. Real processes often wait, so more tests run at once than there are cores.
+# run_pytest BUILD MARKERS [PATH...]
+# Real processes often wait, so more tests run at once than there are cores.
 run_pytest() {
-    KHO_BIN=$1/bin tests/system/run tests/system tests/bindings -n 3 --dist loadfile --durations 20 -m "$2"
+    local paths=("${@:3}")
+    [ $# -gt 2 ] || paths=(tests/system tests/bindings)
+    KHO_BIN=$1/bin tests/system/run "${paths[@]}" -n 3 --dist loadfile --durations 20 -m "$2"
 }
 
 # --- The quick tier -------------------------------------------------------------------------------
@@ -67,7 +71,7 @@ stage_build() { build_release; }
 
 stage_core() {
     build_release
-    run_ctest "$release" -LE 'model|mutation|failure|sites'
+    run_ctest "$release" -LE 'model|mutation|failure|sites|realtime'
 }
 
 stage_library() {
@@ -90,6 +94,11 @@ stage_format() {
     else
         echo 'SKIPPED clang-format-14 is not installed, and other versions format differently'
     fi
+    local script reason
+    export KHO_BINDINGS_BUILD=$release/bindings
+    for script in tests/bindings/{go,java}/run; do
+        if reason=$($script check); then $script lint; else echo "SKIPPED $script lint: $reason"; fi
+    done
 }
 
 stage_abi() {
@@ -119,6 +128,11 @@ stage_system_long() {
 stage_asan_system() {
     build_asan
     run_pytest "$asan" 'not unsanitized and not guard'
+}
+
+stage_posix() {
+    build_release
+    KHO_IO_ENGINE=posix run_pytest "$release" '' tests/system/node tests/system/security/{attack,node_tls}_test.py
 }
 
 stage_asan_simulator() {

@@ -37,8 +37,9 @@ target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 foreach(name api completion_queue)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
-set_tests_properties(unit.api_test unit.completion_queue_test unit.io_engine_test
-  PROPERTIES LABELS "unit;threads")
+set_property(TEST unit.api_test unit.completion_queue_test unit.io_engine_test APPEND PROPERTY LABELS threads)
+# These tests have deadlines on the real clock, so the quick tier leaves them out.
+set_property(TEST unit.api_test unit.completion_queue_test unit.net_test APPEND PROPERTY LABELS realtime)
 
 # The options and the accessors of the map need no other part of the library.
 target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/options.c

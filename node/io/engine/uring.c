@@ -61,7 +61,7 @@ static int sysctl_disabled(void)
 static bool refusal_explain(int code, char *error)
 {
     int disabled = sysctl_disabled();
-    if (code == -ENOSYS || code == -EINVAL) { /* EINVAL: a kernel before 5.10 lacks a flag */
+    if (code == -ENOSYS) {
         snprintf(error, URING_ERROR_MAX,
                  "this kernel has no usable io_uring, or a seccomp filter hides it: use Linux 5.15 "
                  "or newer, "
@@ -155,6 +155,8 @@ int uring_create(uint32_t tasks_max, uint64_t busy_poll_ns, struct uring **ret_u
             attempts[i].flags | IORING_SETUP_CQSIZE | IORING_SETUP_CLAMP | IORING_SETUP_R_DISABLED;
         params.cq_entries = (unsigned)kho_min(kho_max(tasks_max, SUBMISSIONS), COMPLETIONS_MAX);
         code = io_uring_queue_init_params(SUBMISSIONS, &uring->ring, &params);
+        if (code == -EINVAL && attempts[i].flags == 0)
+            code = -ENOSYS; /* kernels before 5.10 lack IORING_SETUP_R_DISABLED */
         if (code != 0)
             continue;
         snprintf(uring->description, sizeof uring->description,

@@ -226,7 +226,6 @@ def test_text_that_is_not_utf8_is_escaped_in_json(cluster):
         "only the invalid byte of a message is escaped: %s" % result
 
 
-@pytest.mark.quick
 def test_cluster_init_validates_the_etcd_url_first_and_reports_a_failed_move(clusters):
     member = clusters.member("single").start()
     init = (KHO, "cluster", "init", member.address, "--map", path("single.map"), "--deadline", "3s")

@@ -1,6 +1,8 @@
 """Clusters whose nodes are started individually, each with its own command prefix (for example to
 enter a network namespace), environment and options."""
 
+import contextlib
+import itertools
 import os
 import re
 import signal
@@ -11,15 +13,21 @@ import time
 from harness import KHO, NODE, STATUS, check, fail, path, run, wait_for
 import harness
 
+# Without a network namespace, parallel tests share the ports. Each pytest worker therefore has a range
+# of its own, above the ports of `kho local up` and below those that the kernel assigns.
+_FIRST_PORT = 28000 + int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 16 * 250
+_ports = itertools.cycle(range(_FIRST_PORT, _FIRST_PORT + 250))
+
 
 def free_ports(count):
-    """Returns ports that are free now. Other programs cannot take them if the test has its own
-    network namespace."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+    """Returns ports that are free now, and that no other test will take."""
+    ports = []
+    for port in itertools.islice(_ports, 250):
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports.append(port)
+        if len(ports) == count:
+            return ports
+    fail("%d of the 250 ports from %d on are free" % (count, _FIRST_PORT))
 
 
 class Member(harness.Node):

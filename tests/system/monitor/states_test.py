@@ -232,8 +232,9 @@ def test_views_agree_about_a_hung_disk(io_engine, site):
     refusal = members.kho("node", "ok-to-stop", "hcm1", "--deadline", "3s", expect=None)
     assert refusal.code == 3, "an idle disk that hangs forbids a stop in another zone: %s" % refusal
     every_partition(members, "put", "new").wait(stdin=members.values)
-    # Some kernels block the shard's thread in a frozen file system. The node then appears to be down.
-    agree(site, "hung disk", "degraded", [dn1], "The disk of dn1 does not respond|dn1 is down")
+    # With io_uring, some kernels block the shard's thread in a frozen file system, so the node seems down.
+    agree(site, "hung disk", "degraded", [dn1],
+          "The disk of dn1 does not respond" + ("|dn1 is down" if io_engine == "uring" else ""))
     thaw()
     recover(members)
     assert not browser.errors, "the browser's console is empty: %s" % browser.errors

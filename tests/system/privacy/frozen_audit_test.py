@@ -26,6 +26,7 @@ def test_status_does_not_wait_for_a_frozen_audit_log(io_engine, clusters):
     cluster.kho("put", "records", "key", "value")
     time.sleep(2 * AUDIT_WINDOW)
     if not cluster.status()["a"]["reachable"]:
+        assert io_engine == "uring", "only the workers of the posix engine wait for the disk"
         pytest.skip("this kernel blocks the node's thread in a frozen file system")
     status = cluster.kho("status", "--json", "--deadline", "10m", expect=None, within=60).json()
     assert (status["quality"]["live"]["ok"] and status["collection_stats"] and
