@@ -54,7 +54,7 @@ struct check {
     struct keyring keyring;
     struct shard_options shard;
     struct io_engine *engine; /* NULL if it cannot be created */
-    bool write_hangs;         /* the engine has a write in flight that has timed out */
+    bool disk_hangs;          /* the engine has a request in flight that has timed out */
 };
 
 /* --- Output ----------------------------------------------------------------------------------- */
@@ -512,7 +512,7 @@ static void latency_check(struct check *check, struct sync_probe *probe)
            code == -ENOSPC || code == -EDQUOT
                ? datadir_create_remedy(-code)
                : "; check the device, the file system and the kernel log");
-    check->write_hangs = code == -ETIMEDOUT;
+    check->disk_hangs = code == -ETIMEDOUT;
 }
 
 /* Checks the volume of the directory `fd`, which holds `shard` or will hold all shards. */
@@ -530,7 +530,16 @@ static void volume_check(struct check *check, const char *path, int fd, uint32_t
     report(check, "file_system", warning != NULL ? RESULT_WARNING : RESULT_OK, "%s is on %s%s%s",
            path, system->name, warning != NULL ? ": " : "", warning != NULL ? warning : "");
     space_check(check, path, fd, shard);
-    int code = sync_probe_open(fd, &probe);
+    if (check->engine == NULL || check->disk_hangs)
+        return; /* that failure has been reported */
+    int code = sync_probe_open(check->engine, fd, &probe);
+    if (code == -ETIMEDOUT) {
+        check->disk_hangs = true;
+        report(check, "direct_io", RESULT_FAILURE,
+               "cannot create a file, because the disk does not respond; check the device, the "
+               "file system and the kernel log");
+        return;
+    }
     if (code != 0) {
         report(check, "direct_io", RESULT_FAILURE, "cannot create a file: %s%s", strerror(-code),
                datadir_create_remedy(-code));
@@ -542,8 +551,7 @@ static void volume_check(struct check *check, const char *path, int fd, uint32_t
     else
         report(check, "direct_io", RESULT_WARNING,
                "not supported, so writes use the page cache, which is slower; use ext4 or XFS");
-    if (check->engine != NULL && !check->write_hangs)
-        latency_check(check, &probe);
+    latency_check(check, &probe);
     close(probe.fd);
 }
 
@@ -598,7 +606,7 @@ bool check_run(const struct options *options, const char *file_error)
     }
     summary_print(&check);
     OPENSSL_cleanse(&check.keyring, sizeof check.keyring);
-    if (!check.write_hangs)
+    if (!check.disk_hangs)
         io_engine_destroy(check.engine);
     if (check.initialised)
         datadir_close(&check.datadir);

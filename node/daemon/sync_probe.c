@@ -16,30 +16,14 @@
 
 enum { WRITES_MAX = 200, WRITE_BYTES = 4096, FILE_BYTES = 1 << 20, DURATION_MS = 1000 };
 
-/* These are static, because a write that times out keeps using them. */
+/* These are static, because a request that times out keeps using them. */
 static _Alignas(4096) uint8_t memory[FILE_BYTES + 65536];
-static struct write {
+static char name[32];
+static struct pending {
     struct task task;
     bool ended;
     int result;
 } current;
-
-int sync_probe_open(int dir_fd, struct sync_probe *ret_probe)
-{
-    int fd = openat(dir_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
-    if (fd < 0 && errno == EOPNOTSUPP) {
-        char name[32];
-        snprintf(name, sizeof name, "check-%d.new", (int)getpid());
-        fd = openat(dir_fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-        if (fd >= 0)
-            unlinkat(dir_fd, name, 0);
-    }
-    if (fd < 0)
-        return -errno;
-    *ret_probe = (struct sync_probe){
-        .fd = fd, .direct = fcntl(fd, F_SETFL, O_DIRECT) == 0, .alignment = datadir_alignment(fd)};
-    return 0;
-}
 
 static uint64_t mono_ns(void)
 {
@@ -48,24 +32,18 @@ static uint64_t mono_ns(void)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-static void write_ended(struct task *task, int result)
+static void request_ended(struct task *task, int result)
 {
-    struct write *write = KHO_CONTAINER_OF(task, struct write, task);
-    write->ended = true;
-    write->result = result;
+    struct pending *pending = KHO_CONTAINER_OF(task, struct pending, task);
+    pending->ended = true;
+    pending->result = result;
 }
 
-static int write_durably(struct io_engine *engine, int fd, const uint8_t *bytes, uint32_t len,
-                         uint64_t offset)
+/* Returns the request's result, or -ETIMEDOUT if it is still in flight after KHO_STALL_MS. */
+static int request_run(struct io_engine *engine, struct io_request request)
 {
     uint64_t deadline_ns = mono_ns() + KHO_STALL_MS * 1000000ull;
-    current = (struct write){.task = {.ended = write_ended}};
-    struct io_request request = {.kind = IO_WRITE,
-                                 .fd = fd,
-                                 .from = bytes,
-                                 .len = len,
-                                 .offset = offset,
-                                 .flags = RWF_DSYNC};
+    current = (struct pending){.task = {.ended = request_ended}};
     io_engine_start(engine, &current.task, request);
     while (!current.ended) {
         uint64_t now_ns = mono_ns();
@@ -74,7 +52,40 @@ static int write_durably(struct io_engine *engine, int fd, const uint8_t *bytes,
             return code;
         io_engine_reap(engine);
     }
-    return current.result < 0 ? current.result : current.result < (int)len ? -ENOSPC : 0;
+    return current.result;
+}
+
+int sync_probe_open(struct io_engine *engine, int dir_fd, struct sync_probe *ret_probe)
+{
+    struct io_request request = {
+        .kind = IO_OPEN, .fd = dir_fd, .name = ".", .flags = O_RDWR | O_TMPFILE | O_CLOEXEC};
+    int fd = request_run(engine, request);
+    if (fd == -EOPNOTSUPP) {
+        snprintf(name, sizeof name, "check-%d.new", (int)getpid());
+        request.name = name;
+        request.flags = O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC;
+        fd = request_run(engine, request);
+        if (fd >= 0)
+            unlinkat(dir_fd, name, 0);
+    }
+    if (fd < 0)
+        return fd;
+    *ret_probe = (struct sync_probe){
+        .fd = fd, .direct = fcntl(fd, F_SETFL, O_DIRECT) == 0, .alignment = datadir_alignment(fd)};
+    return 0;
+}
+
+static int write_durably(struct io_engine *engine, int fd, const uint8_t *bytes, uint32_t len,
+                         uint64_t offset)
+{
+    struct io_request request = {.kind = IO_WRITE,
+                                 .fd = fd,
+                                 .from = bytes,
+                                 .len = len,
+                                 .offset = offset,
+                                 .flags = RWF_DSYNC};
+    int result = request_run(engine, request);
+    return result < 0 ? result : result < (int)len ? -ENOSPC : 0;
 }
 
 static int duration_order(const void *a, const void *b)

@@ -13,11 +13,12 @@ struct sync_probe {
     uint64_t median_ns, max_ns;
 };
 
-/* Creates the file on the volume of the directory `dir_fd`. Returns 0 or -errno. */
-int sync_probe_open(int dir_fd, struct sync_probe *ret_probe);
-/* Times up to 200 synced writes, for about a second at most. Returns 0 or -errno. -ETIMEDOUT means
- * that a write is still in flight after KHO_STALL_MS; the engine can then be neither used nor
- * destroyed. */
+/* Both functions return 0 or -errno. -ETIMEDOUT means that a request is still in flight after
+ * KHO_STALL_MS. The engine can then be neither used nor destroyed. */
+
+/* Creates the file on the volume of the directory `dir_fd`. */
+int sync_probe_open(struct io_engine *engine, int dir_fd, struct sync_probe *ret_probe);
+/* Times up to 200 synced writes, for about a second at most. */
 int sync_probe_measure(struct sync_probe *probe, struct io_engine *engine);
 
 #endif

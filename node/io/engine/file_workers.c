@@ -5,7 +5,9 @@
  * storage (R1). Workers never retry a call, because disk.c decides which errors allow that (R4).
  *
  * The pool grows if a task finds no idle worker, so that a slow call does not delay the others. If
- * no further thread can be created, the task waits for one of the existing workers. */
+ * no further thread can be created, the task waits for one of the existing workers. Idle workers
+ * exit, except for the last one, so that they do not use up a limit on the threads of the process.
+ */
 #include "node/io/engine/file_workers.h"
 
 #include <errno.h>
@@ -13,20 +15,20 @@
 #include <pthread.h>
 #include <sys/eventfd.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 /* THREADS_MAX covers the 16 commits that a shard may have in flight, and its background work. */
-enum { THREADS_MAX = 24, STACK_BYTES = 256 << 10 };
+enum { THREADS_MAX = 24, STACK_BYTES = 256 << 10, IDLE_MAX_S = 2 };
 
 struct file_workers {
     const char *name;
     int event_fd; /* signalled when `completed` gets its first task */
-    pthread_t threads[THREADS_MAX];
-    uint32_t thread_count;
-    pthread_cond_t has_work;
+    pthread_cond_t has_work, has_no_threads;
     pthread_mutex_t lock; /* protects the members below */
     struct queue waiting, completed;
     uint32_t unfinished; /* the tasks that wait or are being executed */
+    uint32_t thread_count;
     bool stopping;
 };
 
@@ -53,13 +55,32 @@ static ssize_t request_execute(const struct io_request *request)
     }
 }
 
-/* Waits for the next task. Returns NULL if the pool is stopping. */
+/* Waits for a signal, with the lock held. Returns false if this worker is no longer needed. */
+static bool worker_idle(struct file_workers *workers)
+{
+    if (workers->thread_count == 1) {
+        pthread_cond_wait(&workers->has_work, &workers->lock);
+        return true;
+    }
+    struct timespec deadline;
+    clock_gettime(CLOCK_MONOTONIC, &deadline);
+    deadline.tv_sec += IDLE_MAX_S;
+    int error =
+        pthread_cond_clockwait(&workers->has_work, &workers->lock, CLOCK_MONOTONIC, &deadline);
+    return error != ETIMEDOUT || workers->thread_count == 1;
+}
+
+/* Waits for the next task. If it returns NULL, the worker has left the pool and must not touch it.
+ */
 static struct task *task_take(struct file_workers *workers)
 {
+    bool needed = true;
     pthread_mutex_lock(&workers->lock);
-    while (queue_empty(&workers->waiting) && !workers->stopping)
-        pthread_cond_wait(&workers->has_work, &workers->lock);
+    while (needed && queue_empty(&workers->waiting) && !workers->stopping)
+        needed = worker_idle(workers);
     struct queue *link = workers->stopping ? NULL : queue_pop(&workers->waiting);
+    if (link == NULL && --workers->thread_count == 0)
+        pthread_cond_signal(&workers->has_no_threads);
     pthread_mutex_unlock(&workers->lock);
     return link != NULL ? KHO_CONTAINER_OF(link, struct task, link) : NULL;
 }
@@ -92,14 +113,17 @@ static void *worker_run(void *argument)
 /* Starts one more thread, which inherits the caller's signal mask. Returns 0 or -errno. */
 static int worker_add(struct file_workers *workers)
 {
+    pthread_t thread;
     pthread_attr_t attributes;
     pthread_attr_init(&attributes);
     pthread_attr_setstacksize(&attributes, STACK_BYTES);
-    int error =
-        pthread_create(&workers->threads[workers->thread_count], &attributes, worker_run, workers);
-    pthread_attr_destroy(&attributes);
+    pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
+    pthread_mutex_lock(&workers->lock);
+    int error = pthread_create(&thread, &attributes, worker_run, workers);
     if (error == 0)
         workers->thread_count++;
+    pthread_mutex_unlock(&workers->lock);
+    pthread_attr_destroy(&attributes);
     return -error;
 }
 
@@ -111,6 +135,7 @@ int file_workers_create(const char *name, struct file_workers **ret_workers)
     workers->name = name;
     pthread_mutex_init(&workers->lock, NULL);
     pthread_cond_init(&workers->has_work, NULL);
+    pthread_cond_init(&workers->has_no_threads, NULL);
     queue_init(&workers->waiting);
     queue_init(&workers->completed);
     workers->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -128,13 +153,14 @@ void file_workers_destroy(struct file_workers *workers)
         return;
     pthread_mutex_lock(&workers->lock);
     workers->stopping = true;
-    pthread_mutex_unlock(&workers->lock);
     pthread_cond_broadcast(&workers->has_work);
-    for (uint32_t i = 0; i < workers->thread_count; i++)
-        pthread_join(workers->threads[i], NULL);
+    while (workers->thread_count > 0)
+        pthread_cond_wait(&workers->has_no_threads, &workers->lock);
+    pthread_mutex_unlock(&workers->lock);
     if (workers->event_fd >= 0)
         close(workers->event_fd);
     pthread_cond_destroy(&workers->has_work);
+    pthread_cond_destroy(&workers->has_no_threads);
     pthread_mutex_destroy(&workers->lock);
     free(workers);
 }
@@ -143,10 +169,11 @@ void file_workers_start(struct file_workers *workers, struct task *task)
 {
     pthread_mutex_lock(&workers->lock);
     queue_push(&workers->waiting, &task->link);
-    bool all_busy = ++workers->unfinished > workers->thread_count;
+    workers->unfinished++;
+    bool grow = workers->thread_count < kho_min(workers->unfinished, THREADS_MAX);
     pthread_mutex_unlock(&workers->lock);
     pthread_cond_signal(&workers->has_work);
-    if (all_busy && workers->thread_count < THREADS_MAX)
+    if (grow)
         (void)worker_add(workers);
 }
 

@@ -6,7 +6,8 @@ import socket
 
 import pytest
 
-from harness import NODE, Node, path, run
+from disks import disk, enter_mount_namespace, freeze
+from harness import NODE, Node, Program, path, run, wait_for
 
 NAMES = ["configuration", "address", "kernel", "io_engine", "directory", "ownership", "file_system",
          "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files",
@@ -80,6 +81,18 @@ def test_low_resource_limits_are_warnings(io_engine, node):
     found = finds("open_files", "warning", "ulimit -n", node.data,
                   prefix=("prlimit", "--nofile=500", "--memlock=4194304", *unprivileged))
     assert found["locked_memory"][0] == {"uring": "warning", "posix": "ok"}[io_engine], found
+
+
+def test_hung_disk_is_a_failure(io_engine):
+    enter_mount_namespace()
+    mount = disk("hung", 100 << 20)
+    thaw = freeze(mount)
+    output = write("output", "")
+    check = Program("sh", "-c", 'exec "$@" >"$0"', output, NODE, "check", mount + "/data", *LISTEN)
+    wait_for("the summary while the disk hangs", lambda: "1 failure" in run("cat", output).text, 60)
+    assert "the disk does not respond" in " ".join(run("cat", output).text.split())
+    thaw()
+    check.wait(expect=1)
 
 
 def test_configuration_is_checked(node):

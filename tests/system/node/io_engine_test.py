@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from harness import BIN, NODE, ROOT, STATUS, path, run
+from harness import BIN, NODE, ROOT, STATUS, path, run, wait_for
 
 pytestmark = [pytest.mark.quick, pytest.mark.guard]
 
@@ -102,6 +102,17 @@ def test_engines_read_each_others_files(clusters, io_engine):
         assert members.kho("get", "records", "key").out.decode() == "before " + engine
 
 
+def test_idle_workers_exit(clusters):
+    """Recovery needs several workers at once. Afterwards one reader and one writer remain."""
+    def workers():
+        return run("sh", "-c", "grep -hE 'reader|writer' /proc/%d/task/*/comm | sort" % node.process.pid).out
+
+    node = clusters.member("a", options=("--io-engine", "posix")).start()
+    node.kill()
+    node.start()
+    wait_for("two workers", lambda: workers() == b"kho reader\nkho writer\n", within=120)
+
+
 @pytest.mark.parametrize("syncs", [True, False], ids=["unchanged", "sync_removed"])
 def test_posix_engine_syncs_before_it_acknowledges(clusters, syncs):
     """All nodes lose power right after a put. The second case is the control: without the sync, the
@@ -122,4 +133,4 @@ def test_posix_engine_syncs_before_it_acknowledges(clusters, syncs):
     for member in members:
         member.start()
     result = members.kho("get", "records", "key", expect=None)
-    assert (result.out == b"new") == syncs, result
+    assert (result.out == b"new") == syncs, str(result)
