@@ -101,7 +101,7 @@ def cluster(clusters):
 def io_engine(request, sandbox):
     """Runs a test once per I/O engine. Name it before any fixture that starts a node."""
     if request.param == "uring" and not allows_uring():
-        pytest.skip("this machine does not allow io_uring")
+        pytest.skip("the variant for io_uring, which this machine does not allow")
     os.environ["KHO_IO_ENGINE"] = request.param
     yield request.param
     logs = "".join(sandbox.logs().values())

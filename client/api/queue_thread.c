@@ -447,7 +447,7 @@ static int thread_create(struct kho_queue *q)
  * created. Another thread can still take the last free descriptors after they were counted. */
 static int loop_init(uv_loop_t *loop, int any_fd)
 {
-    enum { NEEDED = 3 }; /* the epoll descriptor and the pipe */
+    enum { NEEDED = 4 }; /* the epoll descriptor, the pipe, and an io_uring since libuv 1.45 */
     int fds[STDERR_FILENO + 1 + NEEDED], count = 0, high = 0, error = 0;
     while (error == 0 && high < NEEDED && count < (int)KHO_COUNT_OF(fds)) {
         int fd = fcntl(any_fd, F_DUPFD_CLOEXEC, 0);

@@ -26,7 +26,8 @@ static int engine_open(struct io_engine *engine, const struct io_engine_options 
             return code;
         }
         snprintf(engine->fallback, sizeof engine->fallback,
-                 "using the posix I/O engine, which is equally durable but slower, because %s",
+                 "using the posix I/O engine, which is equally durable but slower, because %s; "
+                 "--io-engine posix turns this warning off",
                  cause);
     }
     int code = posix_create(&engine->posix);

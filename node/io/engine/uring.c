@@ -63,9 +63,9 @@ static bool refusal_explain(int code, char *error)
     int disabled = sysctl_disabled();
     if (code == -ENOSYS) {
         snprintf(error, URING_ERROR_MAX,
-                 "this kernel has no usable io_uring, or a seccomp filter hides it: use Linux 5.15 "
-                 "or newer, "
-                 "and in a container allow io_uring_setup, io_uring_enter and io_uring_register");
+                 "a seccomp filter hides io_uring, or the kernel lacks it: in a container, allow "
+                 "io_uring_setup, io_uring_enter and io_uring_register; elsewhere, use Linux 5.15 "
+                 "or newer");
     } else if (code == -EPERM && disabled > 0) {
         snprintf(error, URING_ERROR_MAX, "io_uring is disabled (kernel.io_uring_disabled = %d): %s",
                  disabled,
