@@ -159,7 +159,7 @@ int memory_conn_step(struct memory_conn *client)
 
 int memory_conn_open(struct memory_conn *client, struct shard_rig *node)
 {
-    struct wire_hello_client hello = {.protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL};
+    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL};
     *client = (struct memory_conn){.node = node, .out_max = OUT_BYTES};
     client->out = malloc(OUT_BYTES);
     client->in = malloc(IN_BYTES);

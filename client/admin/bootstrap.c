@@ -101,8 +101,6 @@ static const char *init_error_text(int status, char *number, size_t size)
     case -EMFILE:
     case -ENFILE:
         return "too many open files; raise the limit with 'ulimit -n'";
-    case -EOPNOTSUPP:
-        return "host names of more than 64 characters need a newer kho-node; upgrade it";
     case -ENOMEM:
         return "out of memory";
     default:
@@ -259,12 +257,6 @@ static void init_push_ended(struct client *client, struct request *request, int 
 
 /* --- The nodes -------------------------------------------------------------------------------- */
 
-static bool init_has_long_host(const struct cluster_init *init)
-{
-    struct map_parts parts = {.nodes = init->plan.nodes, .node_count = init->plan.node_count};
-    return map_parts_host_tails(&parts) > 0;
-}
-
 /* Takes a node's name from its certificate, or compares the two if the caller has given names.
  * Returns 0, or an error with a message. */
 static int init_check_certificate(struct cluster_init *init, uint32_t index)
@@ -311,8 +303,6 @@ static int init_identify(const struct client *client, struct cluster_init *init,
     if (hello->shard_count < 1 || hello->shard_count > 256 || kho_id_is_zero(&hello->incarnation))
         return init_node_error(init, index, KHO_EMALFORMED,
                                "reported an invalid shard count or incarnation");
-    if ((hello->features & KHO_FEATURE_LONG_HOSTS) == 0 && init_has_long_host(init))
-        return init_node_error(init, index, -EOPNOTSUPP, "cannot store the map");
     for (uint32_t i = 0; i < init->plan.node_count; i++) {
         const struct map_node *other = &init->plan.nodes[i];
         if (init->nodes[i].state == INIT_CONNECTING ||

@@ -4,13 +4,7 @@
  * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
  * the same ways as any map update (map_update.c). When a node installs a map that lacks a
  * collection, it deletes that collection's records.
- *
- * An older node cannot read a map that has a cas collection. The first such collection is therefore
- * created only after every node has announced that it can.
- *
- * The default mode is cas. It is register if the cluster's quorums or an older node rule cas out. A
- * node that is down fails the call instead, because a passing failure must not decide a mode that
- * cannot be changed.
+ * The default mode is cas. It is register if the cluster's quorums rule cas out.
  *
  * A collection is identified by an id that is never reused. If two admins drop the same collection,
  * both calls succeed. If a new collection is created under the same name in the meantime, it is not
@@ -58,28 +52,6 @@ static void collection_stop(struct client *client, struct admin_call *base)
 
 /* --- Editing the map -------------------------------------------------------------------------- */
 
-/* Returns 0 if the cluster can have a cas collection with this many replicas. Otherwise it returns
- * KHO_EMAP if a quorum is not a majority, -EOPNOTSUPP if a node is too old, KHO_EUNAVAILABLE if one
- * is not connected, or -ENOMEM. */
-static int collection_check_cas(struct client *client, uint8_t replicas, struct kho_now now)
-{
-    if (!map_allows_cas(&client->map, replicas))
-        return KHO_EMAP;
-    if (client->map.has_cas)
-        return 0;
-    int status = 0;
-    for (uint32_t i = 0; i < client->map.node_count; i++) {
-        const struct session *session = routing_session(client, i, 0, now);
-        if (session == NULL)
-            return -ENOMEM;
-        if (session->state != SESSION_UP)
-            status = KHO_EUNAVAILABLE; /* The loop continues, so that all connect in parallel. */
-        else if ((session->hello.features & KHO_FEATURE_CAS) == 0)
-            return -EOPNOTSUPP;
-    }
-    return status;
-}
-
 static int collection_edit_create(struct client *client, struct map_update *change,
                                   struct map_update_parts *parts)
 {
@@ -104,8 +76,8 @@ static int collection_edit_create(struct client *client, struct map_update *chan
     if (replicas > parts->parts.width)
         return -EINVAL;
     bool cas = wanted->settings.mode == MAP_MODE_CAS;
-    int status = cas ? collection_check_cas(client, replicas, change->now) : 0;
-    if (wanted->register_allowed && (status == KHO_EMAP || status == -EOPNOTSUPP))
+    int status = cas && !map_allows_cas(&client->map, replicas) ? KHO_EMAP : 0;
+    if (wanted->register_allowed && status != 0)
         wanted->settings.mode = MAP_MODE_REGISTER;
     else if (status != 0)
         return status;

@@ -6,26 +6,17 @@
  * same nodes therefore use the same one. If they cannot, or if that node restarts, two clients may
  * hold a lease at once. That is no worse than having no lease. etcd is never used, even if it is
  * the map authority, so that repair continues while etcd is down.
- *
- * For each node there are two phases:
- *   PROBE    An empty PROBE shows whether the node is up, and its HELLO whether it supports leases.
- *   REQUEST  The client sends LEASE.
- *
- * A node is skipped if it is unreachable, has an outdated map, or is too old to support leases. */
+ * A node is skipped if it is unreachable or has an outdated map. */
 #include "client/admin/lease.h"
 
 #include "client/admin/admin_call.h"
 
 #define LEASE_PAUSE_NS (100 * CLIENT_MS_NS) /* pause before the call starts over */
 
-enum lease_phase { LEASE_PROBE, LEASE_REQUEST };
-
 struct lease {
     struct admin_call base;
-    enum lease_phase phase;
     struct wire_lease_request query;
-    uint32_t skipped_nodes;     /* number of nodes skipped so far, counted from the map authority */
-    uint32_t unsupported_nodes; /* how many of the skipped nodes do not support leases */
+    uint32_t skipped_nodes; /* number of nodes skipped so far, counted from the map authority */
     struct request request;
     bool requested;
     uint8_t body[WIRE_LEASE_REQUEST];
@@ -57,15 +48,12 @@ static void lease_finish(struct client *client, struct admin_call *base, int sta
         .held = lease->response.held, .left_ms = lease->response.left_ms, .name = lease->name};
 }
 
-static void lease_probe(struct client *client, struct lease *lease, struct kho_now now);
-
-static void lease_send(struct client *client, struct lease *lease, enum wire_type type,
-                       struct kho_now now);
+static void lease_send(struct client *client, struct lease *lease, struct kho_now now);
 
 /* Starts over after a pause, with the map that is current then. */
 static void lease_restart(struct client *client, struct lease *lease, struct kho_now now)
 {
-    lease->skipped_nodes = lease->unsupported_nodes = 0;
+    lease->skipped_nodes = 0;
     admin_call_retry(client, &lease->base, now.mono_ns + LEASE_PAUSE_NS);
 }
 
@@ -81,10 +69,10 @@ static void lease_frame(struct client *client, struct request *request,
     struct lease *lease = request->owner;
     (void)client;
     (void)now;
-    if (lease->phase != LEASE_REQUEST || header->count != 1 || len != WIRE_LEASE_RESPONSE)
+    if (header->count != 1 || len != WIRE_LEASE_RESPONSE)
         return;
     wire_lease_response_decode(body, &lease->response);
-    /* Only a node of an earlier release grants a lease for longer than WIRE_LEASE_MS_MAX. If
+    /* Only a faulty node grants a lease for longer than WIRE_LEASE_MS_MAX. If
      * another client holds such a lease, it could block repair for too long, so the response is
      * ignored and the next node is tried. */
     lease->response_valid = lease->response.held || lease->response.left_ms <= WIRE_LEASE_MS_MAX;
@@ -99,35 +87,26 @@ static void lease_responded(struct client *client, struct request *request, int 
         admin_call_end(client, &lease->base, status, now);
     } else if (status == KHO_EEPOCHOLD) {
         lease_restart(client, lease, now);
-    } else if (lease->phase == LEASE_REQUEST && lease->response_valid) {
+    } else if (lease->response_valid) {
         admin_call_end(client, &lease->base, 0, now);
-    } else if (lease->phase == LEASE_PROBE && status == 0) {
-        const struct session *session =
-            routing_session(client, lease_current_node(client, lease), 0, now);
-        if (session != NULL && (session->hello.features & KHO_FEATURE_LEASE) != 0) {
-            lease->phase = LEASE_REQUEST;
-            lease_send(client, lease, WIRE_LEASE, now);
-            return;
-        }
-        lease->unsupported_nodes++;
-        lease->skipped_nodes++;
-        lease_probe(client, lease, now);
     } else {
         lease->skipped_nodes++;
-        lease_probe(client, lease, now);
+        lease_send(client, lease, now);
     }
 }
 
-static void lease_send(struct client *client, struct lease *lease, enum wire_type type,
-                       struct kho_now now)
+static void lease_send(struct client *client, struct lease *lease, struct kho_now now)
 {
-    bool is_lease = type == WIRE_LEASE;
+    if (lease->skipped_nodes >= client->map.node_count) {
+        admin_call_end(client, &lease->base, KHO_EUNAVAILABLE, now);
+        return;
+    }
     wire_lease_request_encode(&lease->query, lease->body);
     lease->request = (struct request){
-        .type = type,
-        .count = is_lease,
+        .type = WIRE_LEASE,
+        .count = 1,
         .body = lease->body,
-        .body_len = is_lease ? WIRE_LEASE_REQUEST : 0,
+        .body_len = WIRE_LEASE_REQUEST,
         .deadline_ns = lease->base.call.deadline_ns,
         .frame = lease_frame,
         .end = lease_responded,
@@ -139,23 +118,12 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
         admin_call_end(client, &lease->base, rc, now);
 }
 
-static void lease_probe(struct client *client, struct lease *lease, struct kho_now now)
-{
-    if (lease->skipped_nodes >= client->map.node_count) {
-        admin_call_end(client, &lease->base,
-                       lease->unsupported_nodes > 0 ? -EOPNOTSUPP : KHO_EUNAVAILABLE, now);
-        return;
-    }
-    lease->phase = LEASE_PROBE;
-    lease_send(client, lease, WIRE_PROBE, now);
-}
-
 /* --- The call --------------------------------------------------------------------------------- */
 
 static void lease_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct lease *lease = lease_of(base);
-    lease_probe(client, lease, now);
+    lease_send(client, lease, now);
 }
 
 static const struct admin_kind lease_kind = {

@@ -125,7 +125,6 @@ static void status_frame(struct client *client, struct request *request,
     uint64_t *stats = node->stats;
     (void)now;
     status_metrics_add(&node->metrics, header->count, body, len);
-    /* A newer node may report more statistics than this client knows, and an older node fewer. */
     for (uint32_t i = 0; i < header->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
         uint64_t value = query->stats[i] = kho_load64(body);
         if (i == STAT_epoch && node->responded)

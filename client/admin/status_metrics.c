@@ -1,6 +1,6 @@
 /* status_metrics.c: sums the metrics in the STATUS responses of a node's shards.
  *
- * An older node sends no metrics. Invalid metrics are treated like absent ones, so the node's
+ * Invalid metrics are treated like absent ones, so the node's
  * statistics remain usable. If any shard lacks them, the node has none, because a partial sum would
  * look as if the counters had been reset. */
 #include "client/admin/status_metrics.h"
@@ -15,7 +15,6 @@ void status_metrics_add(struct status_metrics *metrics, uint32_t count, const ui
 {
     struct wire_metrics shard;
     size_t offset = (size_t)count * WIRE_STAT_VALUE;
-    metrics->lacks_uptime |= count <= STAT_uptime_ms;
     if (offset >= len || !wire_metrics_decode(body + offset, len - offset, &shard)) {
         metrics->incomplete = true;
         return;
@@ -34,8 +33,6 @@ void status_metrics_add(struct status_metrics *metrics, uint32_t count, const ui
 
 void status_metrics_publish(const struct status_metrics *metrics, struct kho_node_status *result)
 {
-    if (metrics->lacks_uptime)
-        result->stat_count = kho_min(result->stat_count, STAT_uptime_ms);
     if (result->status != 0 || metrics->incomplete || metrics->sum.version[0] == '\0')
         return;
     result->version = metrics->sum.version;

@@ -7,15 +7,14 @@
 /* A zeroed struct is empty. */
 struct status_metrics {
     struct wire_metrics sum;
-    bool incomplete;   /* some shard sent no valid metrics */
-    bool lacks_uptime; /* some shard sent no `uptime_ms`, nor the statistics that follow it */
+    bool incomplete; /* some shard sent no valid metrics */
 };
 
 /* Adds one shard's STATUS response. `count` is the header's count, and `body` is the whole body. */
 void status_metrics_add(struct status_metrics *metrics, uint32_t count, const uint8_t *body,
                         size_t len);
 /* Points the result's version, commit latency and operations into `metrics`, unless the node failed
- * or did not report them. It also omits the statistics that an older node does not have. */
+ * or did not report them. */
 void status_metrics_publish(const struct status_metrics *metrics, struct kho_node_status *result);
 
 #endif

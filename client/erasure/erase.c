@@ -319,12 +319,6 @@ static void shard_ended(struct client *client, struct request *request, int stat
         return; /* erasure_map_changed() follows */
     if (shard->status == 0)
         shard->status = status == 0 && !shard->answered ? KHO_EMALFORMED : status;
-    if (shard->status == 0 && call->step == ERASE_CONNECT) {
-        /* An older node would close the connection at an ERASE. */
-        const struct session *session = routing_session(client, shard->node, shard->shard, now);
-        if (session == NULL || (session->hello.features & KHO_FEATURE_PRIVACY) == 0)
-            shard->status = session == NULL ? -ENOMEM : -EOPNOTSUPP;
-    }
     if (shard->status == 0 && call->step == ERASE_LIST) {
         erasure_list_continue(shard);
         shard_send(client, call, shard, now);
@@ -364,7 +358,7 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
         return ERASE_LIST;
     if (call->started)
         return ERASE_DONE;
-    return some_shard_has(call, -EOPNOTSUPP) ? -EOPNOTSUPP : KHO_EUNAVAILABLE;
+    return KHO_EUNAVAILABLE;
 }
 
 static int deletion_ended(struct client *client, struct erasure_call *call)

@@ -13,7 +13,7 @@
 
 #define RECEIPT_MAGIC "khorcpt"
 
-enum { RECEIPT_FORMAT = 1, RECEIPT_HEADER = 152, RECEIPT_ENTRY = 16 };
+enum { RECEIPT_FORMAT = 2, RECEIPT_HEADER = 152, RECEIPT_ENTRY = 16 };
 
 _Static_assert(KHO_RECEIPT_KEYS_MAX == ERASURE_KEYS_MAX, "one request has all keys of a receipt");
 _Static_assert(sizeof(struct receipt_slot) == 4 + 2 * ERASURE_STATEMENT_SIZE, "slots are packed");
@@ -51,6 +51,12 @@ static uint32_t count_shards(const struct map *map, uint32_t nodes)
 }
 
 /* --- Decoding --------------------------------------------------------------------------------- */
+
+bool receipt_has_other_format(const uint8_t *bytes, size_t len)
+{
+    return len >= 10 && memcmp(bytes, RECEIPT_MAGIC, 8) == 0 &&
+           kho_load16(bytes + 8) != RECEIPT_FORMAT;
+}
 
 static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim *ret)
 {

@@ -12,7 +12,7 @@
  * The claim
  *   off len field
  *     0   8 the text "khorcpt" and a zero
- *     8   2 format       1
+ *     8   2 format       2
  *    10   2 separator    of the collection, or KHO_NO_SEPARATOR
  *    12   4 grouped      1 if the keys of a group have adjacent fingerprints (key.h), else 0
  *    16  16 id           random
@@ -76,6 +76,8 @@ struct receipt {
     uint8_t boundary_subject[CRYPTO_DIGEST_SIZE], progress_subject[CRYPTO_DIGEST_SIZE];
 };
 
+/* Returns true if the bytes start like a receipt of another format version. */
+bool receipt_has_other_format(const uint8_t *bytes, size_t len);
 /* Both functions allocate *ret_receipt from `heap`, or with malloc() if that is NULL or zeroed.
  * They return 0, -ENOMEM or KHO_ERECEIPT. A created receipt has no statements. */
 int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len,

@@ -210,7 +210,9 @@ int receipt_verify(const struct crypto *crypto, const struct kho_heap *heap, con
     struct receipt *receipt = NULL;
     int status = receipt_decode(heap, bytes, len, &receipt);
     if (status == KHO_ERECEIPT)
-        return refuse("it is damaged, or is not a receipt in a format that this release reads",
+        return refuse(receipt_has_other_format(bytes, len)
+                          ? "it has another format version; use the version of kho that wrote it"
+                          : "it is damaged, or is not a receipt",
                       ret_reason);
     if (status == 0 && crypto != NULL)
         status = receipt_judge(crypto, receipt, ret_reason);

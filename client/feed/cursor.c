@@ -9,7 +9,7 @@
  *     8   8 fence
  *    16   8 position     the high part of the fingerprint
  *    24   1              its low part
- *    25   1 kind         1, or 2 for a cursor that starts now; a later format takes another number
+ *    25   1 kind         3, or 4 for a cursor that starts now. Other formats have other numbers
  *    26   2              the partition of the position
  *    28   2 part         counted from 0
  *    30   2 parts        1 to 1,024
@@ -22,7 +22,7 @@
 
 #include <errno.h>
 
-enum { KIND_PLAIN = 1, KIND_FROM_NOW = 2, CHECKSUM_OFFSET = 44 };
+enum { KIND_PLAIN = 3, KIND_FROM_NOW = 4, CHECKSUM_OFFSET = 44 };
 
 static uint32_t cluster_tag(const struct map *map)
 {

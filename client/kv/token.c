@@ -2,7 +2,7 @@
  *
  *   off len field
  *     0   4 magic      "khoT"
- *     4   1 format     1
+ *     4   1 format     2
  *     5   1 flags      1 for a deletion; 2 if the version is a ballot; 4 for KHO_IF_NEWER
  *     6   2 reserved   0
  *     8   8 counter    the version's counter, 1 to KHO_COUNTER_CEILING
@@ -43,7 +43,7 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
 {
     memset(to, 0, sizeof(struct kho_token));
     kho_store32(to, TOKEN_MAGIC);
-    to[4] = 1;
+    to[4] = 2;
     to[5] = key_op->tombstone ? TOKEN_TOMBSTONE : 0;
     kho_store64(to + 8, fields->version.counter);
     kho_store32(to + 16, fields->version.writer);

@@ -1,8 +1,7 @@
 /* map_draft.c: owns the editable copy of the map from which an update makes its proposal.
  *
  * The current map is unpacked with the next epoch, edited, and then encoded and signed. A draft
- * fails if memory runs out, the edit refuses, or the result is too large, is too new for a node, or
- * cannot be signed. */
+ * fails if memory runs out, the edit refuses, or the result is too large or cannot be signed. */
 #include "client/map/map_draft.h"
 
 static void draft_unpack(const struct map *map, struct map_update_parts *to, struct kho_now now)
@@ -92,59 +91,12 @@ int map_draft_create(struct client *client, struct map_update *update,
     return rc;
 }
 
-/* Returns the features that a node needs to read the map. */
-static uint32_t features_needed(const struct map *map)
-{
-    bool privacy = (kho_load16(map->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
-    return (map->has_cas ? KHO_FEATURE_CAS : 0) | (privacy ? KHO_FEATURE_PRIVACY : 0) |
-           (map->has_zstd ? KHO_FEATURE_ZSTD : 0);
-}
-
-bool map_draft_node_can_read(const struct client *client, const struct wire_hello_node *hello)
-{
-    uint32_t needed = features_needed(&client->map);
-    return (hello->features & needed) == needed;
-}
-
-/* If the draft is the first map that needs KHO_FEATURE_PRIVACY or KHO_FEATURE_ZSTD, checks that its
- * nodes have that feature. A node that is down cannot be checked, and must not prevent a legal hold
- * or the readmission of another node. If it is too old, it serves nothing until it is upgraded. */
-static int draft_check_nodes(struct client *client, const struct map_parts *parts,
-                             struct kho_now now)
-{
-    bool has_lists = parts->security.auditor_count + parts->security.lost_count > 0;
-    uint32_t needed = has_lists ? KHO_FEATURE_PRIVACY : 0;
-    for (uint32_t i = 0; i < parts->collection_count; i++)
-        needed |= (parts->collections[i].held ? KHO_FEATURE_PRIVACY : 0) |
-                  (parts->collections[i].zstd ? KHO_FEATURE_ZSTD : 0);
-    needed &= ~features_needed(&client->map);
-    if (needed == 0)
-        return 0;
-    int status = 0;
-    for (uint32_t i = 0; i < parts->node_count; i++) {
-        int index = map_node_by_incarnation(&client->map, &parts->nodes[i].incarnation);
-        if (index < 0)
-            continue; /* The edit has checked the new node. */
-        const struct session *session = routing_session(client, (uint32_t)index, 0, now);
-        if (session == NULL)
-            return -ENOMEM;
-        if (session->state == SESSION_UP && (session->hello.features & needed) != needed)
-            return -EOPNOTSUPP;
-        if (!session->hello_known && session->error == 0 &&
-            !session_unavailable(client, session, now))
-            status = -EAGAIN; /* The loop continues, so that all connect in parallel. */
-    }
-    return status;
-}
-
 int map_draft_encode(struct client *client, struct map_update *update,
                      struct map_update_parts *parts, struct kho_now now)
 {
     bool signs = parts->parts.security.level != KHO_SECURITY_OFF;
     int rc =
         signs ? signing_complete(client, &parts->parts, &parts->entries, &update->erased, now) : 0;
-    if (rc == 0)
-        rc = draft_check_nodes(client, &parts->parts, now);
     if (rc != 0)
         return rc;
     size_t size = map_size(&parts->parts);

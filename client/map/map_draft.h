@@ -4,15 +4,12 @@
 
 #include "client/map/map_update.h"
 
-/* Returns true if the node that sent this HELLO can read the current map. */
-bool map_draft_node_can_read(const struct client *client, const struct wire_hello_node *hello);
 /* Runs the update's edit on a copy of the current map. Returns 0, -ENOMEM, KHO_EMAP if no epoch is
  * left, or the edit's error, after which *ret_parts is NULL. */
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,
- * KHO_ETOOLARGE, -EOPNOTSUPP if a node is too old for the draft, -EAGAIN while that is unknown, or
- * an error of map_decode(), signing_complete() or signing_sign(). */
+ * KHO_ETOOLARGE, or an error of map_decode(), signing_complete() or signing_sign(). */
 int map_draft_encode(struct client *client, struct map_update *update,
                      struct map_update_parts *parts, struct kho_now now);
 /* NULL is allowed. */

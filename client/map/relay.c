@@ -161,8 +161,7 @@ static struct session *relay_lagging(const struct client *client, const struct m
                                      uint32_t node, struct kho_now now)
 {
     struct epoch_view view = epoch_view(client, node, now);
-    if (view.session == NULL || view.session->incarnation_mismatch || view.epoch >= map->epoch ||
-        (view.session->hello.features & KHO_FEATURE_RELAY) == 0)
+    if (view.session == NULL || view.session->incarnation_mismatch || view.epoch >= map->epoch)
         return NULL;
     /* Never relay to an authority that has no map. It has lost its files, and may have committed a
      * later map than ours before that. Other nodes without a map get it only if

@@ -15,9 +15,6 @@
 
 int signing_check_node(const struct wire_hello_node *hello)
 {
-    const uint32_t needed = KHO_FEATURE_SECURITY | KHO_FEATURE_PRIVACY;
-    if ((hello->features & needed) != needed)
-        return -EOPNOTSUPP;
     return kho_id_is_zero(&hello->key_id) ? KHO_ENOTLS : 0;
 }
 

@@ -29,7 +29,7 @@ static inline size_t signing_size_max(const struct map_parts *parts)
 }
 
 /* Returns 0 if the node that sent this HELLO can hold a signed map and keep an audit log, else
- * -EOPNOTSUPP or KHO_ENOTLS. */
+ * KHO_ENOTLS. */
 int signing_check_node(const struct wire_hello_node *hello);
 
 /* Returns true if this admin should sign the current map again (KHO_SECURITY_RENEW). */

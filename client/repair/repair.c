@@ -336,7 +336,7 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
         call_timer_set(client, &repair->call, now.mono_ns + THROTTLE_PROBE_NS);
     if (repair->work_count > 0)
         repair_report_progress(client, repair, now);
-    repair_backfill_plan(client, repair, now);
+    repair_backfill_plan(client, repair);
     repair_work(client, repair, now);
 }
 
@@ -504,10 +504,6 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
     }
     repair->map_conflict = map_push_conflict(push);
     map_push_stop(client, push);
-    if (repair->accept_loss && !repair_nodes_support_accept_loss(client, repair, now)) {
-        repair_end(client, repair, -EOPNOTSUPP);
-        return;
-    }
     repair_diff(client, repair, now);
 }
 

@@ -339,25 +339,18 @@ static uint32_t stream_target_count(const struct repair_backfill *backfill,
     return targets;
 }
 
-/* Returns true if both nodes support streaming, and the target needs enough bytes to justify
+/* Returns true if the target needs enough bytes to justify
  * reading the source's whole log. `targets` is the number of streams from this source shard. The
  * shard reads its log once for each of them. */
 static bool stream_is_worthwhile(struct client *client, const struct backfill_stream *stream,
-                                 uint32_t targets, struct kho_now now)
+                                 uint32_t targets)
 {
     const struct digest_set_node *digests = &stream->repair->digest_set.nodes[stream->source];
-    const uint32_t ends[2] = {stream->source, stream->target};
     uint64_t bytes = 0;
     for (size_t i = 0; i < digests->count; i++)
         if (routing_shard(client, stream->source, digests->entries[i].partition) ==
             stream->source_shard)
             bytes += digests->entries[i].bytes;
-    for (size_t i = 0; i < KHO_COUNT_OF(ends); i++) {
-        const struct session *session = routing_session(client, ends[i], 0, now);
-        if (session == NULL || !session->hello_known ||
-            (session->hello.features & KHO_FEATURE_STREAM) == 0)
-            return false;
-    }
     return stream->bytes >= bytes / BACKFILL_WANTED_DIVISOR * targets;
 }
 
@@ -374,7 +367,7 @@ static void plan_reset(struct client *client, struct repair *repair)
  * to `max_copies`. Returns false if no stream is worthwhile. If the two bounds are equal, it also
  * returns false if the streams cover less than half of those partitions. */
 static bool plan_streams(struct client *client, struct repair *repair, const uint8_t *copies,
-                         uint32_t min_copies, uint32_t max_copies, struct kho_now now)
+                         uint32_t min_copies, uint32_t max_copies)
 {
     struct repair_backfill *backfill = repair->backfill;
     uint32_t wanted = 0;
@@ -390,7 +383,7 @@ static bool plan_streams(struct client *client, struct repair *repair, const uin
     backfill->count = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct backfill_stream *stream = &backfill->streams[i];
-        if (!stream_is_worthwhile(client, stream, targets[i], now)) {
+        if (!stream_is_worthwhile(client, stream, targets[i])) {
             client_release(client, stream->request_body);
             continue;
         }
@@ -409,7 +402,7 @@ static bool plan_streams(struct client *client, struct repair *repair, const uin
     return backfill->count > 0;
 }
 
-void repair_backfill_plan(struct client *client, struct repair *repair, struct kho_now now)
+void repair_backfill_plan(struct client *client, struct repair *repair)
 {
     repair_backfill_stop(client, repair);
     repair->backfill_copies = REPLICA_INDEXES_MAX;
@@ -429,12 +422,12 @@ void repair_backfill_plan(struct client *client, struct repair *repair, struct k
                 copies[p]; /* if it is not backfilled, this sets its priority in the WORK phase */
         }
         uint32_t n = 0;
-        while (n <= REPLICA_INDEXES_MAX && ((copy_counts_seen >> n & 1) == 0 ||
-                                            !plan_streams(client, repair, copies, n, n, now)))
+        while (n <= REPLICA_INDEXES_MAX &&
+               ((copy_counts_seen >> n & 1) == 0 || !plan_streams(client, repair, copies, n, n)))
             n++;
         repair->backfill_copies = (uint32_t)kho_min(n, (uint64_t)REPLICA_INDEXES_MAX);
         if (n > REPLICA_INDEXES_MAX && copy_counts_seen != 0)
-            (void)plan_streams(client, repair, copies, 0, REPLICA_INDEXES_MAX, now);
+            (void)plan_streams(client, repair, copies, 0, REPLICA_INDEXES_MAX);
     }
     client_release(client, copies);
     if (repair->backfill != NULL && repair->backfill->count == 0)

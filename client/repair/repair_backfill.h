@@ -6,7 +6,7 @@
 
 /* Finds the replicas that lack most of their records, and chooses a source for each. Their
  * partitions are marked in repair->backfilling, and the WORK phase skips them. */
-void repair_backfill_plan(struct client *client, struct repair *repair, struct kho_now now);
+void repair_backfill_plan(struct client *client, struct repair *repair);
 /* Starts or continues the backfill, as far as the throttle allows. Calls repair_clear() when it is
  * complete. */
 void repair_backfill(struct client *client, struct repair *repair, struct kho_now now);

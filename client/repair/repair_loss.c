@@ -84,16 +84,3 @@ int repair_record_losses(struct client *client, struct map_update *update,
             parts->collections[i].loss_epoch = (uint32_t)parts->parts.epoch;
     return 0;
 }
-
-bool repair_nodes_support_accept_loss(struct client *client, const struct repair *repair,
-                                      struct kho_now now)
-{
-    for (uint32_t i = 0; i < repair->node_count; i++) {
-        const struct session *session =
-            repair->skip_reasons[i] == 0 ? routing_session(client, i, 0, now) : NULL;
-        if (session != NULL && session->hello_known &&
-            (session->hello.features & KHO_FEATURE_ACCEPT) == 0)
-            return false;
-    }
-    return true;
-}

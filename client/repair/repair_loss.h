@@ -16,9 +16,5 @@ bool repair_accepts_loss(const struct repair_unit *unit);
 /* The edit of the map that raises the epoch, and records these losses if there are any. */
 int repair_record_losses(struct client *client, struct map_update *update,
                          struct map_update_parts *parts);
-/* Returns false if the HELLO of a reachable node shows that it is too old to support the option
- * accept_loss, and otherwise true. */
-bool repair_nodes_support_accept_loss(struct client *client, const struct repair *repair,
-                                      struct kho_now now);
 
 #endif

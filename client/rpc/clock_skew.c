@@ -130,7 +130,6 @@ void skew_report(struct client *client, struct session *session,
     if (role == KHO_ROLE_SERVICE || role == KHO_ROLE_AUDITOR)
         return;
     if (session == NULL || session->state != SESSION_UP || session->incarnation_mismatch ||
-        (session->hello.features & KHO_FEATURE_HEALTH) == 0 ||
         session->report_request.session != NULL)
         return;
     wire_health_report_encode(report, session->report_body);

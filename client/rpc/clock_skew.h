@@ -33,7 +33,7 @@ uint64_t skew_majority_time(const struct client *client, struct kho_now now);
  * nodes have reached. If fewer have responded, it is the earliest of their clocks. */
 uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
- * session is NULL or not up, if the node lacks KHO_FEATURE_HEALTH, or if a report is already in
+ * session is NULL or not up, or if a report is already in
  * flight. */
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now);

@@ -291,8 +291,7 @@ static void session_closed(struct client *client, struct session *session, struc
 
 static void session_hello_send(struct client *client, struct session *session, struct kho_now now)
 {
-    struct wire_hello_client hello = {
-        .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = session->shard};
+    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL, .shard = session->shard};
     /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
      * needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);
@@ -365,9 +364,6 @@ static int session_hello_check(const struct client *client, const struct session
                                const struct wire_hello_node *hello)
 {
     const struct endpoint *endpoint = session->endpoint;
-    /* Older node versions report overload with these two codes. */
-    if (hello->status == KHO_EBUSY || hello->status == KHO_EFULL)
-        return hello->status == KHO_EBUSY ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
     if (hello->status != 0)
         return hello->status;
     if (endpoint->adhoc)

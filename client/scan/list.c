@@ -18,7 +18,7 @@
  *   4 bytes  partition
  *   8 bytes  high part of the fingerprint
  *   1 byte   low part of the fingerprint
- *   1 byte   always 1, because a zeroed cursor means the start
+ *   1 byte   the format, 2. A zeroed cursor means the start
  *   2 bytes  tag of the collection, to detect that another one has taken its name
  *
  * If damage markers leave a range with too few votes, the listing retries with one partition, and
@@ -139,13 +139,15 @@ static uint16_t list_collection_tag(uint32_t collection)
     return (uint16_t)(1 + collection % UINT16_MAX);
 }
 
+enum { LIST_CURSOR_FORMAT = 2 };
+
 static void list_cursor_encode(struct position position, uint16_t tag, struct kho_cursor *ret)
 {
     memset(ret, 0, sizeof *ret);
     kho_store32(ret->bytes, position.partition);
     kho_store64(ret->bytes + 4, position.fingerprint.high);
     ret->bytes[12] = position.fingerprint.low;
-    ret->bytes[13] = 1;
+    ret->bytes[13] = LIST_CURSOR_FORMAT;
     kho_store16(ret->bytes + 14, tag);
 }
 
@@ -158,7 +160,7 @@ static int list_cursor_decode(const struct kho_cursor *cursor, struct position *
         position.partition = kho_load32(cursor->bytes);
         position.fingerprint.high = kho_load64(cursor->bytes + 4);
         position.fingerprint.low = cursor->bytes[12];
-        if (cursor->bytes[13] != 1 || position.partition > KHO_PARTITIONS_MAX)
+        if (cursor->bytes[13] != LIST_CURSOR_FORMAT || position.partition > KHO_PARTITIONS_MAX)
             return -EINVAL;
     }
     *ret = position;

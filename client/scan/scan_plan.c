@@ -4,9 +4,9 @@
  * the collection it holds (DIGEST). The pass covers the remaining partitions of that shard, as long
  * as their pending sets fit in the scan's memory limit.
  *
- * The pass falls back to a plain listing without pending sets in three cases: reading the log is
- * not worthwhile (the records are large, or are a small part of the shard), the node is too old to
- * support it, or no replica responds. In the last case, the listing also determines the error. */
+ * The pass falls back to a plain listing without pending sets in two cases: reading the log is
+ * not worthwhile (the records are large, or are a small part of the shard), or no replica responds.
+ * In the second case, the listing also determines the error. */
 #include "client/scan/scan_plan.h"
 
 /* The log is read only if the average record is smaller than this many bytes, because reading
@@ -109,9 +109,7 @@ static void plan_responded(struct client *client, struct request *request, int s
         scan->excluded[node] = true;
         return;
     }
-    const struct session *session = routing_session(client, node, scan->source.shard, now);
-    bool supports_scan = session != NULL && (session->hello.features & KHO_FEATURE_SCAN) != 0;
-    if (!plan_add_partitions(client, scan, node) || !supports_scan)
+    if (!plan_add_partitions(client, scan, node))
         plan_plain_listing(scan);
     scan_set_phase(scan, SCAN_INDEX);
 }

@@ -84,8 +84,8 @@ struct kho_map_partition {
 };
 
 /* Validates an encoded map, such as one from kho_map_export or kho_cluster_init, and creates a view
- * of it. Returns 0, KHO_EMALFORMED (not a map, or truncated), KHO_ECHECKSUM, KHO_EVERSION (the
- * format is newer than this library) or KHO_EMAP (a field is invalid). */
+ * of it. Returns 0, KHO_EMALFORMED (not a map, or truncated), KHO_ECHECKSUM, KHO_EVERSION (another
+ * format) or KHO_EMAP (a field is invalid). */
 KHO_API int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map);
 
 /* Each of these copies one entry of the map. The index must be less than map->node_count,
@@ -312,9 +312,6 @@ struct kho_replica_check {
     /* Records that the node considers intact, but that do not match their content hashes or keys.
      * kho_repair cannot find them. The node must be replaced. */
     uint64_t records_mismatched;
-    /* 1 if the node is too old to bypass its cache. The disk's copy of a cached record was then not
-     * checked. */
-    int cached;
 };
 struct kho_verify_deep_result {
     uint64_t records, bytes; /* checked so far, counted once per replica */
@@ -447,8 +444,7 @@ struct kho_repair_options {
      * feed cursors become invalid (KHO_ECURSOR).
      *
      * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
-     * to an operator, and get confirmation. The nodes log the decision. The repair ends with
-     * -EOPNOTSUPP if a node is too old to support it. */
+     * to an operator, and get confirmation. The nodes log the decision. */
     int accept_loss;
 };
 /* Makes the replicas equal. `options` is copied; NULL repairs all collections at the default rate.
@@ -487,8 +483,7 @@ typedef void (*kho_lease_cb)(struct kho *client, int status, const struct kho_le
  *
  * The lease is advisory. It is kept in the memory of the authority node, or of the next node in the
  * map that responds. Two clients that reach different nodes may therefore both hold it. Ends with
- * 0, KHO_EUNAVAILABLE (no node responds) or -EOPNOTSUPP (the responding nodes are too old to
- * support leases). */
+ * 0 or KHO_EUNAVAILABLE (no node responds). */
 KHO_API int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
                       kho_lease_cb cb, void *arg);
 
@@ -532,8 +527,7 @@ enum kho_collection_setting {
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
  * It can fail like kho_collection_rename. It ends with KHO_EMODE if it names the retention, the
- * expiry or keep_deletes_s of a collection whose mode is not cas, and with -EOPNOTSUPP if a node is
- * too old for a legal hold or for zstd. */
+ * expiry or keep_deletes_s of a collection whose mode is not cas. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
@@ -645,7 +639,6 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * - A `cause` of struct kho_peer_error: no node responds at the address.
  * - KHO_EADDRESS: the address cannot work from other machines.
  * - -EADDRINUSE: another node of the map has the address.
- * - -EOPNOTSUPP: the host name has more than 64 characters, and a node is too old for that.
  * - KHO_ECLUSTER: the node at the address belongs to another cluster.
  * - KHO_EINCARNATION: for SET_ADDRESS, the data directory at the address has held other data.
  * - KHO_EAUTHORITYUNREACHABLE: the authority node does not respond.
@@ -719,7 +712,7 @@ struct kho_security_change {
  * - KHO_ECERTEXPIRED, KHO_ECERTREVOKED: the nodes would refuse this admin's signature.
  * - KHO_EUNSIGNED: the map is not signed, and the change is not KHO_SECURITY_SIGN with the level
  *   KHO_SECURITY_PERMISSIVE. It also means that too few nodes hold the map (see `force`).
- * - -EOPNOTSUPP, KHO_ENOTLS: a node is too old for a signed map, or has no node key.
+ * - KHO_ENOTLS: a node has no node key.
  * - KHO_ENODENAME: for the first signature, a node's certificate is not for its name in the map.
  * - KHO_ENOCOLLECTION: the grant's collection does not exist.
  * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, the map already lists KHO_AUDITORS_MAX

@@ -44,7 +44,6 @@ typedef void (*kho_audit_cb)(struct kho *client, int status, const struct kho_au
  *   reinitialised.
  * - KHO_EDAMAGED: the shard cannot read the first block. The following one may be intact.
  * - KHO_EUNSIGNED: the cluster is not secured, so it has no audit log.
- * - KHO_EVERSION: the node is too old to have an audit log.
  * - KHO_EMALFORMED: the response is invalid.
  * - KHO_EUNAVAILABLE, KHO_EDEADLINE, -ENOMEM, or another error of the connection.
  *

@@ -31,7 +31,8 @@
     X(EMALFORMED, -1012, "the message or data is malformed")                                       \
     X(ECHECKSUM, -1013, "the data is corrupt: it does not match its checksum")                     \
     X(EVERSION, -1014,                                                                             \
-      "the peer or file uses a format that this program does not support; upgrade kho")            \
+      "the peer or file has another format version than this program; use the same version of "    \
+      "kho on both sides")                                                                         \
     X(ECLUSTER, -1015, "the node belongs to another cluster; check its address")                   \
     X(EINCARNATION, -1016,                                                                         \
       "the node's data directory is not the one that the cluster map names; if it was "            \
@@ -77,7 +78,8 @@
       "the write's time is too far behind the replica's purge watermark; check the clocks of "     \
       "the nodes")                                                                                 \
     X(ETOKEN, -1035,                                                                               \
-      "the retry token belongs to another write; use the same collection, key and value")          \
+      "the retry token belongs to another write or format version; use the same collection, key "  \
+      "and value")                                                                                 \
     X(EDAMAGEMARKER, -1036,                                                                        \
       "the node refused to clear the partition's damage marker; run 'kho repair' again")           \
     X(EOVERLAP, -1037,                                                                             \
@@ -100,8 +102,8 @@
       "conditions, expiry and the feed need a collection of mode cas; create one with 'kho "       \
       "collection create NAME --mode cas'")                                                        \
     X(ECURSOR, -1073,                                                                              \
-      "the feed cursor is damaged, belongs to another collection, or is so old that changes may "  \
-      "be missing; start again from the beginning")                                                \
+      "the feed cursor is damaged, belongs to another collection or format version, or is so old " \
+      "that changes may be missing; start again from the beginning")                               \
     X(EPROMISED, -1074, "the replica has promised a higher ballot to another writer; try again")   \
     X(EUNDECIDABLE, -1075,                                                                         \
       "later writes hide whether this write was applied; read the record and decide whether to "   \

@@ -412,9 +412,8 @@ KHO_API int kho_collection_create(struct kho *client, const char *name, int sepa
 /* Works like kho_collection_create, with the name and all settings in `settings`, whose `id` is
  * ignored. It returns KHO_EMODE if a setting needs the mode cas and the mode is register.
  *
- * The default mode is cas. The cluster's first cas collection fails with KHO_EUNAVAILABLE if any
- * node is down. KHO_EMAP means that a quorum is not a majority, and -EOPNOTSUPP that a node is too
- * old. In these two cases, KHO_MODE_DEFAULT selects register instead, if the settings allow it. */
+ * The default mode is cas. KHO_EMAP means that a quorum is not a majority. In that case,
+ * KHO_MODE_DEFAULT selects register instead, if the settings allow it. */
 KHO_API int kho_collection_create_with(struct kho *client,
                                        const struct kho_collection_info *settings,
                                        uint32_t deadline_ms, kho_done_cb cb, void *arg);

@@ -6,7 +6,7 @@
  * Block (at most AUDIT_BLOCK_MAX bytes)
  *   off len field
  *     0   4 magic "khoA"
- *     4   2 format       1
+ *     4   2 format       2
  *     6   2 flags        AUDIT_BLOCK_*
  *     8   4 length       of the whole block
  *    12   4 shard
@@ -70,7 +70,7 @@
 #define AUDIT_WINDOW_MS 100u
 
 enum {
-    AUDIT_FORMAT = 1,
+    AUDIT_FORMAT = 2,
     AUDIT_HEADER = 136,
     AUDIT_BLOCK_MIN = AUDIT_HEADER + CRYPTO_NODE_SIGNATURE_SIZE,
     AUDIT_BLOCK_MAX = 192 << 10, /* so that it fits into a frame */

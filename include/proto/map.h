@@ -5,22 +5,8 @@
  * Header (128 bytes)
  *   off len field
  *     0   4 magic "khoM"
- *     4   2 format       4, or least_reader if that is higher
- *     6   2 least_reader the oldest format whose readers may use this map. It is the highest of:
- *                        1 by default
- *                        2 during rebalancing, because a reader that knows only one placement
- *                          would break R5
- *                        3 if etcd is the authority, because an older authority node would
- *                          continue to commit changes
- *                        4 if there is a watermark, because an older reader would bring deleted
- *                          records back
- *                        5 if a host name has more than 64 characters
- *                        6 if a collection has the mode cas, because an older reader would ignore
- *                          promises (R8)
- *                        7 if the map is signed, because an older node would enforce nothing
- *                        8 with flags bit 6, because an older node would ignore legal holds and
- *                          could not find the lists of auditors and lost data directories
- *                        9 with flags bit 7, because an older program would drop that setting
+ *     4   2 format       10
+ *     6   2 reserved
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -35,30 +21,22 @@
  *    64   2 node_count   1 to 1,024
  *    66   2 collection_count  0 to 1,024
  *    68   2 authority    index of the node that commits map changes, unless etcd does
- *    70   2 flags        bit 0: the cluster is rebalancing, and previous rows follow the table
- *                        bit 1: etcd commits map changes, and no node does
- *                        bit 2: there is a watermark
- *                        bit 3: a host name has more than 64 characters
- *                        bit 4: a collection has the mode cas
- *                        bit 5: the map is signed
- *                        bit 6: a collection is under a legal hold, or the map lists an auditor or
- *                          a lost data directory
- *                        bit 7: a collection is compressed with zstd
- *    72   4 feature_level  1
+ *    70   2 flags        bit 5: the map is signed. All other bits are 0
+ *    72   4 reserved
  *    76   4 length       of the whole map
  *    80   8 changed_ms   the wall time of this change. It never decreases in a signed map
- *    88   4 previous_count  the number of previous rows; at least 1 with flags bit 0, else 0
- *    92   8 etcd_id      the id of the etcd cluster with flags bit 1, else 0
+ *    88   4 previous_count  the number of previous rows; 0 unless the cluster is rebalancing
+ *    92   8 etcd_id      the id of the etcd cluster if etcd commits map changes, else 0
  *   100   8 etcd_since   the epoch in which etcd took over, which is that of the last map that a
- *                        node committed; 1 to `epoch` with flags bit 1, else 0
+ *                        node committed; 1 to `epoch`, or 0 if a node is the authority
  *   108   8 change_id    the proposer's random id and a counter. Two clients that make the same
  *                        change thus propose different maps, and the loser can tell that it lost
  *   116   8 watermark    tombstones at or below this counter may have been purged (R7). It never
- *                        decreases, is at most KHO_COUNTER_MAX, and is 0 without flags bit 2
+ *                        decreases, and is at most KHO_COUNTER_MAX
  *   124   4 term         the epoch of the latest forced map in this map's history, or 1 if there
  *                        was none; at most `epoch`. A forced map is distributed before it is
  *                        committed, because no authority is left to commit it (R5). 0 means
- *                        unknown, as in a first map and in the maps of older programs
+ *                        unknown, as in a first map
  *
  * Nodes (node_count entries of 192 bytes)
  *     0  32 name         [a-z0-9-], NUL-padded, unique
@@ -69,7 +47,7 @@
  *   116   4 weight
  *   120  32 zone         NUL-padded, may be empty
  *   152   1 state        enum map_node_state
- *   153   1 host_tail    with flags bit 3, the name's length beyond 64 (0 to 189); else reserved
+ *   153   1 host_tail    the name's length beyond 64: 0 to 189
  *   154   6 reserved
  *   160   8 since        the epoch in which the node was added
  *   168   8 readmitted   the epoch in which its incarnation last changed, or 0
@@ -91,8 +69,7 @@
  *    92   1 expiry       1 if records may have an expiry time of their own, else 0
  *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0
  *    94   1 held         1 if it is under a legal hold (R14), else 0
- *    95   1 zstd         with flags bit 7: 1 if compaction compresses its records with zstd, and 0
- *                        if with LZ4. Otherwise it is reserved
+ *    95   1 zstd         1 if compaction compresses its records with zstd, and 0 if with LZ4
  *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
  *   104  24 agency       the owner, NUL-padded, may be empty
  *
@@ -108,7 +85,7 @@
  *     0   4 partition
  *     4   width x { node 2 }, width x { since 4 }, both as in the table
  *
- * Then, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
+ * Then come the host_tail remaining characters of each node's host name, in the
  * order of the nodes and without terminators. Last, with flags bit 5, comes the section that
  * map_security.h describes. */
 #ifndef KHO_PROTO_MAP_H
@@ -122,24 +99,17 @@
 #include <proto/map_security.h>
 #include <proto/version.h>
 
-#define KHO_MAP_MAGIC            0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT           9u
-#define KHO_MAP_FLAG_REBALANCING 1u
-#define KHO_MAP_FLAG_ETCD        2u
-#define KHO_MAP_FLAG_WATERMARK   4u
-#define KHO_MAP_FLAG_LONG_HOSTS  8u
-#define KHO_MAP_FLAG_CAS         16u
-#define KHO_MAP_FLAG_SIGNED      32u
-#define KHO_MAP_FLAG_PRIVACY     64u /* has a legal hold, an auditor or a lost data directory */
-#define KHO_MAP_FLAG_ZSTD        128u
-#define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
-#define KHO_MAP_HEADER           128u
-#define KHO_MAP_NODE             192u
-#define KHO_MAP_COLLECTION       128u
-#define KHO_MAP_NODES_MAX        1024u
-#define KHO_MAP_COLLECTIONS_MAX  1024u
-#define KHO_MAP_REPLICAS_MAX     7u
-#define KHO_PARTITIONS_DEFAULT   4096u
+#define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
+#define KHO_MAP_FORMAT          10u
+#define KHO_MAP_FLAG_SIGNED     32u
+#define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
+#define KHO_MAP_HEADER          128u
+#define KHO_MAP_NODE            192u
+#define KHO_MAP_COLLECTION      128u
+#define KHO_MAP_NODES_MAX       1024u
+#define KHO_MAP_COLLECTIONS_MAX 1024u
+#define KHO_MAP_REPLICAS_MAX    7u
+#define KHO_PARTITIONS_DEFAULT  4096u
 /* Limits on a pushed map; see node/server/admin/map_limits.h. */
 #define KHO_MAP_EPOCH_SKIP_MAX     (1u << 20)
 #define KHO_MAP_WATERMARK_AHEAD_MS (50 * KHO_YEAR_MS)
@@ -203,7 +173,7 @@ struct map {
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
     uint32_t previous_count;
-    const uint8_t *host_tails; /* NULL without KHO_MAP_FLAG_LONG_HOSTS */
+    const uint8_t *host_tails;
     struct map_security security;
 };
 
@@ -302,7 +272,7 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     map_get_text(ret->name, p, 32);
     memcpy(ret->incarnation.bytes, p + 32, 16);
     map_get_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
-    if (m->host_tails != NULL && p[153] > 0)
+    if (p[153] > 0)
         map_get_text(ret->address + KHO_MAP_HOST_INLINE,
                      m->host_tails + map_host_tails_size(m, index), p[153]);
     ret->port = kho_load16(p + 112);
@@ -346,7 +316,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0;
     ret->held = p[94] != 0;
-    ret->zstd = m->has_zstd && p[95] != 0;
+    ret->zstd = p[95] != 0;
     bool cas = ret->mode == MAP_MODE_CAS;
     ret->retention_s = cas ? kho_load32(p + 80) : 0;
     ret->keep_deletes_s = cas ? kho_load32(p + 84) : 0;
@@ -456,7 +426,7 @@ static inline uint64_t map_node_replica_since(const struct map *m, uint32_t part
 static inline int map_check_host_tails(const struct map *m)
 {
     size_t size = map_host_tails_size(m, m->node_count);
-    if (size == 0 || !map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0)
+    if (size > 0 && (!map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0))
         return KHO_EMAP;
     for (uint32_t i = 0; i < m->node_count; i++) {
         const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
@@ -493,11 +463,10 @@ static inline bool map_allows_cas(const struct map *m, uint32_t replicas)
     return replicas != m->replicas ||
            (2u * m->write_quorum > replicas && 2u * m->read_quorum > replicas);
 }
-static inline int map_check_collections(const struct map *m)
+/* Checks the collections, and sets the fields of `m` that summarise them. */
+static inline int map_check_collections(struct map *m)
 {
     uint32_t id_before = 0;
-    bool has_cas = false, has_zstd = false;
-    bool privacy = m->security.auditor_count + m->security.lost_count > 0;
     for (uint32_t i = 0; i < m->collection_count; i++) {
         struct map_collection c;
         map_collection(m, i, &c);
@@ -508,14 +477,11 @@ static inline int map_check_collections(const struct map *m)
         if (c.mode == MAP_MODE_CAS &&
             (!map_allows_cas(m, c.replicas) || c.expiry > 1 || c.loss_epoch > m->epoch))
             return KHO_EMAP;
-        has_cas |= c.mode == MAP_MODE_CAS;
-        has_zstd |= c.zstd;
-        privacy |= c.held;
+        m->has_cas |= c.mode == MAP_MODE_CAS;
+        m->has_zstd |= c.zstd;
         id_before = c.id;
     }
-    bool privacy_flag = (kho_load16(m->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
-    return has_cas == m->has_cas && has_zstd == m->has_zstd && privacy == privacy_flag ? 0
-                                                                                       : KHO_EMAP;
+    return 0;
 }
 static inline int map_check_previous(const struct map *m)
 {
@@ -535,47 +501,23 @@ static inline int map_check_previous(const struct map *m)
     }
     return 0;
 }
-static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, uint64_t watermark,
-                                 bool long_hosts)
-{
-    return (uint16_t)((previous_count > 0 ? KHO_MAP_FLAG_REBALANCING : 0) |
-                      (etcd_since > 0 ? KHO_MAP_FLAG_ETCD : 0) |
-                      (watermark > 0 ? KHO_MAP_FLAG_WATERMARK : 0) |
-                      (long_hosts ? KHO_MAP_FLAG_LONG_HOSTS : 0));
-}
-static inline uint16_t map_least_reader(uint16_t flags)
-{
-    if ((flags & KHO_MAP_FLAG_ZSTD) != 0)
-        return 9;
-    if ((flags & KHO_MAP_FLAG_PRIVACY) != 0)
-        return 8;
-    if ((flags & KHO_MAP_FLAG_SIGNED) != 0)
-        return 7;
-    if ((flags & KHO_MAP_FLAG_CAS) != 0)
-        return 6;
-    if ((flags & KHO_MAP_FLAG_LONG_HOSTS) != 0)
-        return 5;
-    if ((flags & KHO_MAP_FLAG_WATERMARK) != 0)
-        return 4;
-    return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_REBALANCING) != 0 ? 2 : 1;
-}
 /* Decodes the host name tails and the security section, which start at `offset` and end the map. */
 static inline int map_decode_variable(struct map *m, size_t offset)
 {
     uint16_t flags = kho_load16(m->bytes + 70);
-    if (offset <= m->length && (flags & KHO_MAP_FLAG_LONG_HOSTS) != 0) {
+    if (offset <= m->length) {
         m->host_tails = m->bytes + offset;
         offset += map_host_tails_size(m, m->node_count);
     }
     bool is_signed = (flags & KHO_MAP_FLAG_SIGNED) != 0;
     if (is_signed ? offset > m->length : offset != m->length)
         return KHO_EMALFORMED;
-    if (m->host_tails != NULL && map_check_host_tails(m) != 0)
+    if (map_check_host_tails(m) != 0)
         return KHO_EMAP;
     return is_signed ? map_security_decode(m->bytes + offset, m->length - offset, &m->security) : 0;
 }
 /* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
- * truncated), KHO_ECHECKSUM, KHO_EVERSION (a newer format) or KHO_EMAP (a field breaks a rule given
+ * truncated), KHO_ECHECKSUM, KHO_EVERSION (another format) or KHO_EMAP (a field breaks a rule given
  * at the top of this file). */
 static inline int map_decode(const uint8_t *bytes, size_t length, struct map *ret)
 {
@@ -586,8 +528,8 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     if (memcmp(hash.bytes, bytes + 32, 16) != 0)
         return KHO_ECHECKSUM;
     /* Every format has the same length and hash fields. They are checked first, so that a flipped
-     * bit is not mistaken for a newer format. */
-    if (kho_load16(bytes + 6) > KHO_MAP_FORMAT)
+     * bit is not mistaken for another format. */
+    if (kho_load16(bytes + 4) != KHO_MAP_FORMAT)
         return KHO_EVERSION;
     struct map m = {
         .bytes = bytes,
@@ -610,11 +552,8 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .change_id = kho_load64(bytes + 108),
         .watermark = kho_load64(bytes + 116),
         .term = kho_load32(bytes + 124),
-        .has_cas = (kho_load16(bytes + 70) & KHO_MAP_FLAG_CAS) != 0,
-        .has_zstd = (kho_load16(bytes + 70) & KHO_MAP_FLAG_ZSTD) != 0,
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
-    bool long_hosts = (kho_load16(bytes + 70) & KHO_MAP_FLAG_LONG_HOSTS) != 0;
     if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
         m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
         return KHO_EMAP;
@@ -625,11 +564,8 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         return KHO_EMAP;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
-        (kho_load16(bytes + 70) &
-         ~(KHO_MAP_FLAG_CAS | KHO_MAP_FLAG_SIGNED | KHO_MAP_FLAG_PRIVACY | KHO_MAP_FLAG_ZSTD)) !=
-            map_flags(m.previous_count, m.etcd_since, m.watermark, long_hosts) ||
-        m.watermark > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
-        kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
+        (kho_load16(bytes + 70) & ~KHO_MAP_FLAG_SIGNED) != 0 || m.watermark > KHO_COUNTER_MAX ||
+        m.previous_count > m.partitions)
         return KHO_EMAP;
     if (m.etcd_since > m.epoch || (m.etcd_since == 0 && m.etcd_id != 0) || m.term > m.epoch)
         return KHO_EMAP;
@@ -706,22 +642,12 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     memset(to, 0, length);
     kho_store32(to, KHO_MAP_MAGIC);
     size_t tails = map_parts_host_tails(parts);
-    uint16_t flags =
-        map_flags(parts->previous_count, parts->etcd_since, parts->watermark, tails > 0);
-    for (uint32_t i = 0; i < parts->collection_count; i++) {
-        flags |= parts->collections[i].mode == MAP_MODE_CAS ? KHO_MAP_FLAG_CAS : 0;
-        flags |= parts->collections[i].held ? KHO_MAP_FLAG_PRIVACY : 0;
-        flags |= parts->collections[i].zstd ? KHO_MAP_FLAG_ZSTD : 0;
-    }
-    if (parts->security.auditor_count + parts->security.lost_count > 0)
-        flags |= KHO_MAP_FLAG_PRIVACY;
     size_t security_offset = length - map_security_size(&parts->security);
     if (parts->security.level != KHO_SECURITY_OFF) {
-        flags |= KHO_MAP_FLAG_SIGNED;
+        kho_store16(to + 70, KHO_MAP_FLAG_SIGNED);
         map_security_encode(&parts->security, to + security_offset);
     }
-    kho_store16(to + 4, (uint16_t)kho_max(4, map_least_reader(flags)));
-    kho_store16(to + 6, map_least_reader(flags));
+    kho_store16(to + 4, KHO_MAP_FORMAT);
     memcpy(to + 8, parts->cluster.bytes, 16);
     kho_store64(to + 24, parts->epoch);
     kho_store64(to + 48, parts->seed);
@@ -733,8 +659,6 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store16(to + 64, parts->node_count);
     kho_store16(to + 66, parts->collection_count);
     kho_store16(to + 68, parts->authority);
-    kho_store16(to + 70, flags);
-    kho_store32(to + 72, 1);
     kho_store32(to + 76, (uint32_t)length);
     kho_store64(to + 80, parts->changed_ms);
     kho_store32(to + 88, parts->previous_count);

@@ -67,17 +67,6 @@ static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
     return kho_min(kho_max(by_clock, by_key), KHO_COUNTER_CEILING);
 }
 
-/* Converts a counter that was read from disk to the counter that the node uses. Normally they are
- * equal. However, earlier releases accepted counters up to KHO_COUNTER_MAX, and a key with such a
- * counter could never be overwritten. Every replica therefore subtracts 140 years from a counter
- * above KHO_COUNTER_CEILING. That keeps the order of those counters, and puts them below
- * version_counter_limit(). */
-static inline uint64_t version_counter_stored(uint64_t counter)
-{
-    return counter > KHO_COUNTER_CEILING ? counter - version_counter_at(140 * KHO_YEAR_MS)
-                                         : counter;
-}
-
 /* Returns the counter for a new write. It is above `highest`, the key's highest counter in the
  * quorum, and above the purge watermark. Unless those require a higher one, the counter is built
  * from `lowest_wall_ms`, the lowest time that a node reported, with the low 20 bits from `random`.

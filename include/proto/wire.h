@@ -20,8 +20,8 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol_min
- *     6   2 protocol_max
+ *     4   2 protocol     2. A node refuses any other version with KHO_EVERSION
+ *     6   2 reserved
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
  *    28   4 flags        KHO_CLIENT_*
@@ -32,7 +32,7 @@
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     the version that both sides use
+ *     4   2 protocol     2
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -43,7 +43,7 @@
  *    72   8 map_hash     bytes 32 to 39 of the map
  *    80   8 durable      the shard's durable sequence
  *    88   8 wall_ms      the node's time in milliseconds since 1970
- *    96   8 features     KHO_FEATURE_*
+ *    96   8 reserved
  *   104  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *   120   8 XXH3-64 of the 120 bytes before
  *
@@ -80,7 +80,7 @@
  *   response  { counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }
  *             x count, in the same order
  *
- * PREPARE (KHO_FEATURE_CAS) asks for a promise to refuse a key's writes below a ballot (R8). It is
+ * PREPARE asks for a promise to refuse a key's writes below a ballot (R8). It is
  * answered like a PROBE, whether or not the promise is given. `refusal` is enum wire_refusal.
  * `promise` is the counter that the next ballot must exceed: the highest of the key's promise, its
  * version and the purge watermark. `bound` is the highest counter that the proposer expects the key
@@ -97,7 +97,7 @@
  * compared with the promise. The status is KHO_EMALFORMED if a record of a cas collection has no
  * lineage, or if any other record has one.
  *
- * FENCE (KHO_FEATURE_CAS) makes the shard refuse all ballots below `counter`, in every collection.
+ * FENCE makes the shard refuse all ballots below `counter`, in every collection.
  * The response comes when that survives a restart. `highest` is the counter with which a FENCE
  * passes all promises and fences of the shard on to another one. It is 0 if there are none. A
  * request with counter 0 only asks for `highest`. Any other is rejected with KHO_EMODE if the map
@@ -183,16 +183,16 @@
  * continue, and `done` is 1 if the range is exhausted. KHO_FRAME_DAMAGED means that a partition in
  * the range has a damage marker.
  *
- * Mode KHO_LIST_FROM_DISK (KHO_FEATURE_FROM_DISK) is like KHO_LIST_RECORDS, but the shard first
+ * Mode KHO_LIST_FROM_DISK is like KHO_LIST_RECORDS, but the shard first
  * evicts each listed record's block if it was cached before the listing began. A listing begins
  * with a request for partition 0 and fingerprint 0.
  *
- * With mode KHO_LIST_GROUP (KHO_FEATURE_PRIVACY), the request ends with a placement key (key.h),
+ * With mode KHO_LIST_GROUP, the request ends with a placement key (key.h),
  * and the range is that key's partition. Only the entries of that group are returned, including
  * tombstones. Each has its record's header and key, without the value and with a content hash of
  * zero. An entry whose key cannot be read has record_len 0.
  *
- * CHANGES (KHO_FEATURE_CAS) is one shard's part in a round of the feed (R9). The shard first raises
+ * CHANGES is one shard's part in a round of the feed (R9). The shard first raises
  * the fence of the cas collection, so that it refuses all ballots whose counter is at or below
  * `fence`. It lowers a `fence` that is later than its own clock minus KHO_FEED_LAG_MS, and responds
  * with the one that it used. It waits until the fence survives a restart and the writes that it
@@ -261,12 +261,12 @@
  * the connection, and has executed no request to which it has not responded. The client must not
  * reconnect until it has a request to send.
  *
- * STATUS returns the shard's statistics. With KHO_FEATURE_HEALTH, the request may carry a report.
+ * STATUS returns the shard's statistics. The request may carry a report.
  * clock_skew_ms says how far the node's clock is ahead of the cluster's time (signed; -2^63 if
  * unknown), and `epoch` is the cluster's epoch (0 if unknown). Any values are accepted, because a
  * report affects only the node's statistics and log.
  *   request   empty, or { clock_skew_ms 8, epoch 8 }; count 0
- *   response  { value 8 } x count, in the order of KHO_STATS; newer nodes may send more. Then the
+ *   response  { value 8 } x count, in the order of KHO_STATS. Then the
  *             metrics: { version 32, operations 4, reserved 4, commit latency 168 }, and
  *             { ok 8, refused 8, failed 8, entries 8, latency 168 } x operations
  *   latency   { sum_us 8, { count 8 } x 20 }
@@ -279,10 +279,10 @@
  * responses; for admin, nothing. Count i of a latency is the number of durations of at most 32 << i
  * microseconds that no earlier count includes, and the last count has no bound.
  *
- * Older nodes send no metrics, and older clients ignore them. A client ignores the reserved field,
- * further operations and any bytes after them. It treats invalid metrics as absent.
+ * A client ignores statistics and operations that it does not know, and treats invalid metrics as
+ * absent.
  *
- * PRINCIPALS (KHO_FEATURE_SECURITY) lists the shard's own certificate, and then the principals that
+ * PRINCIPALS lists the shard's own certificate, and then the principals that
  * are connected or were denied something recently. Role 0 stands for all plaintext connections. If
  * a principal uses several certificates, the period is that of the one which expires first.
  * `denials` includes refused connections, and what a permissive cluster would have denied.
@@ -290,7 +290,7 @@
  *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
  *             denials 8, throttled_ms 8 } x count, over one or more frames
  *
- * AUDIT (KHO_FEATURE_PRIVACY) returns durable blocks of the shard's audit log (audit.h), in order
+ * AUDIT returns durable blocks of the shard's audit log (audit.h), in order
  * and from the sequence `first`, or from the oldest if that one is gone. A response has at most
  * about 4 MiB, and no block if `first` is 0 or not yet durable. With `acknowledged`, the auditor
  * states that it has durably stored all blocks up to that sequence, so that the shard may free them
@@ -304,7 +304,7 @@
  *   request   { first 8, acknowledged 8 }, count 1
  *   response  each frame has { oldest 8, next 8 }, then { block } x count
  *
- * ERASE (KHO_FEATURE_PRIVACY) asks for a signed statement; erasure.h has both formats (R14). For a
+ * ERASE asks for a signed statement; erasure.h has both formats (R14). For a
  * BOUNDARY, the shard responds once it has durably scheduled the rewrite of the older segments. It
  * refuses a BOUNDARY with KHO_ENOTDELETED if it is a replica of a key and may lack its tombstone,
  * and with KHO_EHELD if the collection is under a legal hold. Every ERASE request fails with
@@ -321,7 +321,7 @@
  *   commit 0  The map is already committed, and the node is behind.
  *   commit 1  The node commits the map if its current one is the expected one. A node that is not
  *             the map authority responds with KHO_ENOTAUTHORITY.
- *   commit 2  Like 0, but relayed by any client (KHO_FEATURE_RELAY). The node rejects a map of an
+ *   commit 2  Like 0, but relayed by any client. The node rejects a map of an
  *             earlier term than its own (map.h) with KHO_ENOTAUTHORITY.
  *
  * FLUSH has an empty request. The node sends an empty response when all writes that it accepted
@@ -351,8 +351,7 @@
  * sequence at the time of the first page, and `done` is 1 when the stream has reached it. A stream
  * omits records that are large, were compressed by their writers, or have moved within the log
  * meanwhile; the client gets those with LIST and READ. Concurrent requests are served one page at a
- * time. The status is KHO_EBUSY if the node lacks memory or too many requests are waiting. A node
- * without KHO_FEATURE_SCAN allows only one at a time. */
+ * time. The status is KHO_EBUSY if the node lacks memory or too many requests are waiting. */
 #ifndef KHO_PROTO_WIRE_H
 #define KHO_PROTO_WIRE_H
 
@@ -363,7 +362,7 @@
 #include <proto/record.h>
 #include <proto/version.h>
 
-#define KHO_PROTOCOL               1u
+#define KHO_PROTOCOL               2u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
@@ -391,24 +390,6 @@
 /* The shard has a damage marker, so it already knows that it may have lost commits. The client then
  * accepts a durable sequence below the one that it saw earlier (R2). */
 #define KHO_HELLO_DAMAGED 4u
-
-/* Features that older nodes lack. A client uses only those that the node announces. */
-#define KHO_FEATURE_LEASE      1u    /* the LEASE request */
-#define KHO_FEATURE_ACCEPT     2u    /* `accepted` in MARKER_CLEAR and DISCARD */
-#define KHO_FEATURE_STREAM     4u    /* STREAM, and WRITE_BLOCKS with KHO_FRAME_COPY */
-#define KHO_FEATURE_SCAN       8u    /* STREAM of one collection */
-#define KHO_FEATURE_RELAY      16u   /* MAP_PUSH of a relayed map */
-#define KHO_FEATURE_LONG_HOSTS 64u   /* reads map format 5 */
-#define KHO_FEATURE_HEALTH     128u  /* a report in the STATUS request */
-#define KHO_FEATURE_FROM_DISK  512u  /* LIST with KHO_LIST_FROM_DISK */
-#define KHO_FEATURE_CAS        1024u /* reads map format 6, and serves cas collections */
-#define KHO_FEATURE_SECURITY   2048u /* reads map format 7, and serves PRINCIPALS */
-#define KHO_FEATURE_PRIVACY    4096u /* reads map format 8, and serves AUDIT and ERASE */
-#define KHO_FEATURE_ZSTD       8192u /* reads map format 9 */
-#define KHO_FEATURES                                                                               \
-    (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
-     KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK |     \
-     KHO_FEATURE_CAS | KHO_FEATURE_SECURITY | KHO_FEATURE_PRIVACY | KHO_FEATURE_ZSTD)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -591,8 +572,7 @@ enum wire_stat {
 };
 
 struct wire_hello_client {
-    uint16_t protocol_min;
-    uint16_t protocol_max;
+    uint16_t protocol;
     struct kho_id cluster;
     uint32_t shard;
     uint32_t flags;
@@ -612,7 +592,6 @@ struct wire_hello_node {
     uint64_t map_hash;
     uint64_t durable;
     uint64_t wall_ms;
-    uint64_t features;
     struct kho_id key_id;
 };
 

@@ -23,8 +23,7 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
 {
     memset(to, 0, KHO_HELLO_CLIENT_SIZE);
     kho_store32(to, KHO_HELLO_MAGIC);
-    kho_store16(to + 4, h->protocol_min);
-    kho_store16(to + 6, h->protocol_max);
+    kho_store16(to + 4, h->protocol);
     memcpy(to + 8, h->cluster.bytes, 16);
     kho_store32(to + 24, h->shard);
     kho_store32(to + 28, h->flags);
@@ -32,21 +31,20 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     kho_store64(to + 40, h->purpose);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
-/* Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION (no common protocol). */
+/* Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION (another protocol). */
 static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hello_client *ret)
 {
     if (kho_load32(from) != KHO_HELLO_MAGIC || kho_load64(from + 56) != XXH3_64bits(from, 56))
         return KHO_EMALFORMED;
     struct wire_hello_client h = {
-        .protocol_min = kho_load16(from + 4),
-        .protocol_max = kho_load16(from + 6),
+        .protocol = kho_load16(from + 4),
         .shard = kho_load32(from + 24),
         .flags = kho_load32(from + 28),
         .epoch = kho_load64(from + 32),
         .purpose = kho_load64(from + 40),
     };
     memcpy(h.cluster.bytes, from + 8, 16);
-    if (h.protocol_min > KHO_PROTOCOL || h.protocol_max < KHO_PROTOCOL)
+    if (h.protocol != KHO_PROTOCOL)
         return KHO_EVERSION;
     *ret = h;
     return 0;
@@ -66,7 +64,6 @@ static inline void wire_hello_node_encode(const struct wire_hello_node *h, uint8
     kho_store64(to + 72, h->map_hash);
     kho_store64(to + 80, h->durable);
     kho_store64(to + 88, h->wall_ms);
-    kho_store64(to + 96, h->features);
     memcpy(to + 104, h->key_id.bytes, 16);
     kho_store64(to + 120, XXH3_64bits(to, 120));
 }
@@ -83,7 +80,6 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
         .map_hash = kho_load64(from + 72),
         .durable = kho_load64(from + 80),
         .wall_ms = kho_load64(from + 88),
-        .features = kho_load64(from + 96),
     };
     memcpy(h.cluster.bytes, from + 16, 16);
     memcpy(h.incarnation.bytes, from + 32, 16);

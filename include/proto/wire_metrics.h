@@ -96,7 +96,7 @@ static inline bool wire_version_valid(const uint8_t *from)
     return len > 0;
 }
 
-/* Decodes the `len` bytes that follow the statistics, and skips what a newer node has added.
+/* Decodes the `len` bytes that follow the statistics, and skips unknown operations.
  * Returns false if the metrics are absent or truncated, or if the version is invalid. */
 static inline bool wire_metrics_decode(const uint8_t *from, size_t len, struct wire_metrics *ret)
 {

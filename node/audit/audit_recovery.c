@@ -18,7 +18,7 @@ void audit_recovery_fail(struct audit_log *log, const char *what, int error)
     if (error == KHO_EWRONGKEY)
         remedy = "";
     else if (error == KHO_EVERSION)
-        remedy = "; run the version of kho-node that wrote it, or a newer one";
+        remedy = "; run the version of kho-node that wrote it";
     else if (error == -ENOSPC)
         remedy = "; free some disk space";
     else if (env_open_error_transient(error) || error == -EACCES || error == -EPERM)

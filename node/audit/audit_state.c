@@ -7,7 +7,7 @@
 #define STATE_ENCRYPTED 1u
 #define FILE_BYTES_MAX  (UINT64_C(1) << 50)
 
-enum { STATE_FORMAT = 1, CHECKSUM_SIZE = 8 };
+enum { STATE_FORMAT = 2, CHECKSUM_SIZE = 8 };
 
 static size_t body_size(uint32_t auditors, uint32_t files)
 {

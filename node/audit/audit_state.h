@@ -4,7 +4,7 @@
  *   off len field
  *     0   8 checksum     XXH3-64 of the rest, up to `length`
  *     8   4 magic "khoU"
- *    12   2 format       1
+ *    12   2 format       2
  *    14   2 flags        bit 0: the body is in an envelope (cipher.h), whose associated data is
  *                        bytes 8 to 39
  *    16   4 length       without the zeros that pad the file

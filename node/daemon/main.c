@@ -546,7 +546,8 @@ int main(int argc, char **argv)
         strcmp(command, "-h") == 0)
         return help_print();
     if (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0) {
-        printf("kho-node %s (protocol %u)\n", KHO_VERSION, KHO_PROTOCOL);
+        printf("kho-node %s (protocol %u, data format %d)\n", KHO_VERSION, KHO_PROTOCOL,
+               DATADIR_FORMAT);
         return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
     }
     if (argc < 2)

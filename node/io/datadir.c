@@ -6,7 +6,7 @@
  * temporary file, and lists the files.
  *
  * DIR/node is a text file with these lines in this order, each terminated by "\n":
- *      kho-node 1                   format version
+ *      kho-node 2                   format version
  *      incarnation <32 hex digits>  random, unique to this directory, not zero
  *      shards <n>                   1 to 256
  *      segment-bytes <n>            32 MiB to 256 MiB, a multiple of 1 MiB
@@ -34,7 +34,7 @@
 #define PROBE_NAME    "probe.new"
 #define MIB           ((uint64_t)1 << 20)
 
-enum { IDENTITY_MAX = 512, IDENTITY_FORMAT = 1 };
+enum { IDENTITY_MAX = 512 };
 
 /* A missing directory more often means a missing mount than a new node, and initialising it would
  * then put an empty node on the wrong disk. */
@@ -91,7 +91,7 @@ static size_t identity_format(const struct identity *identity, char *to)
     size_t len = (size_t)snprintf(
         to, IDENTITY_MAX,
         "kho-node %d\nincarnation %s\nshards %u\nsegment-bytes %llu\ncreated-ms %llu\n",
-        IDENTITY_FORMAT, incarnation, identity->shard_count,
+        DATADIR_FORMAT, incarnation, identity->shard_count,
         (unsigned long long)identity->segment_bytes, (unsigned long long)identity->created_ms);
     return len + (size_t)snprintf(to + len, IDENTITY_MAX - len, "checksum %016llx\n",
                                   (unsigned long long)XXH3_64bits(to, len));
@@ -126,6 +126,17 @@ static bool incarnation_parse(const char **at, struct kho_id *ret)
     return true;
 }
 
+/* Returns true if the text is the intact identity file of another format. Every format has the same
+ * first and last line, so damage is not mistaken for another format. */
+static bool identity_has_other_format(const char *text, uint64_t *ret_format)
+{
+    const char *at = text, *last = strstr(text, "checksum ");
+    return number_parse(&at, "kho-node ", ret_format) && *ret_format != DATADIR_FORMAT &&
+           last != NULL &&
+           strtoull(last + strlen("checksum "), NULL, 16) ==
+               XXH3_64bits(text, (size_t)(last - text));
+}
+
 /* Returns NULL on success, or a description of what is wrong with the text. */
 static const char *identity_parse(const char *text, struct identity *ret_identity)
 {
@@ -135,9 +146,6 @@ static const char *identity_parse(const char *text, struct identity *ret_identit
     char formatted[IDENTITY_MAX];
     if (!number_parse(&at, "kho-node ", &format))
         return "it is not a kho-node identity file";
-    if (format != IDENTITY_FORMAT)
-        return "its format version is unknown; use the kho-node release that created it, or a "
-               "newer one";
     if (!incarnation_parse(&at, &identity.incarnation) || !number_parse(&at, "shards ", &shards) ||
         !number_parse(&at, "segment-bytes ", &identity.segment_bytes) ||
         !number_parse(&at, "created-ms ", &identity.created_ms))
@@ -176,6 +184,15 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
         return -code;
     }
     text[len] = '\0';
+    uint64_t format;
+    if (identity_has_other_format(text, &format)) {
+        snprintf(error, DATADIR_ERROR_MAX,
+                 "%s/%s: the data directory has format version %llu, but this kho-node reads only "
+                 "version %d. Nothing was changed. Run the kho-node that created it, and move the "
+                 "records to a new cluster with 'kho export' and 'kho import'",
+                 path, IDENTITY_NAME, (unsigned long long)format, DATADIR_FORMAT);
+        return -EBADMSG;
+    }
     const char *problem = identity_parse(text, ret);
     if (problem == NULL)
         return 0;

@@ -10,6 +10,9 @@
 
 #include "node/base/op.h"
 
+/* The format version of the directory. It rises if the format of any file in it changes. */
+enum { DATADIR_FORMAT = 2 };
+
 enum { DATADIR_ERROR_MAX = 1024, DATADIR_NAME_MAX = 40, DATADIR_SHARDS_MAX = 256 };
 
 struct identity {

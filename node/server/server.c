@@ -118,7 +118,6 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         .boot = options->boot,
         .durable = store_durable(store),
         .wall_ms = server->shared.now.wall_ms,
-        .features = KHO_FEATURES,
     };
     if (map != NULL) {
         hello.cluster = map->cluster;

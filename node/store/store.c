@@ -323,7 +323,6 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
                     "%u damaged ranges were found in the log; run 'kho repair' to restore their "
                     "records from the other replicas",
                     store->recovery.replay.new_losses);
-        state_handle_compression(shared, &shared->map);
         state_handle_new_partitions(shared, &shared->map);
         state_handle_readmission(shared, &shared->map, now, &error);
         if (error == 0)

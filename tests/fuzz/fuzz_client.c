@@ -470,9 +470,6 @@ static void hello(int at, int node)
                                     .epoch = kho_load64(g_map + 24),
                                     .map_hash = kho_load64(g_map + 32),
                                     .durable = 10,
-                                    /* The last node is too old to list from its disk. */
-                                    .features = KHO_FEATURE_SCAN |
-                                                (node < NODES - 1 ? KHO_FEATURE_FROM_DISK : 0),
                                     .wall_ms = g_now.wall_ms};
     wire_hello_node_encode(&hello, bytes);
     g_conns[at].handshake_done = true;
@@ -680,7 +677,7 @@ static const struct kho_cursor *cursor_take(void)
     static struct kho_cursor cursor;
     for (size_t i = 0; i < sizeof cursor.bytes; i++)
         cursor.bytes[i] = (uint8_t)(i < 14 ? fuzz_take(g_in, 1) : 0);
-    cursor.bytes[13] = 1;
+    cursor.bytes[13] = 2;
     return &cursor;
 }
 

@@ -11,7 +11,7 @@ static void from_client(uint8_t *hello)
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     if (wire_hello_client_decode(hello, &client) != 0)
         return;
-    KHO_ASSERT(client.protocol_min <= KHO_PROTOCOL && client.protocol_max >= KHO_PROTOCOL);
+    KHO_ASSERT(client.protocol == KHO_PROTOCOL);
     wire_hello_client_encode(&client, bytes);
     KHO_ASSERT(wire_hello_client_decode(bytes, &again) == 0);
     KHO_ASSERT(again.shard == client.shard && again.epoch == client.epoch &&
@@ -52,9 +52,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
-    struct wire_hello_client client = {
-        .protocol_min = 1, .protocol_max = 1, .shard = 2, .epoch = 3};
-    struct wire_hello_node node = {.protocol = 1, .shard_count = 2, .durable = 7};
+    struct wire_hello_client client = {.protocol = KHO_PROTOCOL, .shard = 2, .epoch = 3};
+    struct wire_hello_node node = {.protocol = KHO_PROTOCOL, .shard_count = 2, .durable = 7};
     if (n > 2 || max < KHO_HELLO_NODE_SIZE)
         return 0;
     if (n == 0) {

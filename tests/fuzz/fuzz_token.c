@@ -34,7 +34,7 @@ static void check_cursor(const uint8_t *bytes)
     int status = client_list(g_client, "people", &cursor, 10, 0, 100, NULL, g_now, &call);
     KHO_ASSERT(status == 0 || status == -EINVAL);
     bool start = memcmp(bytes, zero, sizeof zero) == 0;
-    if (!start && (bytes[13] != 1 || kho_load32(bytes) > KHO_PARTITIONS_MAX))
+    if (!start && (bytes[13] != 2 || kho_load32(bytes) > KHO_PARTITIONS_MAX))
         KHO_ASSERT(status == -EINVAL);
     if (status == 0)
         client_cancel(g_client, call, g_now);

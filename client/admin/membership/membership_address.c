@@ -11,15 +11,13 @@
  *   that a cluster can leave loopback one node at a time. A host name that resolves to loopback on
  *   this machine is allowed together with both kinds of address, because other machines may resolve
  *   it differently.
- * - A host name of more than 64 characters needs map format 5 on every node that responds.
- * - The node at the address must support the format of the map.
  * - If the map is signed, that node needs a node key, and a certificate for the name under which
  *   the map will list it. */
 #include "client/admin/membership/membership_address.h"
 
 #include <base/address.h>
 
-#include "client/map/map_draft.h"
+#include "client/map/signing.h"
 #include "client/rpc/relocation.h"
 
 /* Gets the session to the node at `index`. Returns 0 if its first connection attempt has succeeded
@@ -58,22 +56,11 @@ static int check_loopback(struct client *client, const struct member *member, ui
     return session->connect_op.loopback ? 0 : KHO_EADDRESS;
 }
 
-static int check_long_host_support(struct client *client, uint32_t index, struct kho_now now)
-{
-    const struct session *session = NULL;
-    int status = session_after_first_attempt(client, index, now, &session);
-    if (status != 0 || session->state != SESSION_UP)
-        return status;
-    return (session->hello.features & KHO_FEATURE_LONG_HOSTS) != 0 ? 0 : -EOPNOTSUPP;
-}
-
 int member_address_check(struct client *client, const struct member *member, struct kho_now now)
 {
     const struct map *map = &client->map;
     struct map_node node;
     bool was_loopback = false;
-    if (!map_draft_node_can_read(client, &member->hello))
-        return -EOPNOTSUPP;
     int self = map_node_by_incarnation(map, &member->hello.incarnation);
     if (self >= 0) {
         map_node(map, (uint32_t)self, &node);
@@ -82,9 +69,6 @@ int member_address_check(struct client *client, const struct member *member, str
         was_loopback = address_scope(node.address) == ADDRESS_LOOPBACK;
     }
     bool moves_with_data = member->verb == KHO_NODE_SET_ADDRESS && self >= 0;
-    bool long_host = strlen(member->address) > KHO_MAP_HOST_INLINE && map->host_tails == NULL;
-    if (long_host && (member->hello.features & KHO_FEATURE_LONG_HOSTS) == 0)
-        return -EOPNOTSUPP;
     int result = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
@@ -93,8 +77,6 @@ int member_address_check(struct client *client, const struct member *member, str
             address_equal(node.address, node.port, member->address, member->port))
             return -EADDRINUSE;
         int status = other && !was_loopback ? check_loopback(client, member, i, now) : 0;
-        if (status == 0 && long_host)
-            status = check_long_host_support(client, i, now);
         if (status != 0 && status != KHO_EUNAVAILABLE)
             return status;
         if (status != 0)

@@ -5,7 +5,7 @@
 #include "client/admin/membership/membership_internal.h"
 
 /* Checks the address that an add, replace or set-address is about to record. Returns 0,
- * KHO_EADDRESS, -EADDRINUSE, -EOPNOTSUPP, -ENOMEM, or KHO_EUNAVAILABLE if the result depends on a
+ * KHO_EADDRESS, -EADDRINUSE, -ENOMEM, or KHO_EUNAVAILABLE if the result depends on a
  * connection that is still being opened. */
 int member_address_check(struct client *client, const struct member *member, struct kho_now now);
 /* Checks the certificate and the key of the identified node. Returns 0, KHO_ENODENAME, or an error

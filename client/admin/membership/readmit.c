@@ -18,7 +18,7 @@
 #include "client/admin/membership/readmit.h"
 
 #include "client/admin/admin_call.h"
-#include "client/map/map_draft.h"
+#include "client/map/signing.h"
 
 #include "client/rpc/epoch.h"
 
@@ -144,8 +144,6 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return -EALREADY;
     if (other >= 0)
         return -EEXIST; /* another node, or a copy of its data directory, responds there */
-    if (!map_draft_node_can_read(client, &admin->hello))
-        return -EOPNOTSUPP;
     int status = map_is_signed(&client->map) ? signing_check_node(&admin->hello) : 0;
     if (status != 0)
         return status;

@@ -1,8 +1,7 @@
 /* audit.c: implements CLIENT_AUDIT, which fetches blocks of one shard's audit log.
  *
  * The call finds the node by its incarnation, so that an acknowledgement never reaches another data
- * directory. It sends AUDIT, and joins the frames of the response. An older node would close the
- * connection at an AUDIT, so an empty PROBE comes first unless the node's features are known.
+ * directory. It sends AUDIT, and joins the frames of the response.
  *
  * The call starts again after a new map, and while the shard is busy or behind. It checks only that
  * the response consists of whole blocks and has a bounded size. */
@@ -80,14 +79,10 @@ static void audit_frame(struct client *client, struct request *request,
                         struct kho_now now)
 {
     struct audit_call *call = request->owner;
-    int status =
-        request->type == WIRE_AUDIT ? frame_add(client, call, header->count, body, len) : 0;
+    int status = frame_add(client, call, header->count, body, len);
     if (status != 0)
         admin_call_end(client, &call->base, status, now);
 }
-
-static void audit_send(struct client *client, struct audit_call *call, bool probed,
-                       struct kho_now now);
 
 static void audit_ended(struct client *client, struct request *request, int status,
                         struct kho_now now)
@@ -95,8 +90,6 @@ static void audit_ended(struct client *client, struct request *request, int stat
     struct audit_call *call = request->owner;
     if (status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY)
         admin_call_retry(client, &call->base, now.mono_ns + AUDIT_PAUSE_NS);
-    else if (status == 0 && request->type == WIRE_PROBE)
-        audit_send(client, call, true, now);
     else
         admin_call_end(client, &call->base,
                        status == 0 && !call->responded ? KHO_EMALFORMED : status, now);
@@ -116,33 +109,26 @@ static int session_find(struct client *client, const struct kho_audit_request *q
     return *ret_session != NULL ? 0 : -ENOMEM;
 }
 
-static void audit_send(struct client *client, struct audit_call *call, bool probed,
-                       struct kho_now now)
+static void audit_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
+    struct audit_call *call = audit_call_of(base);
     struct session *session;
     int status = session_find(client, &call->query, now, &session);
-    bool supported =
-        status == 0 && session->hello_known && (session->hello.features & KHO_FEATURE_PRIVACY) != 0;
-    if (status != 0 || (probed && !supported)) {
-        admin_call_end(client, &call->base, status != 0 ? status : KHO_EVERSION, now);
+    if (status != 0) {
+        admin_call_end(client, &call->base, status, now);
         return;
     }
     call->result = (struct kho_audit_result){0};
     call->responded = false;
-    call->request = (struct request){.type = supported ? WIRE_AUDIT : WIRE_PROBE,
-                                     .count = supported,
+    call->request = (struct request){.type = WIRE_AUDIT,
+                                     .count = 1,
                                      .body = call->body,
-                                     .body_len = supported ? WIRE_AUDIT_REQUEST : 0,
+                                     .body_len = WIRE_AUDIT_REQUEST,
                                      .deadline_ns = call->base.call.deadline_ns,
                                      .frame = audit_frame,
                                      .end = audit_ended,
                                      .owner = call};
     request_send_on(client, &call->request, session, now);
-}
-
-static void audit_start(struct client *client, struct admin_call *base, struct kho_now now)
-{
-    audit_send(client, audit_call_of(base), false, now);
 }
 
 static void audit_stop(struct client *client, struct admin_call *base)

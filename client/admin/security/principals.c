@@ -4,7 +4,7 @@
  * The call sends PRINCIPALS to every shard of every node, and sums the entries with the same role
  * and name. The result is sorted by role and name, after the signer. A new map restarts the call.
  *
- * A shard that does not respond or is too old for the request is skipped, and so is an invalid
+ * A shard that does not respond is skipped, and so is an invalid
  * entry. The call fails if a node denies the request, or if memory runs out. */
 #include "client/admin/security/principals.h"
 
@@ -15,15 +15,10 @@
 /* Further principals are omitted, so that a faulty node cannot exhaust the client's memory. */
 enum { PRINCIPALS_MAX = 1 << 16 };
 
-struct shard_query {
-    struct request request;
-    uint32_t node, shard;
-};
-
 struct principals {
     struct admin_call base;
     uint64_t epoch; /* of the map whose nodes are queried */
-    struct shard_query *queries;
+    struct request *queries;
     uint32_t query_count, waiting;
     struct kho_principal *entries;
     size_t count, capacity;
@@ -128,9 +123,8 @@ static void query_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
 {
-    (void)now;
-    for (size_t at = 0; header->type == WIRE_PRINCIPALS && len - at >= WIRE_PRINCIPAL_ENTRY;
-         at += WIRE_PRINCIPAL_ENTRY) {
+    (void)header, (void)now;
+    for (size_t at = 0; len - at >= WIRE_PRINCIPAL_ENTRY; at += WIRE_PRINCIPAL_ENTRY) {
         struct wire_principal received;
         if (!wire_principal_decode(body + at, &received))
             continue;
@@ -146,40 +140,14 @@ static void query_frame(struct client *client, struct request *request,
 }
 
 static void query_ended(struct client *client, struct request *request, int status,
-                        struct kho_now now);
-
-/* An older node would close the connection at a PRINCIPALS. Each query therefore starts with a
- * STATUS, after which the node's features are known. */
-static void query_send(struct client *client, struct principals *call, struct shard_query *query,
-                       uint8_t type, struct kho_now now)
-{
-    query->request = (struct request){.type = type,
-                                      .deadline_ns = call->base.call.deadline_ns,
-                                      .frame = query_frame,
-                                      .end = query_ended,
-                                      .owner = call};
-    int status = request_send(client, &query->request, query->node, query->shard, now);
-    if (status != 0)
-        call->error = status;
-    else
-        call->waiting++;
-}
-
-static void query_ended(struct client *client, struct request *request, int status,
                         struct kho_now now)
 {
-    struct shard_query *query = KHO_CONTAINER_OF(request, struct shard_query, request);
     struct principals *call = request->owner;
     if (client->map.epoch != call->epoch)
         return; /* principals_map_changed() follows */
     call->waiting--;
     if (status == KHO_EDENIED)
         call->error = status;
-    if (status == 0 && request->type == WIRE_STATUS) {
-        const struct session *session = routing_session(client, query->node, query->shard, now);
-        if (session != NULL && (session->hello.features & KHO_FEATURE_SECURITY) != 0)
-            query_send(client, call, query, WIRE_PRINCIPALS, now);
-    }
     if (call->waiting == 0 || call->error != 0)
         admin_call_end(client, &call->base, call->error, now);
 }
@@ -190,7 +158,7 @@ static void principals_stop(struct client *client, struct admin_call *base)
 {
     struct principals *call = principals_of(base);
     for (uint32_t i = 0; i < call->query_count; i++)
-        request_drop(client, &call->queries[i].request);
+        request_drop(client, &call->queries[i]);
     client_release(client, call->queries);
     call->queries = NULL;
     call->query_count = call->waiting = 0;
@@ -210,9 +178,14 @@ static void principals_start(struct client *client, struct admin_call *base, str
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
         for (uint32_t shard = 0; shard < client->endpoints[i]->shards && call->error == 0;
              shard++) {
-            struct shard_query *query = &call->queries[call->query_count++];
-            *query = (struct shard_query){.node = i, .shard = shard};
-            query_send(client, call, query, WIRE_STATUS, now);
+            struct request *query = &call->queries[call->query_count++];
+            *query = (struct request){.type = WIRE_PRINCIPALS,
+                                      .deadline_ns = base->call.deadline_ns,
+                                      .frame = query_frame,
+                                      .end = query_ended,
+                                      .owner = call};
+            call->error = request_send(client, query, i, shard, now);
+            call->waiting += call->error == 0;
         }
     }
     if (call->error != 0)

@@ -154,7 +154,7 @@ static void checker_list_ended(struct client *client, struct request *request, i
 {
     struct checker *checker = request->owner;
     struct page *page = &checker->page;
-    if (status == 0 && request->type == WIRE_LIST) {
+    if (status == 0) {
         page->complete = page->shard_end || (position_compare(page->next, checker->from) > 0 &&
                                              page->next.partition < client->map.partitions);
         status = page->complete ? 0 : KHO_EMALFORMED;
@@ -232,40 +232,31 @@ static int checker_fetch(struct client *client, struct checker *checker, uint32_
                        kho_min(page->omitted_count - page->fetched, (uint32_t)DEEP_FETCH_MAX), now);
 }
 
-/* Requests the next page. The mode depends on the shard's features, so if there is no connection
- * yet, a MAP request opens it first. */
+/* Requests the next page. */
 static int checker_list(struct client *client, struct checker *checker, uint32_t node,
                         struct kho_now now)
 {
     const struct deep *deep = checker->deep;
-    const struct session *session = routing_session(client, node, checker->shard, now);
-    if (session == NULL)
-        return -ENOMEM;
     checker->page = (struct page){0};
-    checker->request = (struct request){.type = WIRE_MAP,
+    checker->request = (struct request){.type = WIRE_LIST,
+                                        .count = 1,
+                                        .body = checker->body,
+                                        .body_len = sizeof checker->body,
+                                        .frame = checker_list_frame,
                                         .deadline_ns = now.mono_ns + DEEP_STALL_NS,
                                         .stall_ns = DEEP_STALL_NS,
                                         .end = checker_list_ended,
                                         .owner = checker};
-    if (session->state == SESSION_UP) {
-        bool from_disk = (session->hello.features & KHO_FEATURE_FROM_DISK) != 0;
-        /* With records of 16 KiB, one page takes about a second at the configured rate. */
-        uint64_t limit = kho_max(deep->bytes_per_second >> 14, (uint64_t)DEEP_PAGE_MIN);
-        const struct wire_list_request query = {
-            .collection = deep->collection_ids[checker->collection],
-            .partition_from = checker->from.partition,
-            .partition_to = client->map.partitions,
-            .fingerprint = checker->from.fingerprint,
-            .mode = from_disk ? KHO_LIST_FROM_DISK : KHO_LIST_RECORDS,
-            .limit = (uint32_t)kho_min(limit, (uint64_t)DEEP_PAGE_MAX)};
-        wire_list_request_encode(&query, checker->body);
-        checker->checks[checker->collection].cached |= !from_disk;
-        checker->request.type = WIRE_LIST;
-        checker->request.count = 1;
-        checker->request.body = checker->body;
-        checker->request.body_len = sizeof checker->body;
-        checker->request.frame = checker_list_frame;
-    }
+    /* With records of 16 KiB, one page takes about a second at the configured rate. */
+    uint64_t limit = kho_max(deep->bytes_per_second >> 14, (uint64_t)DEEP_PAGE_MIN);
+    const struct wire_list_request query = {.collection = deep->collection_ids[checker->collection],
+                                            .partition_from = checker->from.partition,
+                                            .partition_to = client->map.partitions,
+                                            .fingerprint = checker->from.fingerprint,
+                                            .mode = KHO_LIST_FROM_DISK,
+                                            .limit =
+                                                (uint32_t)kho_min(limit, (uint64_t)DEEP_PAGE_MAX)};
+    wire_list_request_encode(&query, checker->body);
     return request_send(client, &checker->request, node, checker->shard, now);
 }
 

@@ -121,7 +121,7 @@ static int check_claim(struct mirror *mirror, int status)
     mirror->calling = &mirror->target;
     if (status == KHO_EMALFORMED)
         return refuse(mirror, status,
-                      "its state in kho.mirror was written by a newer kho, or is forged");
+                      "its state in kho.mirror has another format version, or is forged");
     if (status != -EBUSY)
         return status;
     mirror->holding = false;

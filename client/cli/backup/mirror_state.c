@@ -21,7 +21,7 @@
 
 #define STATE_COLLECTION "kho.mirror"
 
-enum { STATE_FORMAT = 1, WATCH_MS = 100, HOST_SIZE = 65 };
+enum { STATE_FORMAT = 2, WATCH_MS = 100, HOST_SIZE = 65 };
 
 /* --- The record ------------------------------------------------------------------------------- */
 

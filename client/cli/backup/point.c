@@ -17,7 +17,7 @@
 #define POINT_MAGIC 0x426F686Bu /* "khoB" */
 
 enum {
-    POINT_FORMAT = 1,
+    POINT_FORMAT = 2,
     CHECKSUM_AT = POINT_HEADER - 8,
     RECORD_HEADER = 24,
     NO_SEPARATOR = 0xFFFF,
@@ -234,7 +234,8 @@ int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size)
     if (kho_load64(header + CHECKSUM_AT) != XXH3_64bits(header, CHECKSUM_AT))
         return damaged(reader, "the header does not match its checksum");
     if (kho_load32(header + 4) != POINT_FORMAT) {
-        reader->problem = "the file has a newer format";
+        reader->problem =
+            "the file has another format version; use the version of kho that wrote it";
         return KHO_EVERSION;
     }
     if (!header_decode(header, &reader->point))

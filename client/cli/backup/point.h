@@ -6,7 +6,7 @@
  *
  *   off len header
  *     0   4 magic           "khoB"
- *     4   4 format          1. A reader refuses any other format. Later formats keep the size of
+ *     4   4 format          2. A reader refuses any other format. Later formats keep the size of
  *                           the header and the place of its checksum
  *     8   8 id              random; never zero
  *    16   8 parent          the id of the previous point, or zero in a full point
@@ -118,7 +118,7 @@ struct point_reader {
 };
 
 /* Reads the header, and compares the file's `size` with it. `in` is borrowed. Returns 0,
- * KHO_EVERSION (a newer format), KHO_ECHECKSUM (any damage) or -errno. Call point_reader_fini() in
+ * KHO_EVERSION (another format), KHO_ECHECKSUM (any damage) or -errno. Call point_reader_fini() in
  * any case. */
 int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size);
 /* Reads and verifies the next block. Returns 1, 0 at the end, KHO_ECHECKSUM or -errno. */

@@ -38,7 +38,7 @@ const char *node_state(const struct kho_node_status *node, enum table_mark *ret_
 /* The functions below take the member "nodes" of a snapshot, or one of its elements; see
  * client/doc/status-json.md. */
 
-/* Returns the version of a node that responded, or "unknown" if it is too old to report it. */
+/* Returns the version of a node that responded, or "unknown" if its report is invalid. */
 const char *node_version(const json_t *node);
 /* Returns the colour of the node's state. */
 enum table_mark node_mark(const json_t *node);

@@ -75,12 +75,12 @@ json_t *deep_run_json(const struct deep_run *run)
         const struct kho_replica_check *check = &run->checks[i];
         int status = corrupt_records(check) > 0 ? KHO_EDAMAGED : check->status;
         json_array_append_new(
-            list, json_pack("{s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:b}", "node", check->node,
-                            "collection", check->collection, "code", status_code_name(status),
-                            "complete", check->status == 0, "records", (json_int_t)check->records,
-                            "bytes", (json_int_t)check->bytes, "damaged",
-                            (json_int_t)check->records_damaged, "mismatched",
-                            (json_int_t)check->records_mismatched, "cached", check->cached));
+            list,
+            json_pack("{s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I}", "node", check->node, "collection",
+                      check->collection, "code", status_code_name(status), "complete",
+                      check->status == 0, "records", (json_int_t)check->records, "bytes",
+                      (json_int_t)check->bytes, "damaged", (json_int_t)check->records_damaged,
+                      "mismatched", (json_int_t)check->records_mismatched));
     }
     return list;
 }
@@ -131,19 +131,13 @@ static void report_corruption(struct kho *client, const struct kho_replica_check
 
 int deep_run_report(const struct deep_run *run)
 {
-    const char *last_cached = "", *last_failed = ""; /* each node is named only once */
+    const char *last_failed = ""; /* each node is named only once */
     int code = EXIT_OK;
     for (size_t i = 0; i < run->count; i++) {
         const struct kho_replica_check *check = &run->checks[i];
         report_corruption(run->connection->client, check);
         if (corrupt_records(check) > 0)
             code = EXIT_DAMAGE;
-        if (check->cached && strcmp(last_cached, check->node) != 0) {
-            last_cached = check->node;
-            report_message("node %s is too old to bypass its cache, so the records in its cache "
-                           "were not read from its disk; upgrade it, or restart it first",
-                           check->node);
-        }
         if (check->status != 0 && check->status != KHO_ECANCELED &&
             strcmp(last_failed, check->node) != 0) {
             last_failed = check->node;

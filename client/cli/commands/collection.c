@@ -138,29 +138,13 @@ static bool map_has_mode(struct kho *client, const char *name, enum kho_mode mod
     return false;
 }
 
-/* Returns the explanation of -EOPNOTSUPP for settings with zstd or a legal hold. A node that lacks
- * legal holds also lacks zstd. */
-static const char *unsupported_text(const struct kho_collection_info *settings)
-{
-    return settings->compression == KHO_COMPRESSION_ZSTD
-               ? "a node runs a release that lacks zstd; upgrade all nodes"
-               : "a node runs a release that lacks legal holds; upgrade all nodes";
-}
-
-static void report_create_error(int rc, const struct kho_collection_info *settings, bool has_cas)
+static void report_create_error(int rc, const struct kho_collection_info *settings)
 {
     const char *name = settings->name;
     if (rc == -EINVAL && settings->replicas > 0)
         report_error(
             rc, "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
             name, settings->replicas);
-    else if (rc == -EOPNOTSUPP && (settings->held || settings->compression == KHO_COMPRESSION_ZSTD))
-        report_error(rc, "%s: %s", name, unsupported_text(settings));
-    else if (rc == -EOPNOTSUPP)
-        report_error(rc,
-                     "%s: a node runs a release that lacks the mode cas; upgrade all nodes, or add "
-                     "--mode register",
-                     name);
     else if (rc == KHO_EMAP && settings->mode != KHO_MODE_REGISTER)
         report_error(rc,
                      "%s: the mode cas needs a write quorum and a read quorum that are both "
@@ -169,11 +153,6 @@ static void report_create_error(int rc, const struct kho_collection_info *settin
                      name);
     else if (rc == KHO_EMODE)
         report_error(rc, "%s: --retention, --expiry and --keep-deletes need --mode cas", name);
-    else if (rc == KHO_EUNAVAILABLE && settings->mode != KHO_MODE_REGISTER && !has_cas)
-        report_error(rc,
-                     "%s: too few nodes responded; the cluster's first cas collection needs all of "
-                     "them, so start them, or add --mode register",
-                     name);
     else
         report_error(rc, "%s: %s", name, kho_strerror(rc));
 }
@@ -196,11 +175,10 @@ static int create_run(const struct args *args)
         connection_wait(connection, &waited.done);
         rc = waited.status;
     }
-    bool has_cas = map_has_mode(connection->client, NULL, KHO_MODE_CAS);
     if (rc == 0 && settings.mode == KHO_MODE_DEFAULT &&
         map_has_mode(connection->client, settings.name, KHO_MODE_REGISTER))
         report_message("%s has the mode register, because the mode cas needs quorums that are "
-                       "majorities, and nodes that are all upgraded",
+                       "majorities",
                        settings.name);
     if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing") &&
         (connection->refresh_error == 0 || majority_responded(connection->client)))
@@ -209,7 +187,7 @@ static int create_run(const struct args *args)
         rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc != 0)
-        report_create_error(rc, &settings, has_cas);
+        report_create_error(rc, &settings);
     else if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return exit_code_for_status(rc);
@@ -222,9 +200,7 @@ static int set_run(const struct args *args)
     int code;
     if (!parse_settings(args, &settings, &which))
         return EXIT_USAGE;
-    /* Allow --audit alone for a reserved collection, because kho.health is audited if an older
-     * release has created it. */
-    if (which != KHO_SET_AUDIT && refuse_reserved_collection(settings.name))
+    if (refuse_reserved_collection(settings.name))
         return EXIT_USAGE;
     if (which == 0) {
         report_message("nothing to set; give --quota, --audit, --hold, --compression, --retention, "
@@ -244,8 +220,7 @@ static int set_run(const struct args *args)
     rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc != 0)
-        return report_error(rc, "%s: %s", settings.name,
-                            rc == -EOPNOTSUPP ? unsupported_text(&settings) : cli_strerror(rc));
+        return report_error(rc, "%s: %s", settings.name, cli_strerror(rc));
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return EXIT_OK;
@@ -614,10 +589,7 @@ const struct command command_collection_create = {
     .summary = "Create a collection.",
     .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'. Names that "
                "start with 'kho.' are reserved for kho itself.\n\n"
-               "The cluster's first collection of mode cas needs a response from every node, and "
-               "clients of older releases cannot use the cluster afterwards. Without --mode, a "
-               "collection gets the mode register if a quorum is not a majority, or if a node is "
-               "too old for the mode cas.",
+               "Without --mode, a collection gets the mode register if a quorum is not a majority.",
     .examples = "kho collection create notes\n"
                 "kho collection create permits --retention 5y\n"
                 "kho collection create readings --mode register\n"
@@ -657,7 +629,7 @@ const struct command command_collection_set = {
                "retention also applies to the records that already exist. The repair daemon "
                "deletes expired records once per hour. A year has 365.25 days.\n\n"
                "After a change of --compression, each node rewrites its small records once, while "
-               "its load is low. Older releases cannot use a cluster with zstd.",
+               "its load is low.",
     .examples = "kho collection set permits --retention 5y\n"
                 "kho collection set permits --compression zstd\n"
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"

@@ -145,13 +145,6 @@ static int report_change_status(const struct kho_node_change *wanted, int rc)
             "replace' or 'kho node readmit' puts a new node in its place",
             wanted->address);
         return EXIT_OTHER;
-    case -EOPNOTSUPP:
-        report_error(rc,
-                     "%s: a kho-node is too old for the map; upgrade the nodes. A collection of "
-                     "mode cas needs a newer one at this address, and a host name of more than 64 "
-                     "characters needs a newer one on every node",
-                     wanted->address);
-        return EXIT_OTHER;
     case KHO_EUNAVAILABLE:
         if (wanted->verb == KHO_NODE_SET_AUTHORITY) {
             report_error(

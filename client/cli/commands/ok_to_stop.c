@@ -112,8 +112,7 @@ static void find_unproven(const struct args *args, const json_t *before, struct 
 }
 
 /* Waits until the nodes that have committed the probe are enough, or until the deadline. In the
- * latter case, answer->unproven names the others. A flush that succeeds is proof for all nodes,
- * including those that are too old to count their writes. */
+ * latter case, answer->unproven names the others. A flush that succeeds is proof for all nodes. */
 static int await_commits(const struct args *args, struct connection *connection,
                          const json_t *before, struct answer *answer)
 {

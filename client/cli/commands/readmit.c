@@ -44,11 +44,6 @@ static int readmit_run(const struct args *args)
             "deleted since; stop it, create a new directory with 'kho-node init', start it "
             "there, and readmit it again",
             name);
-    else if (rc == -EOPNOTSUPP)
-        report_error(
-            rc,
-            "node %s, or another node, runs a release that is too old for the new map; upgrade it",
-            name);
     else if (rc == KHO_EUNAVAILABLE)
         report_error(
             rc,

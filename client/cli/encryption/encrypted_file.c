@@ -257,7 +257,8 @@ static void open_header(struct encrypted_reader *reader, size_t len)
         return;
     }
     if (len == ENCRYPTED_HEADER && kho_load32(header + 4) != FORMAT) {
-        refuse(reader, KHO_EVERSION, "the file has a newer format; upgrade kho");
+        refuse(reader, KHO_EVERSION,
+               "the file has another format version; use the version of kho that wrote it");
         return;
     }
     int rc = len < ENCRYPTED_HEADER

@@ -141,8 +141,6 @@ static int report_failure(const struct erase *erase, int status, bool has_receip
     case KHO_EUNSIGNED:
         return report_error(status, "nothing was deleted, because only the nodes of a secured "
                                     "cluster can sign a receipt; see 'kho help cluster secure'");
-    case -EOPNOTSUPP:
-        return report_error(status, "the nodes are too old to erase records; upgrade them");
     case KHO_EDENIED:
         return report_error(status, "%s: %s", name, kho_strerror(status));
     default:

@@ -105,9 +105,8 @@ static int erase_node(struct connection *connection, struct kho_node_change *cha
     const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};
     int status = receipt_call_erase(connection, &erasure, &call);
     if (call.receipt == NULL) {
-        if (status == KHO_EUNAVAILABLE || status == -EOPNOTSUPP)
-            report_message("node %s cannot be erased, because it is %s", change->name,
-                           status == KHO_EUNAVAILABLE ? "unreachable" : "too old");
+        if (status == KHO_EUNAVAILABLE)
+            report_message("node %s cannot be erased, because it is unreachable", change->name);
         return status == KHO_EDEADLINE || status == -ENOMEM ? status : 0;
     }
     if (status == 0)

@@ -60,8 +60,6 @@ static const char *policy_strerror(const struct connection *connection,
         return is_signed ? kho_strerror(status)
                          : "the first signature needs every node; start all of them with --certs, "
                            "and check them with 'kho status'";
-    case -EOPNOTSUPP:
-        return "a kho-node is too old for the new map; upgrade all nodes";
     case KHO_ETOOLARGE:
         if (change->action == KHO_SECURITY_ADD_AUDITOR &&
             kho_map_auditor_count(&map) == KHO_AUDITORS_MAX)

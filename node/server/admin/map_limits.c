@@ -1,8 +1,8 @@
 /* map_limits.c: checks the numbers of a pushed map (map_limits.h).
  *
  * Each check returns the reason for a refusal, or NULL. A value that the current map already
- * contains is never refused. A cluster can therefore still change a map that breaks a limit because
- * an earlier release accepted it. */
+ * contains is never refused. A cluster can therefore still change a map that a node accepted
+ * while its clock was ahead. */
 #include "node/server/admin/map_limits.h"
 
 enum {
@@ -118,8 +118,6 @@ static const char *replica_since_refusal(const struct map *current, const struct
 static const char *fields_refusal(const struct map *current, const struct map *next,
                                   enum map_trust trust, uint64_t wall_ms)
 {
-    if (kho_load32(next->bytes + 72) != 1)
-        return "its feature level is not 1";
     const char *reason = watermark_refusal(current != NULL ? current->watermark : 0,
                                            next->watermark, trust, wall_ms);
     if (reason == NULL)

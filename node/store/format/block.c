@@ -35,14 +35,14 @@ static_assert(AT_AUTHENTICATOR + AUTHENTICATOR + 8 == AT_CHECKSUM, "8 bytes stay
 
 /* Writes the fields that precede the body's hash, and zeros after them. */
 static void header_begin(const struct block_header *header, const struct identity *identity,
-                         uint16_t format, uint8_t *to)
+                         uint8_t *to)
 {
     KHO_ASSERT(header->records > 0);
     KHO_ASSERT(header->stored_len <= header->raw_len);
     memset(to, 0, BLOCK_HEADER);
     kho_store32(to, BLOCK_MAGIC);
-    kho_store16(to + 4, format);
-    kho_store16(to + 6, format);
+    kho_store16(to + 4, SEGMENT_FORMAT);
+    kho_store16(to + 6, identity_encrypts(identity));
     kho_store64(to + AT_SEQUENCE, header->sequence);
     memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
     memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
@@ -67,7 +67,7 @@ void block_header_encode(const struct block_header *header, const struct identit
                          uint8_t *to)
 {
     KHO_ASSERT(!identity_encrypts(identity));
-    header_begin(header, identity, BLOCK_FORMAT, to);
+    header_begin(header, identity, to);
     header_finish(header->body_hash, to);
 }
 
@@ -83,7 +83,7 @@ void block_encrypt(const struct block_header *header, const struct identity *ide
                    uint8_t *block)
 {
     const struct encrypted_unit unit = unit_of(header, block);
-    header_begin(header, identity, FORMAT_ENCRYPTED, block);
+    header_begin(header, identity, block);
     unit_encrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
     header_finish(hash128(unit.body, unit.body_len), block);
 }
@@ -92,7 +92,8 @@ static bool reserved_fields_zero(const uint8_t *from, bool encrypted)
 {
     static const uint8_t zeros[AT_CHECKSUM - AT_RESERVED];
     size_t tail = AT_AUTHENTICATOR + (encrypted ? AUTHENTICATOR : 0);
-    return memcmp(from + AT_FLAGS, zeros, AT_HASH - AT_FLAGS) == 0 &&
+    return kho_load16(from + 6) == encrypted &&
+           memcmp(from + AT_FLAGS, zeros, AT_HASH - AT_FLAGS) == 0 &&
            memcmp(from + AT_RESERVED, zeros, AT_AUTHENTICATOR - AT_RESERVED) == 0 &&
            memcmp(from + tail, zeros, AT_CHECKSUM - tail) == 0;
 }
@@ -120,7 +121,7 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
     struct kho_id checksum = hash128(from, AT_CHECKSUM);
     if (memcmp(checksum.bytes, from + AT_CHECKSUM, 16) != 0)
         return KHO_ECHECKSUM;
-    if (kho_load16(from + 6) > (identity_encrypts(identity) ? FORMAT_ENCRYPTED : BLOCK_FORMAT))
+    if (kho_load16(from + 4) != SEGMENT_FORMAT)
         return KHO_EVERSION;
     if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
         return KHO_ECLUSTER;
@@ -137,7 +138,7 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
         .stored_len = kho_load32(from + AT_STORED),
         .records = kho_load32(from + AT_RECORDS),
         .codec = from[AT_CODEC],
-        .encrypted = kho_load16(from + 6) == FORMAT_ENCRYPTED,
+        .encrypted = kho_load16(from + 6) == 1,
     };
     if (h.encrypted != identity_encrypts(identity) && !KHO_MUTATION(plaintext_block_accepted))
         return KHO_EMALFORMED;
@@ -213,7 +214,7 @@ int block_next(const uint8_t *raw, uint32_t raw_len, uint32_t *offset, struct re
     KHO_ASSERT(*offset <= raw_len);
     if (*offset == raw_len)
         return 0;
-    int n = block_record_decode(raw + *offset, raw_len - *offset, ret_record);
+    int n = record_decode(raw + *offset, raw_len - *offset, ret_record);
     if (n < 0)
         return n;
     *offset += (uint32_t)n;

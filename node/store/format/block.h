@@ -10,8 +10,8 @@
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoB"
- *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
- *      6   2 least_reader the oldest format version whose readers can use this block: the same
+ *      4   2 format       3
+ *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 sequence     of the commit that contains the block
  *     16  16 cluster
  *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
@@ -23,14 +23,13 @@
  *                         records > 1 or the codec is not none
  *     76   4 stored_len   of the body as stored; raw_len if the codec is none, else less
  *     80   4 records      at least 1, at most one per 49 bytes of raw_len
- *     84   1 codec        0 none, 1 LZ4 (block format), 2 zstd (block_zstd.h). If a directory may
- *                         have zstd blocks, its manifest makes older programs refuse it
+ *     84   1 codec        0 none, 1 LZ4 (block format), 2 zstd (block_zstd.h)
  *     85   1 flags        reserved, 0
  *     86   2 reserved, 0
  *     88   8 reserved, 0
  *     96  16 body_hash    XXH3-128, canonical byte order, of the body as stored
  *    112  32 reserved, 0
- *    144  24 authenticator  of the body and the first 96 bytes of the header; 0 in format 1
+ *    144  24 authenticator  of the body and the first 96 bytes of the header; 0 if not encrypted
  *    168   8 reserved, 0
  *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
@@ -51,7 +50,7 @@ enum {
     BLOCK_ALIGN = 64,
     BLOCK_RAW_MAX = KHO_BLOCK_RAW_MAX, /* raw size limit of a packed block */
     BLOCK_BODY_MAX = KHO_RECORD_MAX,
-    BLOCK_FORMAT = 1,
+    SEGMENT_FORMAT = 3,                  /* of all headers in a segment */
     BLOCK_CODEC_ZSTD = KHO_CODEC_LZ4 + 1 /* only for blocks on disk, and never on the wire */
 };
 #define BLOCK_MAGIC 0x426F686Bu /* "khoB" */
@@ -96,7 +95,7 @@ void block_header_encode(const struct block_header *header, const struct identit
 void block_encrypt(const struct block_header *header, const struct identity *identity,
                    uint8_t *block);
 /* Decodes BLOCK_HEADER bytes. Returns 0, KHO_EMALFORMED (not a block, a field is invalid, or the
- * block is not encrypted although its segment is), KHO_ECHECKSUM, KHO_EVERSION (a newer format), or
+ * block is not encrypted although its segment is), KHO_ECHECKSUM, KHO_EVERSION (another format), or
  * KHO_ECLUSTER, KHO_EINCARNATION or KHO_ESHARD if the block does not match `identity`. The caller
  * must check segment, offset and sequence. */
 int block_header_decode(const uint8_t *from, const struct identity *identity,
@@ -117,15 +116,6 @@ int block_unpack(struct zstd_decoder *zstd, const struct block_header *header, c
                  uint8_t *to);
 /* Compares a body as it is on disk with its hash. This does not check an encrypted body's tag. */
 bool block_body_matches(const struct block_header *header, const uint8_t *body);
-/* Like record_decode(), for a record read from disk: it also passes the version counter through
- * version_counter_stored(). */
-static inline int block_record_decode(const uint8_t *from, size_t len, struct record *ret_record)
-{
-    int size = record_decode(from, len, ret_record);
-    if (size > 0)
-        ret_record->version.counter = version_counter_stored(ret_record->version.counter);
-    return size;
-}
 /* Decodes the record at *offset of an unpacked body and advances *offset. Returns 1, 0 at the end
  * of the body, or KHO_EMALFORMED. */
 int block_next(const uint8_t *raw, uint32_t raw_len, uint32_t *offset, struct record *ret_record);

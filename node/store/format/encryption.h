@@ -2,7 +2,7 @@
  *
  * An encrypted segment has its own random data key, which the manifest holds. Only the manifest
  * says whether a segment is encrypted, so nobody can turn that off by changing the segment. Every
- * header in such a segment has the format and the least_reader FORMAT_ENCRYPTED.
+ * header in such a segment has its field `encrypted` set.
  *
  * A body is encrypted with AES-256-GCM. Its header stays readable, and is the associated data. A
  * commit's header is authenticated in the same way, with an empty body. Hashes, checksums and the
@@ -23,7 +23,7 @@
 
 #include <proto/cipher.h>
 
-enum { FORMAT_ENCRYPTED = 2, AUTHENTICATOR = 8 + CIPHER_TAG_SIZE };
+enum { AUTHENTICATOR = 8 + CIPHER_TAG_SIZE };
 
 /* How one segment is encrypted. */
 struct encryption {

@@ -477,7 +477,7 @@ static bool header_valid(const struct footer_header *h)
 int footer_header_decode(const uint8_t *from, const struct identity *identity,
                          struct footer_header *ret_header)
 {
-    int error = unit_header_check(from, FOOTER_MAGIC, AT_CHECKSUM, FOOTER_FORMAT, identity);
+    int error = unit_header_check(from, FOOTER_MAGIC, AT_CHECKSUM, identity);
     if (error != 0)
         return error;
     struct footer_header h = {
@@ -647,8 +647,7 @@ void footer_next_entry(struct footer_cursor *cursor, struct footer_entry *ret_en
         .collection = cursor->collection,
         .partition = cursor->partition,
         .fingerprint = fingerprint_at(f, i),
-        .version = {.counter =
-                        version_counter_stored(value_at(f, COUNTER, i) + f->header.counter_base),
+        .version = {.counter = value_at(f, COUNTER, i) + f->header.counter_base,
                     .writer = (uint32_t)value_at(f, WRITER, i) + f->header.writer_base},
         .value_bytes = (uint32_t)(size / 2),
         .location = (uint32_t)value_at(f, LOCATION, i) + f->header.location_base,

@@ -17,8 +17,8 @@
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoF"
- *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
- *      6   2 least_reader the same
+ *      4   2 format       3
+ *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 segment      id
  *     16  16 cluster
  *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
@@ -75,9 +75,9 @@
  * Fingerprints do not compress, but the other columns are narrow once the base is subtracted. An
  * entry takes about 20 bytes with one writer, and 24 with many.
  *
- * In format 2, the three parts are encrypted, because a key with few possible values can be found
- * from its fingerprint by trying them all. The body then ends with an authenticator, which covers
- * the three parts and the first 160 bytes of the header. */
+ * In an encrypted segment, the three parts are encrypted, because a key with few possible values
+ * can be found from its fingerprint by trying them all. The body then ends with an authenticator,
+ * which covers the three parts and the first 160 bytes of the header. */
 #ifndef KHO_NODE_STORE_FORMAT_FOOTER_H
 #define KHO_NODE_STORE_FORMAT_FOOTER_H
 
@@ -91,7 +91,6 @@ struct shard_env;
 
 enum {
     FOOTER_HEADER = 192,
-    FOOTER_FORMAT = 1,
     FOOTER_REF = 16,
     FOOTER_RUN = 8,
     FOOTER_ENTRY = 37, /* most bytes per entry, if it has a run of its own */

@@ -477,23 +477,6 @@ static uint32_t count_watermarks(const struct manifest *manifest)
     return count;
 }
 
-/* Returns the oldest format that can hold the manifest. */
-static uint16_t format_needed(const struct manifest *m)
-{
-    if (m->has_zstd)
-        return MANIFEST_FORMAT_ZSTD;
-    if (manifest_encrypts(m))
-        return MANIFEST_FORMAT_ENCRYPTED;
-    if (m->rewrite_below != 0 || m->erasure.generation != 0)
-        return 5;
-    return m->protected_from != 0 ? 4 : m->promise_mark != 0 ? 3 : 2;
-}
-
-static size_t header_bytes(uint16_t format)
-{
-    return format >= 5 ? MANIFEST_HEADER_5 : MANIFEST_HEADER;
-}
-
 static uint64_t envelope_bytes(const struct manifest *m)
 {
     return manifest_encrypts(m) ? manifest_keys_length(m->listed) : 0;
@@ -507,8 +490,7 @@ static struct crypto_bytes authenticated_part(const uint8_t *file, const uint8_t
 
 size_t manifest_length(const struct manifest *manifest)
 {
-    uint16_t format = format_needed(manifest);
-    return header_bytes(format) + envelope_bytes(manifest) +
+    return MANIFEST_HEADER + envelope_bytes(manifest) +
            (size_t)manifest->listed * MANIFEST_SEGMENT +
            (size_t)manifest->markers.count * marker_bytes(manifest->partitions) +
            (size_t)manifest->damages.count * MANIFEST_DAMAGE +
@@ -620,11 +602,9 @@ static bool decode_erasure(struct manifest *m, const uint8_t *from)
 void manifest_encode(const struct manifest *m, uint8_t *to)
 {
     size_t length = manifest_length(m);
-    uint16_t format = format_needed(m);
     memset(to, 0, length);
     kho_store32(to, MANIFEST_MAGIC);
-    kho_store16(to + 4, format);
-    kho_store16(to + 6, format >= 3 ? format : 1);
+    kho_store16(to + 4, MANIFEST_FORMAT);
     kho_store64(to + 8, length);
     memcpy(to + 32, m->identity.cluster.bytes, 16);
     memcpy(to + 48, m->identity.incarnation.bytes, 16);
@@ -647,11 +627,9 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     if (!manifest_encrypts(m))
         memcpy(to + AT_SECRET, m->secret.bytes, 16);
     kho_store64(to + AT_PROTECTED_FROM, m->protected_from);
-    if (format >= 5)
-        encode_erasure(m, to);
-    if (format >= MANIFEST_FORMAT_ZSTD)
-        to[AT_ENCRYPTED] = manifest_encrypts(m);
-    uint8_t *end = encode_lists(m, to + header_bytes(format));
+    encode_erasure(m, to);
+    to[AT_ENCRYPTED] = manifest_encrypts(m);
+    uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
     KHO_ASSERT((size_t)(end - to) + envelope_bytes(m) == length);
     if (manifest_encrypts(m))
         manifest_keys_encode(m, authenticated_part(to, end), end);
@@ -779,24 +757,22 @@ static int decode_remaining_lists(struct manifest *manifest, const uint8_t *p, u
  * an error. */
 static int file_check(const uint8_t *from, size_t available)
 {
-    if (available < MANIFEST_HEADER || kho_load32(from) != MANIFEST_MAGIC)
+    if (available < AT_CHECKSUMMED || kho_load32(from) != MANIFEST_MAGIC)
         return KHO_EMALFORMED;
     uint64_t length = kho_load64(from + 8);
-    if (length < MANIFEST_HEADER || length > available || length > MANIFEST_LENGTH_MAX)
+    if (length < AT_CHECKSUMMED || length > available || length > MANIFEST_LENGTH_MAX)
         return KHO_EMALFORMED;
     struct kho_id checksum = manifest_checksum(from, length);
     if (memcmp(checksum.bytes, from + 16, 16) != 0)
         return KHO_ECHECKSUM;
-    uint16_t format = kho_load16(from + 6);
-    if (format > MANIFEST_FORMAT)
+    if (kho_load16(from + 4) != MANIFEST_FORMAT)
         return KHO_EVERSION;
-    if (length < header_bytes(format))
+    if (length < MANIFEST_HEADER)
         return KHO_EMALFORMED;
-    if (format < MANIFEST_FORMAT_ENCRYPTED ||
-        (format >= MANIFEST_FORMAT_ZSTD && from[AT_ENCRYPTED] == 0))
+    if (from[AT_ENCRYPTED] == 0)
         return 0;
     uint64_t envelope = manifest_keys_length(kho_load32(from + 116));
-    return MANIFEST_HEADER_5 + envelope <= length ? (int)(length - envelope) : KHO_EMALFORMED;
+    return MANIFEST_HEADER + envelope <= length ? (int)(length - envelope) : KHO_EMALFORMED;
 }
 
 int manifest_key_id(const uint8_t *from, size_t length, struct kho_id *ret_id)
@@ -826,14 +802,12 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
     m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
-    m->has_zstd = kho_load16(from + 6) >= MANIFEST_FORMAT_ZSTD;
     memcpy(m->secret.bytes, from + AT_SECRET, 16);
     m->protected_from = kho_load64(from + AT_PROTECTED_FROM);
-    size_t header = header_bytes(kho_load16(from + 6));
-    if (length < header || (header > MANIFEST_HEADER && !decode_erasure(m, from)))
+    if (!decode_erasure(m, from))
         return KHO_EMALFORMED;
     uint64_t expected_length =
-        header + (uint64_t)segments * MANIFEST_SEGMENT +
+        MANIFEST_HEADER + (uint64_t)segments * MANIFEST_SEGMENT +
         (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
         (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
     if (partitions > KHO_PARTITIONS_MAX || expected_length != length || m->shard_count == 0 ||
@@ -846,7 +820,7 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
         (partitions == 0 && segments + markers + damages + watermarks + reclaimed > 0))
         return KHO_EMALFORMED;
     int error = partitions > 0 ? manifest_set_partitions(m, partitions) : 0;
-    const uint8_t *p = from + header;
+    const uint8_t *p = from + MANIFEST_HEADER;
     if (error == 0)
         error = decode_segments(m, &p, segments);
     if (error == 0)
@@ -865,11 +839,9 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         error = manifest_keys_decode(m, authenticated_part(from, from + envelope), from + envelope);
     if (error != 0)
         return error;
-    if (kho_load16(from + 4) >= 2 || envelope > 0) {
-        size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
-        m->checkpoint_damaged =
-            at + MANIFEST_CHECKPOINT > available || !manifest_checkpoint_decode(m, from + at);
-        m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
-    }
+    size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
+    m->checkpoint_damaged =
+        at + MANIFEST_CHECKPOINT > available || !manifest_checkpoint_decode(m, from + at);
+    m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
     return (m->protected_from == 0) == kho_id_is_zero(&m->secret) ? 0 : KHO_EMALFORMED;
 }

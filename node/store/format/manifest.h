@@ -7,16 +7,11 @@
  * segments (manifest_keys.h); zeros up to a multiple of 4,096; the checkpoint; and zeros up to the
  * disk's alignment.
  *
- * Header (192 bytes, or 256 from format 5 on)
+ * Header (256 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       7 if a map has ever had a collection with zstd, else 6 if the shard is
- *                         encrypted, else 5 if `rewrite_below` or `erasures` is set, else 4 if
- *                         there is a secret, else 3 if there is a promise mark, else 2; format 1
- *                         has no checkpoint
- *      6   2 least_reader the format if that is at least 3, else 1. An older reader would forget
- *                         the promises and the erasures, and would take records with a lineage,
- *                         protected segments or zstd blocks for corruption
+ *      4   2 format       8
+ *      6   2 reserved
  *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
  *                         seeded with the XXH3-64 of the first 16 bytes
@@ -55,7 +50,7 @@
  *    232   8 running_ms   wall time of the first boundary that this rewrite covers; 0 once it has
  *                         ended
  *    240   8 waiting_ms   wall time of the first boundary that it does not cover, or 0
- *    248   1 encrypted    in format 7: 1 if there is an envelope, else 0. Otherwise it is reserved
+ *    248   1 encrypted    1 if there is an envelope, else 0
  *    249   7 reserved
  *
  * The headers in a protected segment hold the secret in place of the incarnation. Readers search
@@ -142,11 +137,8 @@
 struct shard_env;
 
 enum {
-    MANIFEST_HEADER = 192,
-    MANIFEST_HEADER_5 = 256, /* from format 5 on */
-    MANIFEST_FORMAT = 7,
-    MANIFEST_FORMAT_ENCRYPTED = 6,
-    MANIFEST_FORMAT_ZSTD = 7,
+    MANIFEST_HEADER = 256,
+    MANIFEST_FORMAT = 8,
     MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
@@ -295,7 +287,6 @@ struct manifest {
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
-    bool has_zstd; /* the log may have zstd blocks; this is never reset */
     struct kho_id secret;
     uint64_t protected_from;
     uint64_t encrypted_from; /* 0 if the shard is not encrypted (manifest_keys.h) */

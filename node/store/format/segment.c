@@ -27,17 +27,16 @@ static_assert(BLOCK_BODY_MAX + BLOCK_HEADER + COMMIT_HEADER + (2 << 20) < COMMIT
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity)
 {
-    uint16_t format = identity_encrypts(identity) ? FORMAT_ENCRYPTED : 1;
     kho_store32(to, magic);
-    kho_store16(to + 4, format);
-    kho_store16(to + 6, format);
+    kho_store16(to + 4, SEGMENT_FORMAT);
+    kho_store16(to + 6, identity_encrypts(identity));
     kho_store64(to + 8, sequence_or_segment);
     memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
     memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
     kho_store32(to + AT_SHARD, identity->shard);
 }
 
-int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
+int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
                       const struct identity *identity)
 {
     if (kho_load32(from) != magic)
@@ -45,7 +44,7 @@ int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, u
     struct kho_id checksum = hash128(from, checksum_at);
     if (memcmp(checksum.bytes, from + checksum_at, 16) != 0)
         return KHO_ECHECKSUM;
-    if (kho_load16(from + 6) > (identity_encrypts(identity) ? FORMAT_ENCRYPTED : format))
+    if (kho_load16(from + 4) != SEGMENT_FORMAT)
         return KHO_EVERSION;
     if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
         return KHO_ECLUSTER;
@@ -53,8 +52,7 @@ int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, u
         return KHO_EINCARNATION;
     if (kho_load32(from + AT_SHARD) != identity->shard)
         return KHO_ESHARD;
-    bool encrypted = kho_load16(from + 6) == FORMAT_ENCRYPTED;
-    return encrypted == identity_encrypts(identity) ? 0 : KHO_EMALFORMED;
+    return kho_load16(from + 6) == identity_encrypts(identity) ? 0 : KHO_EMALFORMED;
 }
 
 static bool alignment_valid(uint32_t alignment)
@@ -78,8 +76,7 @@ void segment_header_encode(const struct segment_header *header, const struct ide
 int segment_header_decode(const uint8_t *from, const struct identity *identity,
                           struct segment_header *ret_header)
 {
-    int error =
-        unit_header_check(from, SEGMENT_MAGIC, AT_SEGMENT_CHECKSUM, SEGMENT_FORMAT, identity);
+    int error = unit_header_check(from, SEGMENT_MAGIC, AT_SEGMENT_CHECKSUM, identity);
     if (error != 0)
         return error;
     struct segment_header h = {
@@ -130,7 +127,7 @@ void commit_header_encode(const struct commit_header *header, const struct ident
 int commit_header_decode(const uint8_t *from, const struct identity *identity,
                          struct commit_header *ret_header, struct kho_id *ret_checksum)
 {
-    int error = unit_header_check(from, COMMIT_MAGIC, AT_COMMIT_CHECKSUM, COMMIT_FORMAT, identity);
+    int error = unit_header_check(from, COMMIT_MAGIC, AT_COMMIT_CHECKSUM, identity);
     if (error != 0)
         return error;
     struct commit_header h = {

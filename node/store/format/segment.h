@@ -7,8 +7,8 @@
  * Segment header (4,096 bytes)
  *    off len field
  *      0   4 magic "khoS"
- *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
- *      6   2 least_reader the same
+ *      4   2 format       3
+ *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 segment      id, never reused within a data directory
  *     16  16 cluster
  *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
@@ -25,8 +25,8 @@
  * that the preceding commits are durable (R3).
  *    off len field
  *      0   4 magic "khoC"
- *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
- *      6   2 least_reader the same
+ *      4   2 format       3
+ *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 sequence     increases by one per commit, across all segments; lost and dropped
  *                         commits leave a gap that the manifest records
  *     16  16 cluster
@@ -45,8 +45,8 @@
  *                         XXH3-128 (canonical) of the hash so far (16) and the header (192)
  *    128   8 written_ms   wall time, informational only
  *    136   4 records      in all blocks
- *    140  24 authenticator  of the preceding 140 bytes; 0 in format 1. Without it, somebody could
- *                         drop blocks from a commit, or change its epoch
+ *    140  24 authenticator  of the preceding 140 bytes; 0 if not encrypted. Without it, somebody
+ *                         could drop blocks from a commit, or change its epoch
  *    164  12 reserved, 0
  *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
@@ -64,7 +64,6 @@
 
 enum {
     SEGMENT_HEADER = 4096,
-    SEGMENT_FORMAT = 1,
     SEGMENT_UNIT = 1 << 20,
     SEGMENT_PAGE = 4096,
     /* Commits of at least this size are padded to a multiple of SEGMENT_PAGE. For them, filling the
@@ -72,7 +71,6 @@ enum {
     LARGE_COMMIT_BYTES = 32 << 10,
     SECTOR = 512,
     COMMIT_HEADER = 192,
-    COMMIT_FORMAT = 1,
     COMMIT_BYTES_MAX = 20 << 20 /* 1 MiB of blocks, plus one more record of any size */
 };
 #define SEGMENT_BYTES_MAX (256u << 20)
@@ -130,10 +128,9 @@ static inline uint32_t segment_extra_padding(uint32_t alignment)
  * identity, and the 8 bytes at offset 8, which hold a commit's sequence or else the segment id. */
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity);
-/* Verifies the common fields and the checksum, which is at offset `checksum_at`. `format` is the
- * newest format version that the caller can read in a segment that is not encrypted. Returns the
+/* Verifies the common fields and the checksum, which is at offset `checksum_at`. Returns the
  * same codes as block_header_decode(). */
-int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
+int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
                       const struct identity *identity);
 
 /* Writes SEGMENT_HEADER bytes to `to`. */

@@ -11,8 +11,7 @@ static_assert(BLOCK_RAW_MAX < 0xFFFF, "an offset must fit in 16 bits and not be 
 
 static inline struct version version_at(const uint8_t *header)
 {
-    return (struct version){.counter = version_counter_stored(kho_load64(header + 8)),
-                            .writer = kho_load32(header + 16)};
+    return (struct version){.counter = kho_load64(header + 8), .writer = kho_load32(header + 16)};
 }
 
 static inline uint64_t version_hash(struct version version)
@@ -97,7 +96,7 @@ bool block_lookup_next(const struct block_lookup *lookup, struct block_lookup_se
         const uint8_t *header = raw + offset; /* block_lookup_fill() checked that the header fits */
         if (kho_load32(header) == search->collection &&
             version_compare(version_at(header), search->version) == 0 &&
-            block_record_decode(header, lookup->raw_len - offset, ret_record) > 0)
+            record_decode(header, lookup->raw_len - offset, ret_record) > 0)
             return true;
     }
     return false;

@@ -112,7 +112,7 @@ void read_resolve_large(struct reader *reader, struct store_read *read, const ui
 {
     struct record r;
     bool collides = false;
-    if (block_record_decode(raw, raw_len, &r) > 0 && r.collection == read->collection &&
+    if (record_decode(raw, raw_len, &r) > 0 && r.collection == read->collection &&
         version_compare(r.version, read->record.version) == 0) {
         if (key_matches(reader, read, &r)) {
             read_found(read, &r);

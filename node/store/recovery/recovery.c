@@ -76,7 +76,7 @@ static int fail_start(const struct recovery *recovery, const char *what, int err
     "give the node the missing permissions, file descriptors or memory, and restart it"
 
 /* Like fail_start(), for the manifest or the map. A lack of permissions, file descriptors or memory
- * is not damage, and neither is a newer format. The remedy is replaced in those cases, so that the
+ * is not damage, and neither is another format. The remedy is replaced in those cases, so that the
  * admin does not reinitialise the directory. */
 static int fail_start_file(const struct recovery *recovery, const char *name, int error,
                            const char *remedy)
@@ -86,7 +86,7 @@ static int fail_start_file(const struct recovery *recovery, const char *name, in
     snprintf(what, sizeof what, "the file '%s' %s", name,
              damaged ? "is damaged" : "cannot be read");
     if (error == KHO_EVERSION)
-        remedy = "run the version of kho-node that wrote it, or a newer one";
+        remedy = "run the version of kho-node that wrote it";
     else if (error > -1000 && error != -EIO && error != -ENOENT && error != -ENODATA)
         remedy = RESOURCE_REMEDY;
     return fail_start(recovery, what, error, remedy);

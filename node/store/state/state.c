@@ -162,10 +162,6 @@ static bool compression_changes(const struct map *before, const struct map *afte
 
 void state_handle_compression(struct store_state *shared, const struct map *map)
 {
-    if (map->has_zstd && !shared->manifest.has_zstd) {
-        shared->manifest.has_zstd = true;
-        shared->manifest_dirty = true;
-    }
     if (compression_changes(&shared->map, map)) {
         usage_mark_all_loose(&shared->manifest);
         shared->manifest_dirty = true;

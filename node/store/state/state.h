@@ -145,11 +145,9 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
  * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
-/* If the map has a cas collection, gives the manifest a promise mark unless it has one. Older
- * programs then refuse the directory, whose log they could no longer read (manifest.h). */
+/* If the map has a cas collection, gives the manifest a promise mark unless it has one. */
 void state_handle_cas(struct store_state *shared, const struct map *map);
-/* If the map has a collection with zstd, notes that in the manifest, so that older programs refuse
- * the directory. If it changes the compression of a collection of the current map, marks all
+/* If the map changes the compression of a collection of the current map, marks all
  * segments as loose (usage.h), because it is not known which of them hold that collection. */
 void state_handle_compression(struct store_state *shared, const struct map *map);
 /* Raises the erasure generation if the map gives this shard a partition that the generation does

@@ -132,7 +132,6 @@ struct fake_cluster {
     uint32_t busy_pushes; /* number of map pushes to refuse with KHO_EBUSY */
     bool (*run_etcd_ops)(struct fake_cluster *cluster);
     void *etcd_context;
-    uint64_t features; /* features that the nodes advertise */
     /* If not NULL, this handles DIGEST, STREAM and AUDIT requests, such as those of a scan. */
     void (*source)(struct fake_cluster *cluster, struct fake_conn *conn,
                    const struct wire_header *header);
@@ -554,7 +553,8 @@ static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
     for (; count < all && count < request.limit && len < KHO_FRAME_MAX / 4; count++) {
         struct wire_list_entry *entry = &range[count].entry;
         struct record record = fake_record_of(range[count].record);
-        if (request.mode == KHO_LIST_RECORDS && entry->state != WIRE_VALUE_UNKNOWN &&
+        if ((request.mode == KHO_LIST_RECORDS || request.mode == KHO_LIST_FROM_DISK) &&
+            entry->state != WIRE_VALUE_UNKNOWN &&
             (record_size(&record) <= KHO_LIST_RECORD_MAX || node->lists_large_records))
             entry->record_len = (uint32_t)record_size(&record);
         wire_list_entry_encode(entry, page + len);
@@ -718,7 +718,6 @@ static void fake_hello(struct fake_cluster *cluster, struct fake_conn *conn)
     struct wire_hello_node hello = {
         .protocol = KHO_PROTOCOL,
         .shard_count = cluster->shards,
-        .features = cluster->features,
         .incarnation = node->incarnation,
         .durable = node->durable,
         .wall_ms = node->wall_ms,

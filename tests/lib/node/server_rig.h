@@ -212,7 +212,7 @@ static inline void serving_hello(struct serving *s, int32_t conn, const struct k
                                  uint32_t shard, struct wire_hello_node *ret)
 {
     struct wire_hello_client hello = {
-        .protocol_min = 1, .protocol_max = 1, .shard = shard, .flags = s->client_flags};
+        .protocol = KHO_PROTOCOL, .shard = shard, .flags = s->client_flags};
     if (cluster != NULL)
         hello.cluster = *cluster;
     struct serving_conn *c = &s->conns[conn];

@@ -136,8 +136,6 @@ static const struct map *forge(const struct map *base, struct forgery how)
         map_security_encode(section, bytes + offset);
     }
     size_t length = offset + (how.signer != NULL ? map_security_size(section) : 0);
-    kho_store16(bytes + 4, KHO_MAP_FORMAT);
-    kho_store16(bytes + 6, map_least_reader(flags));
     kho_store64(bytes + 24, base->epoch + (uint64_t)how.epochs);
     kho_store16(bytes + 70, flags);
     kho_store32(bytes + 76, (uint32_t)length);
@@ -699,7 +697,7 @@ static int change_auditor(struct story *s, enum kho_security_action action, unsi
     return story_security_change(s->client, change);
 }
 
-/* The list of auditors is bounded and survives other changes. Only it needs the newest format. */
+/* The list of auditors is bounded and survives other changes. */
 static void test_auditors(void **state)
 {
     (void)state;
@@ -712,12 +710,11 @@ static void test_auditors(void **state)
     assert_int_equal(change_auditor(s, KHO_SECURITY_ADD_AUDITOR, 99), KHO_ETOOLARGE);
     assert_int_equal(revoke_key(s->client, &other), 0);
     for (unsigned i = 0; i < KHO_AUDITORS_MAX; i++) {
-        assert_int_equal(kho_load16(node_map(s, 0)->bytes + 6), 8);
         map_auditor(&node_map(s, 0)->security, 0, name);
         assert_int_equal(name[strlen("auditor")], '0' + i);
         assert_int_equal(change_auditor(s, KHO_SECURITY_REMOVE_AUDITOR, i), 0);
     }
-    assert_int_equal(kho_load16(node_map(s, 0)->bytes + 6), 7);
+    assert_int_equal(node_map(s, 0)->security.auditor_count, 0);
     story_end(s);
 }
 

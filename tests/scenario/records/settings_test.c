@@ -92,19 +92,13 @@ static void test_refusals(void **state)
     story_end(s);
 }
 
-/* The first cas collection needs every node, because one that is down may be too old for it. */
-static void test_first_needs_all_nodes(void **state)
+/* A collection can be created while a node is down. */
+static void test_create_with_node_down(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 3);
-    struct kho_collection_info second = permits;
-    second.name = "second";
     node_kill(&s->nodes[2]);
-    assert_int_equal(create(s, permits), KHO_EUNAVAILABLE);
-    story_start(s, 2);
     assert_int_equal(create(s, permits), 0);
-    node_kill(&s->nodes[2]);
-    assert_int_equal(create(s, second), 0);
     story_end(s);
 }
 
@@ -185,7 +179,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_settings_are_kept),
         cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_first_needs_all_nodes),
+        cmocka_unit_test(test_create_with_node_down),
         cmocka_unit_test(test_default_mode),
         cmocka_unit_test(test_default_mode_without_majorities),
         cmocka_unit_test(test_cluster_time),

@@ -28,7 +28,7 @@ int raw_open_as(struct raw *raw, struct node *node, struct wire_hello_client hel
                 const struct principal *peer)
 {
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
-    hello.protocol_min = hello.protocol_max = KHO_PROTOCOL;
+    hello.protocol = KHO_PROTOCOL;
     *raw = (struct raw){.cluster = node->cluster};
     raw->conn = vnet_raw_connect(node->cluster->net, node->index);
     if (raw->conn == NULL)
@@ -206,11 +206,8 @@ uint8_t *raw_map_forge(const struct map *map, uint64_t epoch, uint64_t watermark
     KHO_ASSERT(bytes != NULL);
     memcpy(bytes, map->bytes, map->length);
     kho_store64(bytes + 24, epoch);
-    if (watermark > 0) {
-        kho_store16(bytes + 6, (uint16_t)kho_max(kho_load16(bytes + 6), 4));
-        kho_store16(bytes + 70, (uint16_t)(kho_load16(bytes + 70) | KHO_MAP_FLAG_WATERMARK));
+    if (watermark > 0)
         kho_store64(bytes + 116, watermark);
-    }
     struct kho_id hash = map_hash(bytes, map->length);
     memcpy(bytes + 32, hash.bytes, 16);
     return bytes;

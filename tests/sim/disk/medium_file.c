@@ -90,14 +90,12 @@ uint8_t *medium_read_manifest(const struct vdisk *disk, const struct medium_owne
 
 const uint8_t *medium_manifest_segment(const uint8_t *manifest, uint32_t index)
 {
-    return manifest + (kho_load16(manifest + M_LEAST_READER) >= 5 ? M_HEADER_5 : M_HEADER) +
-           (size_t)index * M_SEGMENT_SIZE;
+    return manifest + M_HEADER + (size_t)index * M_SEGMENT_SIZE;
 }
 
 bool medium_manifest_is_encrypted(const uint8_t *manifest)
 {
-    uint16_t format = kho_load16(manifest + M_LEAST_READER);
-    return format == 6 || (format > 6 && manifest[M_ENCRYPTED] != 0);
+    return manifest[M_ENCRYPTED] != 0;
 }
 
 uint8_t *medium_manifest_open(const uint8_t *manifest, const struct keyring *keyring)

@@ -10,7 +10,6 @@
 
 /* Offsets in the manifest (M_), in its entry for a segment (S_) and in its envelope (E_). */
 enum {
-    M_LEAST_READER = 6,
     M_ENCRYPTED = 248,
     M_LENGTH = 8,
     M_CHECKSUM = 16,
@@ -20,8 +19,7 @@ enum {
     M_SEGMENTS = 116,
     M_SECRET = 168,
     M_PROTECTED_FROM = 184,
-    M_HEADER = 192,
-    M_HEADER_5 = 256, /* from format 5 on */
+    M_HEADER = 256,
     M_SEGMENT_SIZE = 88,
     M_CHECKPOINT_SIZE = 4096,
     S_ID = 0,

@@ -13,6 +13,7 @@ static const char block_magic[4] = "khoB", commit_magic[4] = "khoC";
 
 enum {
     B_FORMAT = 4,
+    B_ENCRYPTED = 6,
     B_SEQUENCE = 8,
     B_CLUSTER = 16,
     B_INCARNATION = 32,
@@ -173,7 +174,7 @@ static bool header_valid(const uint8_t *header, const struct medium_owner *owner
 {
     return memcmp(header, block_magic, 4) == 0 &&
            medium_hash_matches(header, B_CHECKSUM, 0, header + B_CHECKSUM) &&
-           kho_load16(header + B_FORMAT) == (encrypted ? 2 : 1) &&
+           kho_load16(header + B_FORMAT) == 3 && kho_load16(header + B_ENCRYPTED) == encrypted &&
            memcmp(header + B_CLUSTER, owner->cluster.bytes, 16) == 0 &&
            memcmp(header + B_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
            kho_load32(header + B_SHARD) == owner->shard &&

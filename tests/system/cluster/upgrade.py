@@ -18,6 +18,9 @@ def test_a_rolling_upgrade_fails_no_operation(clusters, settings):
         for name in "kho", "kho-node", "system_load":
             assert os.access(os.path.join(directory, name), os.X_OK), \
                 "'%s' has %s" % (directory, name)
+    formats = {run(os.path.join(directory, "kho-node"), "--version").text.split(maxsplit=2)[2]
+               for directory in (old_bin, BIN)}
+    assert len(formats) == 1, "a rolling upgrade needs equal formats; see node/doc/upgrade.md"
     old_kho = os.path.join(old_bin, "kho")
 
     nodes = [clusters.member(name, shards=2, program=os.path.join(old_bin, "kho-node")).start()
@@ -55,14 +58,14 @@ def test_a_rolling_upgrade_fails_no_operation(clusters, settings):
         text = kho("status").text
         rows = [line.split() for line in text.splitlines()]
         for name, version in expected.items():
-            assert any(name in row[:2] and (version or "unknown") in row for row in rows), \
-                "the table shows node %s as %s:\n%s" % (name, version or "unknown", text)
-        say("versions: " + ", ".join("%s %s" % (name, version or "unknown")
+            assert any(name in row[:2] and version in row for row in rows), \
+                "the table shows node %s as %s:\n%s" % (name, version, text)
+        say("versions: " + ", ".join("%s %s" % (name, version)
                                      for name, version in versions.items()))
         kho("status", program=old_kho)
 
     run(old_kho, "cluster", "init", "--map", path("map"), *cluster.split(","))
-    old_version = kho("status", "--json", program=old_kho).json()["nodes"][0].get("version")
+    old_version = kho("status", "--json", program=old_kho).json()["nodes"][0]["version"]
     new_version = run(KHO, "version", "--json").json()["version"]
     loads = {}
     for collection, directory in ("old", old_bin), ("new", BIN):

@@ -108,7 +108,7 @@ class Decoder:
         except FileNotFoundError:
             return
         yield content
-        at = content.find(b"khoB\2\0\2\0")
+        at = content.find(b"khoB\3\0\1\0")
         while at >= 0:
             try:
                 body = self._block(content, at)
@@ -117,7 +117,7 @@ class Decoder:
                     fail("%s has a block whose data key is unknown" % file)
                 return
             yield from _values(body or b"")
-            at = content.find(b"khoB\2\0\2\0", at + 192)
+            at = content.find(b"khoB\3\0\1\0", at + 192)
 
     def search(self, pattern):
         """Returns the matches of a compiled expression in all files, and in their decoded values."""

@@ -63,7 +63,7 @@ class Description:
 WIRE, RECORD, MAP = (Description(name) for name in ("wire.h", "record.h", "map.h"))
 CLUSTER, INCARNATION, BOOT = (bytes(range(first, first + 16)) for first in (0x10, 0x20, 0x30))
 WALL_MS = 1700000000000
-PROTOCOLS = ((4, 2, "protocol_min", 1), (6, 2, "protocol_max", 1))
+PROTOCOL = (4, 2, "protocol", 2)
 
 
 def hello(size, *fields):
@@ -148,13 +148,13 @@ def cluster_map():
     MAP.says("for each partition `width` x { since 4 }")
     rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")
     data = MAP.pack(
-        128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 4), (6, 2, "least_reader", 4),
+        128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 10),
         (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),
         (56, 4, "partitions", 2),
         (60, 1, "R", 1), (61, 1, "W", 1), (62, 1, "Q", 1), (63, 1, "width", 1),
         (64, 2, "node_count", 1),
-        (66, 2, "collection_count", 1), (68, 2, "authority", 0), (70, 2, "flags", 4),
-        (72, 4, "feature_level", 1), (76, 4, "length", 128 + len(rest)),
+        (66, 2, "collection_count", 1), (68, 2, "authority", 0), (70, 2, "flags", 0),
+        (76, 4, "length", 128 + len(rest)),
         (80, 8, "changed_ms", WALL_MS),
         (108, 8, "change_id", 11), (116, 8, "watermark", 12345)) + rest
     MAP.says("32 16 hash XXH3-128, canonical order (big-endian, high half first), of all that "
@@ -183,15 +183,14 @@ def test_descriptions_give_the_golden_vectors(golden):
     map_hash = cluster_map()[32:40]
     map_fields = ((24, 8, "epoch", 7), (32, 8, "map_hash", map_hash))
     built = {
-        "hello_client": hello(64, *PROTOCOLS, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
+        "hello_client": hello(64, PROTOCOL, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
                               (32, 8, "epoch", 7)),
-        "hello_node": hello(128, (4, 2, "protocol", 1), (6, 2, "flags", 4), (8, 4, "status", 0),
+        "hello_node": hello(128, PROTOCOL, (6, 2, "flags", 4), (8, 4, "status", 0),
                             (12, 4, "shard_count", 2), (16, 16, "cluster", CLUSTER),
                             (32, 16, "incarnation", INCARNATION), (48, 16, "boot", BOOT),
                             (64, 8, "epoch", 7),
                             (72, 8, "map_hash", map_hash), (80, 8, "durable", 42),
-                            (88, 8, "wall_ms", WALL_MS),
-                            (96, 8, "features", 15)),
+                            (88, 8, "wall_ms", WALL_MS)),
         "map": cluster_map(),
         "record": record(b"key", b"value"),
         "tombstone": record(b"key", None),
@@ -215,7 +214,7 @@ def test_descriptions_give_the_golden_vectors(golden):
 def test_node_accepts_the_golden_vectors(golden):
     """A node without a map responds to MAP with an empty frame, and to WRITE with ENOMAP."""
     connection = connect(Node("a").start().port)
-    connection.sendall(hello(64, *PROTOCOLS))
+    connection.sendall(hello(64, PROTOCOL))
     response = receive(connection, 128)
     assert response[120:] == xxh64(response[:120]).to_bytes(8, "little"), "the hash of the node's HELLO"
     for name, status in (("map_request", 0), ("write_request", -1020)):

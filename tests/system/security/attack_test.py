@@ -54,7 +54,6 @@ def forge_map(cluster, keep_signature):
     end = len(current) if keep_signature else table + partitions * width * 6
     forged = bytearray(current[:start] + current[table:end])
     flags = struct.unpack_from("<H", current, 70)[0] & (32 if keep_signature else 0)
-    struct.pack_into("<HH", forged, 4, *((7, 7) if flags else (4, 1)))
     struct.pack_into("<Q", forged, 24, struct.unpack_from("<Q", current, 24)[0] + 1)
     struct.pack_into("<H", forged, 66, 0)
     struct.pack_into("<H", forged, 70, flags)

@@ -9,7 +9,7 @@
 #define CHECKPOINT_MAGIC 0x4B6F686Bu /* "khoK" */
 #define CHECKPOINT_LABEL "kho archive"
 
-enum { CHECKPOINT_FORMAT = 1, CHECKSUM_SIZE = 8 };
+enum { CHECKPOINT_FORMAT = 2, CHECKSUM_SIZE = 8 };
 
 /* The bytes that the auditor signs. */
 struct statement {

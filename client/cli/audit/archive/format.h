@@ -18,7 +18,7 @@
  * Checkpoint
  *   off len field
  *     0   4 magic "khoK"
- *     4   2 format           1
+ *     4   2 format           2
  *     6   2 signature_len
  *     8  16 cluster
  *    24   8 time_ms          when it was signed

@@ -6,7 +6,7 @@
  * Header (40 bytes)
  *   off len field
  *     0   4 magic "khoI"
- *     4   2 format       1
+ *     4   2 format       2
  *     6   2 reserved
  *     8   4 volume       its number
  *    12   4 length       of the volume

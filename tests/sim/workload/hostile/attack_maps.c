@@ -8,14 +8,7 @@
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
 /* Offsets in the map's header. */
-enum {
-    AT_LEAST_READER = 6,
-    AT_EPOCH = 24,
-    AT_HASH = 32,
-    AT_FLAGS = 70,
-    AT_LENGTH = 76,
-    AT_CHANGED_MS = 80
-};
+enum { AT_EPOCH = 24, AT_HASH = 32, AT_FLAGS = 70, AT_LENGTH = 76, AT_CHANGED_MS = 80 };
 
 enum forgery {
     UNSIGNED,
@@ -43,14 +36,6 @@ static const struct crypto *signer_of(struct hostile *h, enum forgery forgery)
     }
 }
 
-static bool has_legal_hold(const struct map *map)
-{
-    struct map_collection collection = {0};
-    for (uint32_t i = 0; i < map->collection_count && !collection.held; i++)
-        map_collection(map, i, &collection);
-    return collection.held;
-}
-
 /* Writes the forged successor of a signed map into zeroed bytes, and returns its length. That is at
  * most the length of `base` and one grant. */
 static size_t forge(struct hostile *h, const struct map *base, enum forgery forgery, uint8_t *to)
@@ -69,9 +54,7 @@ static size_t forge(struct hostile *h, const struct map *base, enum forgery forg
     if (forgery == BY_REVOKED_ADMIN && hostile_one_in(h, 2))
         security.revocation_count = 0;
     if (forgery == UNSIGNED) {
-        uint16_t lost = KHO_MAP_FLAG_SIGNED | (has_legal_hold(base) ? 0 : KHO_MAP_FLAG_PRIVACY);
-        kho_store16(to + AT_FLAGS, kho_load16(to + AT_FLAGS) & (uint16_t)~lost);
-        kho_store16(to + AT_LEAST_READER, map_least_reader(kho_load16(to + AT_FLAGS)));
+        kho_store16(to + AT_FLAGS, 0);
     } else {
         map_security_encode(&security, to + len);
         len += map_security_size(&security);

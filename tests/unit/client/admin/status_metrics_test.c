@@ -1,5 +1,4 @@
-/* status_metrics_test.c: tests how the client reads the metrics of current, older, newer and faulty
- * nodes. */
+/* status_metrics_test.c: tests how the client reads the metrics of correct and faulty nodes. */
 #include "tests/lib/unit.h"
 
 #include "client/admin/status_metrics.h"
@@ -58,17 +57,8 @@ static void test_shards_summed(void **state)
     assert_null(add(STAT_COUNT, AT).version);
 }
 
-/* An older node has no version, and the statistics that it lacks are omitted instead of 0. */
-static void test_older_node(void **state)
-{
-    (void)state;
-    struct kho_node_status node = only(STAT_uptime_ms, (size_t)STAT_uptime_ms * WIRE_STAT_VALUE);
-    assert_null(node.version);
-    assert_int_equal(node.stat_count, STAT_uptime_ms);
-}
-
-/* A newer node may send more statistics, more operations and further bytes. */
-static void test_newer_node(void **state)
+/* Unknown statistics, unknown operations and further bytes are skipped. */
+static void test_unknown_parts(void **state)
 {
     (void)state;
     encode(AT + 16);
@@ -108,8 +98,9 @@ static void test_versions(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_shards_summed), cmocka_unit_test(test_older_node),
-        cmocka_unit_test(test_newer_node),    cmocka_unit_test(test_wrong_lengths),
+        cmocka_unit_test(test_shards_summed),
+        cmocka_unit_test(test_unknown_parts),
+        cmocka_unit_test(test_wrong_lengths),
         cmocka_unit_test(test_versions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

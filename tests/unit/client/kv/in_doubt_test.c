@@ -40,6 +40,15 @@ static void test_in_doubt_and_token(void **state)
     assert_int_equal(client_records(cluster->client, CLIENT_DEL, "people", &item, 1, 0, NULL,
                                     cluster->now, &call),
                      KHO_ETOKEN);
+    /* So is an intact token of another format. */
+    struct kho_token other = put.first.token;
+    other.bytes[4]--;
+    kho_store64(other.bytes + 56, XXH3_64bits(other.bytes, 56));
+    item.token = &other;
+    assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, NULL,
+                                    cluster->now, &call),
+                     KHO_ETOKEN);
+    item.token = &put.first.token;
     item.key = "l";
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, NULL,
                                     cluster->now, &call),

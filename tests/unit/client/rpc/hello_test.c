@@ -17,9 +17,9 @@ enum lie {
     NO_FRAME,
     HALF_AND_NO_FRAME,
     LIES,
-    /* Valid refusals, as older nodes send them when they are overloaded. */
-    OLD_BUSY,
-    OLD_FULL
+    /* Valid refusals, as nodes send them when they are overloaded. */
+    NO_CONNECTION,
+    BUSY
 };
 
 /* Modifies the HELLO at the start of a connection's pending bytes. */
@@ -34,11 +34,11 @@ static void lie_in(struct fake_conn *conn, enum lie lie)
     case REFUSES:
         hello.status = KHO_ESTOPPING;
         break;
-    case OLD_BUSY:
-        hello.status = KHO_EBUSY;
+    case NO_CONNECTION:
+        hello.status = KHO_ECONNLIMIT;
         break;
-    case OLD_FULL:
-        hello.status = KHO_EFULL;
+    case BUSY:
+        hello.status = KHO_ENODEBUSY;
         break;
     case OTHER_CLUSTER:
         hello.cluster.bytes[0] ^= 1;
@@ -277,14 +277,14 @@ static void store_status(struct client *client, struct request *request, int sta
     *(int *)request->owner = status;
 }
 
-/* The overload codes of older nodes count as the current ones. A request that waits for such a node
- * fails at its deadline with the overload as its cause. */
-static void test_older_overload_codes(void **state)
+/* A request that waits for an overloaded node fails at its deadline with the overload as its cause.
+ */
+static void test_overload(void **state)
 {
     (void)state;
-    for (enum lie lie = OLD_BUSY; lie <= OLD_FULL; lie++) {
+    for (enum lie lie = NO_CONNECTION; lie <= BUSY; lie++) {
         struct fake_cluster *cluster = fake_open();
-        int status = 1, expected = lie == OLD_BUSY ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
+        int status = 1, expected = lie == NO_CONNECTION ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
         fake_call(cluster, CLIENT_PUT, "a", "1");
         fake_run(cluster, 100, NULL);
         fake_disconnect(cluster, 1);
@@ -324,7 +324,7 @@ int main(void)
         cmocka_unit_test(test_split_garbage),
         cmocka_unit_test(test_map_is_gone),
         cmocka_unit_test(test_many_shards),
-        cmocka_unit_test(test_older_overload_codes),
+        cmocka_unit_test(test_overload),
         cmocka_unit_test(test_destroyed_within_a_response),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

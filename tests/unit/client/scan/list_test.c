@@ -103,7 +103,11 @@ static void test_refused(void **state)
     (void)state;
     struct fake_cluster *cluster = begin(3);
     struct kho_cursor cursor = {0};
-    cursor.bytes[13] = 1;
+    cursor.bytes[13] = 1; /* another format */
+    assert_int_equal(
+        client_list(cluster->client, "people", &cursor, 9, 0, 0, NULL, cluster->now, NULL),
+        -EINVAL);
+    cursor.bytes[13] = 2;
     kho_store32(cursor.bytes, KHO_PARTITIONS_MAX + 1);
     assert_int_equal(
         client_list(cluster->client, "people", &cursor, 9, 0, 0, NULL, cluster->now, NULL),

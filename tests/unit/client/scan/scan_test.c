@@ -30,8 +30,7 @@ static enum lie {
     LIE_SILENT,
     LIE_FEW, /* its digest reports one record per partition */
     LIE_NO_DIGEST,
-    LIE_TOO_OLD, /* With this fault and the following ones, nothing is streamed. */
-    LIE_LARGE,
+    LIE_LARGE, /* With this fault, nothing is streamed. */
     LIES
 } lie;
 static unsigned stream_requests;
@@ -102,7 +101,7 @@ static void source_respond(struct fake_cluster *cluster, struct fake_conn *conn,
         source_digest(cluster, conn, header);
         return;
     }
-    assert_in_range(++stream_requests, 1, lie >= LIE_TOO_OLD ? 0 : 100);
+    assert_in_range(++stream_requests, 1, lie >= LIE_LARGE ? 0 : 100);
     source_node = conn->node;
     if (lie == LIE_LONG_FRAME)
         source_flood(cluster, conn, header, 1, 17);
@@ -152,7 +151,6 @@ static void begin(struct scanning *s, enum lie fault, bool lagging)
 {
     *s = (struct scanning){.cluster = fake_open()};
     s->cluster->source = source_respond;
-    s->cluster->features = fault == LIE_TOO_OLD ? KHO_FEATURE_STREAM : KHO_FEATURES;
     lie = fault;
     stream_requests = 0;
     for (int node = 0; node < FAKE_NODES; node++)
@@ -211,7 +209,7 @@ static void test_lies(void **state)
         assert_int_equal(expect_each_once(&s), 0);
         for (int node = 0; node < FAKE_NODES; node++)
             queries += s.cluster->nodes[node].lists + s.cluster->nodes[node].reads;
-        if (i < LIE_TOO_OLD)
+        if (i < LIE_LARGE)
             assert_int_equal(queries == 2, lie < LIE_LEAVES_OUT);
         assert_int_equal(page(&s), 0);
         assert_true(s.done.done.records.done);

@@ -141,7 +141,7 @@ static void test_too_long(void **state)
     free(bytes);
 }
 
-/* A flipped bit is reported as corruption. A map counts as a newer format only if its hash is
+/* A flipped bit is reported as corruption. A map counts as another format only if its hash is
  * valid. */
 static void test_flipped_bits(void **state)
 {
@@ -158,9 +158,12 @@ static void test_flipped_bits(void **state)
     }
     for (size_t len = 0; len < made.length; len += 5)
         assert_int_equal(map_decode(made.bytes, len, &m), KHO_EMALFORMED);
-    kho_store16(made.bytes + 6, KHO_MAP_FORMAT + 1);
-    memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
-    assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EVERSION);
+    for (uint16_t format = 0; format <= KHO_MAP_FORMAT + 1; format++) {
+        kho_store16(made.bytes + 4, format);
+        memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
+        assert_int_equal(map_decode(made.bytes, made.length, &m),
+                         format == KHO_MAP_FORMAT ? 0 : KHO_EVERSION);
+    }
     free(made.bytes);
 }
 
@@ -276,8 +279,7 @@ static void make_previous(uint8_t rows[2 * 64])
     }
 }
 
-/* During rebalancing, the nodes of both placements are listed, each with its own starting epoch.
- * The map requires a reader version that supports two placements. */
+/* During rebalancing, the nodes of both placements are listed, each with its own starting epoch. */
 static void test_previous_placement(void **state)
 {
     (void)state;
@@ -286,13 +288,11 @@ static void test_previous_placement(void **state)
     uint8_t rows[2 * 64];
     make_parts(&made); /* partition p is on p, p + 1, p + 2 of 4 nodes */
     assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_int_equal(kho_load16(made.bytes + 6), 1);
     assert_null(map_previous(&m, 3));
     make_previous(rows);
     made.parts.previous = rows;
     made.parts.previous_count = 2;
     assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_int_equal(kho_load16(made.bytes + 6), 2);
     assert_int_equal(m.previous_count, 2);
     for (uint32_t p = 0; p < 16; p++)
         assert_int_equal(map_previous(&m, p) != NULL, p == 3 || p == 9);
@@ -345,7 +345,7 @@ static void test_previous_rules(void **state)
     static const struct {
         size_t at;
         uint16_t value;
-    } header[] = {{70, 0}, {6, 1}, {88, 1}, {88, 3}, {88, 0}};
+    } header[] = {{70, 1}, {88, 1}, {88, 3}, {88, 0}};
     for (size_t i = 0; i < KHO_COUNT_OF(header); i++) {
         uint8_t *bytes = malloc(made.length);
         assert_non_null(bytes);
@@ -360,7 +360,7 @@ static void test_previous_rules(void **state)
 }
 
 /* A map whose authority is etcd records which etcd cluster and since which epoch. It needs both
- * fields, and a reader version that supports them. */
+ * fields. */
 static void test_in_etcd(void **state)
 {
     (void)state;
@@ -373,12 +373,7 @@ static void test_in_etcd(void **state)
     made.parts.etcd_since = 2;
     assert_int_equal(encode_and_decode(&made, &m), 0);
     assert_true(map_in_etcd(&m));
-    assert_int_equal(kho_load16(made.bytes + 6), 3);
     assert_true(m.etcd_id == UINT64_MAX - 4 && m.etcd_since == 2);
-    kho_store16(made.bytes + 6, 2); /* claim that an older reader may use it */
-    struct kho_id hash = map_hash(made.bytes, made.length);
-    memcpy(made.bytes + 32, hash.bytes, 16);
-    assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMAP);
     made.parts.etcd_since = 4; /* a future epoch */
     assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
     made.parts.etcd_since = 0;
@@ -386,7 +381,7 @@ static void test_in_etcd(void **state)
     free(made.bytes);
 }
 
-/* A map with a purge watermark requires a reader version that supports it. */
+/* The purge watermark is at most the highest counter. */
 static void test_watermark(void **state)
 {
     (void)state;
@@ -396,13 +391,12 @@ static void test_watermark(void **state)
     made.parts.watermark = KHO_COUNTER_MAX;
     assert_int_equal(encode_and_decode(&made, &m), 0);
     assert_true(m.watermark == KHO_COUNTER_MAX);
-    assert_int_equal(kho_load16(made.bytes + 6), 4);
     made.parts.watermark++;
     assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
     free(made.bytes);
 }
 
-/* Only a map with a host name of more than 64 characters needs format 5. */
+/* A host name of more than 64 characters continues after the node's entry. */
 static void test_long_hosts(void **state)
 {
     (void)state;
@@ -412,14 +406,10 @@ static void test_long_hosts(void **state)
     make_parts(&made);
     memset(made.nodes[0].address, 'a', 64);
     assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_int_equal(kho_load16(made.bytes + 4), 4);
-    assert_int_equal(kho_load16(made.bytes + 6), 1);
     size_t short_length = made.length;
     memset(made.nodes[1].address, 'b', 253);
     memset(made.nodes[3].address, 'd', 65);
     assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_int_equal(kho_load16(made.bytes + 4), 5);
-    assert_int_equal(kho_load16(made.bytes + 6), 5);
     assert_int_equal(made.length, short_length + 189 + 1);
     for (uint32_t i = 0; i < 4; i++) {
         map_node(&m, i, &node);

@@ -11,7 +11,7 @@ static void test_hello(void **state)
     struct kho_random random;
     kho_random_init(&random, 1);
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    struct wire_hello_client c = {.protocol_min = 1, .protocol_max = 3, .shard = 2, .epoch = 9};
+    struct wire_hello_client c = {.protocol = KHO_PROTOCOL, .shard = 2, .epoch = 9};
     struct wire_hello_client c2 = {0};
     c.cluster = kho_random_id(&random);
     wire_hello_client_encode(&c, bytes);
@@ -24,12 +24,12 @@ static void test_hello(void **state)
         assert_int_equal(wire_hello_client_decode(bytes, &c2), KHO_EMALFORMED);
         bytes[bit / 8] ^= (uint8_t)(1u << (bit % 8));
     }
-    c.protocol_min = 2;
+    c.protocol = KHO_PROTOCOL + 1;
     wire_hello_client_encode(&c, bytes);
     assert_int_equal(wire_hello_client_decode(bytes, &c2), KHO_EVERSION);
 
-    /* A client that supports only older protocols is refused too. */
-    c.protocol_min = c.protocol_max = KHO_PROTOCOL - 1;
+    /* A client that has a lower version is refused too. */
+    c.protocol = KHO_PROTOCOL - 1;
     wire_hello_client_encode(&c, bytes);
     assert_int_equal(wire_hello_client_decode(bytes, &c2), KHO_EVERSION);
 
@@ -39,8 +39,7 @@ static void test_hello(void **state)
                                 .epoch = 11,
                                 .map_hash = 12,
                                 .durable = 13,
-                                .wall_ms = 14,
-                                .features = 15};
+                                .wall_ms = 14};
     struct wire_hello_node n2 = {0};
     n.incarnation = kho_random_id(&random);
     n.boot = kho_random_id(&random);

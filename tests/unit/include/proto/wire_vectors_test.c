@@ -67,8 +67,8 @@ static void hellos(void **state)
     (void)state;
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
     struct wire_hello_client client = {
-        .protocol_min = 1, .protocol_max = 1, .cluster = id_from(0x10), .shard = 1, .epoch = 7};
-    struct wire_hello_node node = {.protocol = 1,
+        .protocol = KHO_PROTOCOL, .cluster = id_from(0x10), .shard = 1, .epoch = 7};
+    struct wire_hello_node node = {.protocol = KHO_PROTOCOL,
                                    .flags = KHO_HELLO_DAMAGED,
                                    .shard_count = 2,
                                    .cluster = id_from(0x10),
@@ -77,8 +77,7 @@ static void hellos(void **state)
                                    .epoch = 7,
                                    .map_hash = golden_map_hash(),
                                    .durable = 42,
-                                   .wall_ms = WALL_MS,
-                                   .features = 15};
+                                   .wall_ms = WALL_MS};
     wire_hello_client_encode(&client, bytes);
     expect_vector("hello_client", bytes, KHO_HELLO_CLIENT_SIZE);
     wire_hello_node_encode(&node, bytes);
@@ -179,9 +178,8 @@ static void promises(void **state)
     expect_vector("fence_request", bytes, header.length);
 }
 
-/* The golden map decodes to the expected fields. It is not encoded, because a later release may
- * write a newer format but must still read this one. */
-static void map_of_format_4(void **state)
+/* The golden map decodes to the expected fields. */
+static void map_fields(void **state)
 {
     (void)state;
     struct vector v = vector_read("map");
@@ -234,9 +232,9 @@ static void status_metrics(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hellos),          cmocka_unit_test(records_and_frames),
-        cmocka_unit_test(promises),        cmocka_unit_test(changes),
-        cmocka_unit_test(map_of_format_4), cmocka_unit_test(status_metrics),
+        cmocka_unit_test(hellos),     cmocka_unit_test(records_and_frames),
+        cmocka_unit_test(promises),   cmocka_unit_test(changes),
+        cmocka_unit_test(map_fields), cmocka_unit_test(status_metrics),
     };
     return cmocka_run_group_tests_name("wire_vectors", tests, NULL, NULL);
 }

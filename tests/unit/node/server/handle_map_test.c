@@ -139,7 +139,6 @@ static void test_authority_in_etcd(void **state)
     size_t length;
     serving_connect(s, 0);
     uint8_t *kept = serving_map(1, 0, 0, 0, &length), *next = serving_map(2, 0, 0, 0, &length);
-    kho_store16(kept + 70, KHO_MAP_FLAG_ETCD | KHO_MAP_FLAG_CAS);
     kho_store64(kept + 92, 77);
     kho_store64(kept + 100, 1);
     struct kho_id hash = map_hash(kept, length);

@@ -395,13 +395,7 @@ static void mark_cannot_be_stored(void **state)
     assert_int_equal(store_mark_status(rig->store, T0 + 120 * SECOND), KHO_EREADONLY);
 }
 
-static uint16_t least_reader(struct rig *rig)
-{
-    return kho_load16(memory_disk_file(&rig->disk, FILE_MANIFEST, 0)->stable + 6);
-}
-
-/* Older programs can open the directory until it has seen a cas collection, and never afterwards.
- * The table of promises takes no memory until then either. */
+/* The table of promises takes no memory until there is a cas collection. */
 static void first_cas_collection(void **state)
 {
     struct rig *rig = *state;
@@ -409,18 +403,15 @@ static void first_cas_collection(void **state)
     assert_int_equal(store_fence(rig->store, 0, rig->now), 0);
     assert_int_equal(store_fence(rig->store, T0, rig->now), KHO_EMODE);
     rig_pass(rig, 1000);
-    assert_int_equal(least_reader(rig), 1);
     uint64_t before = rig->env.memory_bytes;
     for (uint64_t epoch = 2; epoch <= 3; epoch++) {
         rig->cas = epoch == 2;
         rig_map_build(rig, epoch, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
-        assert_int_equal(least_reader(rig), 3);
         assert_int_equal((rig->env.memory_bytes - before + 65536) >> 20, 2);
     }
     rig_stop(rig);
     rig_crash(rig);
-    assert_int_equal(least_reader(rig), 3);
     assert_int_equal(store_highest_promise(rig->store), 0);
 }
 

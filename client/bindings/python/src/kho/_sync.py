@@ -326,9 +326,8 @@ class Client:
             replicas: The copies per record. None is the cluster's default.
             mode: "register" has the fastest writes. "cas" has conditions,
                 expiry and a feed. None selects "cas", or "register" if the
-                cluster's quorums or an older node rule that out. The cluster's
-                first "cas" collection fails with EUNAVAILABLE if any node is
-                down. The next three settings need "cas".
+                cluster's quorums rule that out.
+                The next three settings need "cas".
             expiry: Allow put() to set `expires`.
             retention: Records expire this many seconds after they are written.
             keep_deletes: How long a feed's cursor stays valid, in seconds.

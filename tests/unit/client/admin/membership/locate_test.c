@@ -96,8 +96,7 @@ static void test_all_move(void **state)
     fake_destroy(cluster);
 }
 
-/* An address change is refused if the address cannot work, or if the host name is long and some
- * node does not support long names. */
+/* An address change is refused if the address cannot work. A long host name is accepted. */
 static void test_refused_moves(void **state)
 {
     char name[120] = "";
@@ -109,111 +108,8 @@ static void test_refused_moves(void **state)
     assert_int_equal(move(cluster, "b", "node-b:9"), -ECONNREFUSED);
     memset(name, 'x', 65);
     strcat(name, ":7001");
-    assert_int_equal(move(cluster, "b", name), -EOPNOTSUPP);
     assert_int_equal(client_map(cluster->client)->epoch, epoch);
-    cluster->features = KHO_FEATURE_LONG_HOSTS;
-    fake_disconnect(cluster, 0);
-    fake_disconnect(cluster, 1);
-    fake_run(cluster, 1000, NULL);
-    /* Node c has not reconnected, so the client does not know yet that it supports long names. */
-    assert_int_equal(move(cluster, "b", name), -EOPNOTSUPP);
-    fake_disconnect(cluster, 2);
-    fake_run(cluster, 1000, NULL);
     assert_int_equal(move(cluster, "b", name), 0);
-    fake_destroy(cluster);
-}
-
-static int create(struct fake_cluster *cluster, struct kho_collection_info settings)
-{
-    struct fake_done done = {0};
-    assert_int_equal(
-        client_collection_create_with(cluster->client, &settings, 0, &done, cluster->now, NULL), 0);
-    fake_run(cluster, 20000, &done);
-    assert_true(done.completed);
-    return done.done.status;
-}
-
-static int create_cas(struct fake_cluster *cluster)
-{
-    return create(cluster, (struct kho_collection_info){
-                               .name = "young", .separator = -1, .mode = KHO_MODE_CAS});
-}
-
-/* A cas collection cannot be created while one node is too old for it. Once it exists, a node that
- * is too old cannot take a place in the map. */
-static void test_old_nodes(void **state)
-{
-    struct fake_cluster *cluster = open_cluster();
-    (void)state;
-    cluster->features = KHO_FEATURE_CAS;
-    fake_disconnect(cluster, 0);
-    fake_disconnect(cluster, 1);
-    fake_run(cluster, 1000, NULL);
-    assert_int_equal(create_cas(cluster), -EOPNOTSUPP);
-    fake_disconnect(cluster, 2);
-    assert_int_equal(create_cas(cluster), 0);
-    cluster->features = 0;
-    assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
-    cluster->features = KHO_FEATURE_CAS;
-    assert_int_equal(move(cluster, "b", "node-b:7001"), 0);
-    fake_destroy(cluster);
-}
-
-/* The same applies to a legal hold, which an older node would ignore. */
-static void test_old_nodes_and_hold(void **state)
-{
-    const struct kho_collection_info held = {
-        .name = "young", .separator = -1, .mode = KHO_MODE_REGISTER, .held = 1};
-    struct fake_cluster *cluster = open_cluster();
-    (void)state;
-    cluster->features = KHO_FEATURE_PRIVACY;
-    fake_disconnect(cluster, 0);
-    fake_disconnect(cluster, 1);
-    fake_run(cluster, 1000, NULL);
-    assert_int_equal(create(cluster, held), -EOPNOTSUPP);
-    fake_disconnect(cluster, 2);
-    assert_int_equal(create(cluster, held), 0);
-    cluster->features = 0;
-    assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
-    fake_destroy(cluster);
-}
-
-/* It also applies to zstd, even if the nodes know legal holds. */
-static void test_old_nodes_and_zstd(void **state)
-{
-    const struct kho_collection_info cold = {.name = "young",
-                                             .separator = -1,
-                                             .mode = KHO_MODE_REGISTER,
-                                             .compression = KHO_COMPRESSION_ZSTD};
-    struct fake_cluster *cluster = open_cluster();
-    (void)state;
-    for (uint32_t node = 0; node < 3; node++) {
-        cluster->features = KHO_FEATURE_PRIVACY | (node < 2 ? KHO_FEATURE_ZSTD : 0);
-        fake_disconnect(cluster, node);
-        fake_run(cluster, 1000, NULL);
-    }
-    assert_int_equal(create(cluster, cold), -EOPNOTSUPP);
-    cluster->features = KHO_FEATURE_PRIVACY | KHO_FEATURE_ZSTD;
-    fake_disconnect(cluster, 2);
-    assert_int_equal(create(cluster, cold), 0);
-    cluster->features = KHO_FEATURE_PRIVACY;
-    assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
-    fake_destroy(cluster);
-}
-
-/* While a node is too old for the mode cas, the default mode is register. */
-static void test_default_mode_with_old_nodes(void **state)
-{
-    struct fake_cluster *cluster = open_cluster();
-    struct fake_done done = {0};
-    (void)state;
-    assert_int_equal(
-        client_collection_create(cluster->client, "young", -1, 0, 0, &done, cluster->now, NULL), 0);
-    fake_run(cluster, 20000, &done);
-    assert_true(done.completed);
-    assert_int_equal(done.done.status, 0);
-    assert_true(map_collection_by_name(client_map(cluster->client), "young") >= 0);
-    assert_false(client_map(cluster->client)->has_cas);
     fake_destroy(cluster);
 }
 
@@ -246,10 +142,6 @@ int main(void)
         cmocka_unit_test(test_causes),
         cmocka_unit_test(test_all_move),
         cmocka_unit_test(test_refused_moves),
-        cmocka_unit_test(test_old_nodes),
-        cmocka_unit_test(test_old_nodes_and_hold),
-        cmocka_unit_test(test_old_nodes_and_zstd),
-        cmocka_unit_test(test_default_mode_with_old_nodes),
         cmocka_unit_test(test_no_memory),
     };
     return cmocka_run_group_tests_name("locate", tests, NULL, NULL);

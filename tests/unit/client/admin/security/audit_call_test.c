@@ -46,11 +46,10 @@ static void result_check(struct fake_done *end)
     }
 }
 
-static struct fake_cluster *cluster_open(uint64_t features)
+static struct fake_cluster *cluster_open(void)
 {
     struct fake_cluster *cluster = fake_create();
     struct client_options options = fake_options(cluster);
-    cluster->features = features;
     cluster->source = respond;
     assert_int_equal(client_create(&options, 1, cluster->now, &cluster->client), 0);
     response = (struct response){.frames = 3, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK};
@@ -72,7 +71,7 @@ static int fetch(struct fake_cluster *cluster, const struct kho_id *incarnation,
 
 static void test_frames_are_joined_even_if_memory_is_short(void **state)
 {
-    struct fake_cluster *cluster = cluster_open(KHO_FEATURES);
+    struct fake_cluster *cluster = cluster_open();
     (void)state;
     response.busy = 2;
     assert_int_equal(fetch(cluster, &cluster->nodes[1].incarnation, 0), 0);
@@ -93,7 +92,7 @@ static void test_invalid_responses(void **state)
         {.frames = 1, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK + 1},
         {.frames = 1, .count = 2, .len = WIRE_AUDIT_HEADER + BLOCK},
         {.frames = 180, .count = 1, .len = WIRE_AUDIT_HEADER + BLOCK}};
-    struct fake_cluster *cluster = cluster_open(KHO_FEATURES);
+    struct fake_cluster *cluster = cluster_open();
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(invalid); i++) {
         response = invalid[i];
@@ -102,14 +101,13 @@ static void test_invalid_responses(void **state)
     fake_destroy(cluster);
 }
 
-static void test_nothing_is_sent_to_an_unknown_or_older_node(void **state)
+static void test_nothing_is_sent_to_an_unknown_node(void **state)
 {
-    struct fake_cluster *cluster = cluster_open(KHO_FEATURES & ~KHO_FEATURE_PRIVACY);
+    struct fake_cluster *cluster = cluster_open();
     (void)state;
     cluster->source = NULL; /* an AUDIT fails the test */
     assert_int_equal(fetch(cluster, &(struct kho_id){{0xEE, 0xEE}}, 0), KHO_EINCARNATION);
     assert_int_equal(fetch(cluster, &cluster->nodes[1].incarnation, 256), KHO_ESHARD);
-    assert_int_equal(fetch(cluster, &cluster->nodes[1].incarnation, 0), KHO_EVERSION);
     fake_destroy(cluster);
 }
 
@@ -118,7 +116,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_frames_are_joined_even_if_memory_is_short),
         cmocka_unit_test(test_invalid_responses),
-        cmocka_unit_test(test_nothing_is_sent_to_an_unknown_or_older_node),
+        cmocka_unit_test(test_nothing_is_sent_to_an_unknown_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

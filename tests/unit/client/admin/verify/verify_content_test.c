@@ -40,7 +40,6 @@ static void test_wrong_content(void **state)
             fake_put_on_node(cluster, node, key, i < SMALL ? "v" : large, 1000);
     }
     free(large);
-    cluster->features &= ~(uint64_t)KHO_FEATURE_FROM_DISK;
     cluster->nodes[0].forge = flip_value; /* affects the small records, which are listed */
     cluster->nodes[1].corrupt = true;     /* affects the large ones, which are read */
     cluster->nodes[2].values_lost = true;
@@ -55,7 +54,6 @@ static void test_wrong_content(void **state)
         assert_int_equal(check->records, SMALL + LARGE);
         assert_int_equal(check->records_mismatched, node == 0 ? SMALL : node == 1 ? LARGE : 0);
         assert_int_equal(check->records_damaged, node == 2 ? SMALL + LARGE : 0);
-        assert_true(check->cached);
     }
     fake_destroy(cluster);
 }

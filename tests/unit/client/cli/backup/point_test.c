@@ -164,14 +164,16 @@ static void test_misplaced_block(void **state)
     free(file.bytes);
 }
 
-/* A newer format is not mistaken for damage. */
-static void test_newer_format(void **state)
+/* Another format is not mistaken for damage. */
+static void test_other_format(void **state)
 {
     struct point_buffer file = write_file(SMALL, 3, 3);
     (void)state;
-    file.bytes[4] = 2;
-    kho_store64(file.bytes + POINT_HEADER - 8, XXH3_64bits(file.bytes, POINT_HEADER - 8));
-    assert_int_equal(read_file(file.bytes, file.len, SMALL, 3), KHO_EVERSION);
+    for (uint8_t format = 1; format <= 3; format += 2) {
+        file.bytes[4] = format;
+        kho_store64(file.bytes + POINT_HEADER - 8, XXH3_64bits(file.bytes, POINT_HEADER - 8));
+        assert_int_equal(read_file(file.bytes, file.len, SMALL, 3), KHO_EVERSION);
+    }
     free(file.bytes);
 }
 
@@ -204,7 +206,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_header),          cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_largest_record),  cmocka_unit_test(test_damage),
-        cmocka_unit_test(test_misplaced_block), cmocka_unit_test(test_newer_format),
+        cmocka_unit_test(test_misplaced_block), cmocka_unit_test(test_other_format),
         cmocka_unit_test(test_follows),         cmocka_unit_test(test_full_disk),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -93,7 +93,7 @@ static void every_node_can_catch_up(void **state)
     assert_int_equal(skip_to(5, LIMIT, MAP_COMMITTED), 0);
     assert_int_equal(skip_to(0, LIMIT, MAP_UNCONFIRMED), 0);
     assert_int_equal(skip_to(5, LIMIT + 11, MAP_COMMITTED), KHO_EMAPLIMIT);
-    /* If an earlier release accepted an epoch far above the limit, the epoch can still rise by up
+    /* If the current epoch is far above the limit, the epoch can still rise by up
      * to 16 per map. */
     assert_int_equal(skip_to(1u << 31, (1u << 31) + 16, MAP_UNCONFIRMED), 0);
     assert_int_equal(skip_to(1u << 31, (1u << 31) + 17, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
@@ -123,7 +123,7 @@ static void purge_watermark_is_bounded(void **state)
     assert_int_equal(watermark_to(day, day - 1, MAP_UNCONFIRMED), 0);
 }
 
-/* A map is refused if it changes collections, quorums or the feature level beyond the limits. */
+/* A map is refused if it changes collections or quorums beyond the limits. */
 static void other_fields_are_bounded(void **state)
 {
     (void)state;
@@ -147,12 +147,6 @@ static void other_fields_are_bounded(void **state)
     next.collection.mode = MAP_MODE_CAS;
     next.collection.replicas = 1;
     assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
-    const char *reason = NULL;
-    draft_init(&next, 6);
-    const struct map *map = draft_map(&next);
-    kho_store32(next.bytes + 72, 2);
-    assert_int_equal(map_limits_check(NULL, map, MAP_COMMITTED, NOW_MS, &reason), KHO_EMAPLIMIT);
-    assert_string_equal(reason, "its feature level is not 1");
 }
 
 int main(void)

@@ -126,7 +126,7 @@ static void flips(void **state)
         }
 }
 
-/* An intact block from another cluster, incarnation or shard, or in a newer format, gets a specific
+/* An intact block from another cluster, incarnation or shard, or in another format, gets a specific
  * error. */
 static void foreign(void **state)
 {
@@ -143,10 +143,13 @@ static void foreign(void **state)
     other = OURS;
     other.shard = 4;
     assert_int_equal(block_header_decode(block, &other, &header), KHO_ESHARD);
-    kho_store16(block + 6, BLOCK_FORMAT + 1);
-    struct kho_id checksum = hash128(block, 176);
-    memcpy(block + 176, checksum.bytes, 16);
-    assert_int_equal(block_header_decode(block, &OURS, &header), KHO_EVERSION);
+    for (unsigned format = 0; format <= SEGMENT_FORMAT + 1; format++) {
+        kho_store16(block + 4, (uint16_t)format);
+        struct kho_id checksum = hash128(block, 176);
+        memcpy(block + 176, checksum.bytes, 16);
+        assert_int_equal(block_header_decode(block, &OURS, &header),
+                         format == SEGMENT_FORMAT ? 0 : KHO_EVERSION);
+    }
 }
 
 /* Invalid header fields are refused even if the checksum is correct. */

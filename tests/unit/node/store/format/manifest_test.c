@@ -118,8 +118,8 @@ static void copied_percent_is_stable(void **state)
     assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
-/* A manifest needs a newer reader only if it has a promise mark. */
-static void promise_mark_needs_format_3(void **state)
+/* The promise mark is stored. Any other format is refused, even if its header is shorter. */
+static void promise_mark_and_format(void **state)
 {
     static struct encoded encoded;
     (void)state;
@@ -131,18 +131,22 @@ static void promise_mark_needs_format_3(void **state)
         manifest.promise_mark = mark;
         manifest_encode(&manifest, encoded.bytes);
         manifest_fini(&manifest);
-        assert_int_equal(kho_load16(encoded.bytes + 4), mark ? 3 : 2);
-        assert_int_equal(kho_load16(encoded.bytes + 6), mark ? 3 : 1);
         assert_int_equal(kho_load64(encoded.bytes + 160), mark);
     }
     assert_int_equal(decode(&encoded), 0);
-    kho_store16(encoded.bytes + 6, MANIFEST_FORMAT + 1);
+    for (unsigned format = 0; format <= MANIFEST_FORMAT + 1; format++) {
+        kho_store16(encoded.bytes + 4, (uint16_t)format);
+        reseal(&encoded);
+        assert_int_equal(decode(&encoded), format == MANIFEST_FORMAT ? 0 : KHO_EVERSION);
+    }
+    encoded.length = 192;
+    kho_store64(encoded.bytes + 8, encoded.length);
     reseal(&encoded);
     assert_int_equal(decode(&encoded), KHO_EVERSION);
 }
 
-/* A secret needs a newer reader, applies only to later segments, and is never replaced. */
-static void secret_needs_format_4(void **state)
+/* A secret applies only to later segments, and is never replaced. */
+static void secret_is_kept(void **state)
 {
     static struct encoded encoded;
     (void)state;
@@ -161,8 +165,6 @@ static void secret_needs_format_4(void **state)
         manifest.next_segment++;
         manifest_encode(&manifest, encoded.bytes);
         manifest_fini(&manifest);
-        assert_int_equal(kho_load16(encoded.bytes + 4), 4);
-        assert_int_equal(kho_load16(encoded.bytes + 6), 4);
         assert_int_equal(encoded.bytes[168], 7);
         assert_int_equal(kho_load64(encoded.bytes + 184), SEGMENTS + 1);
     }
@@ -176,8 +178,8 @@ static void secret_needs_format_4(void **state)
     assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
-/* The state of erasures needs a newer reader, survives a round trip, and is validated. */
-static void erasure_needs_format_5(void **state)
+/* The state of erasures survives a round trip, and is validated. */
+static void erasure_state(void **state)
 {
     static struct encoded encoded;
     const struct manifest_erasure erasure = {2, SEGMENTS + 1, 4, 5, 6, 7, 0};
@@ -191,7 +193,6 @@ static void erasure_needs_format_5(void **state)
     encoded.length = manifest_length(&manifest);
     manifest_encode(&manifest, encoded.bytes);
     manifest_fini(&manifest);
-    assert_int_equal(kho_load16(encoded.bytes + 6), 5);
     manifest_init(&manifest, &encoded.env);
     assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
     assert_int_equal(manifest.rewrite_below, 3);
@@ -207,8 +208,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sequences_never_decrease), cmocka_unit_test(nothing_overflows),
-        cmocka_unit_test(copied_percent_is_stable), cmocka_unit_test(promise_mark_needs_format_3),
-        cmocka_unit_test(secret_needs_format_4),    cmocka_unit_test(erasure_needs_format_5),
+        cmocka_unit_test(copied_percent_is_stable), cmocka_unit_test(promise_mark_and_format),
+        cmocka_unit_test(secret_is_kept),           cmocka_unit_test(erasure_state),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

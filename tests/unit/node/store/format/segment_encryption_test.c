@@ -77,7 +77,7 @@ static void block_has_the_documented_format(void **state)
     assert_true(block_open(&header, &g_identity, block));
     assert_memory_equal(block + BLOCK_HEADER, expected, BODY);
     plain.encryption.cipher = NULL;
-    assert_int_equal(block_header_decode(block, &plain, &header), KHO_EVERSION);
+    assert_int_equal(block_header_decode(block, &plain, &header), KHO_EMALFORMED);
 }
 
 static void every_byte_of_a_block_is_authenticated(void **state)

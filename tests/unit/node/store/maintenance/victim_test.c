@@ -118,26 +118,13 @@ static void set_compression(struct rig *rig, uint64_t epoch, bool zstd)
     assert_int_equal(rig_map_set(rig), 0);
 }
 
-static uint16_t least_reader(const struct rig *rig)
-{
-    const struct manifest *manifest = &rig->store->shared.manifest;
-    uint8_t *bytes = malloc(manifest_length(manifest));
-    assert_non_null(bytes);
-    manifest_encode(manifest, bytes);
-    uint16_t format = kho_load16(bytes + 6);
-    free(bytes);
-    return format;
-}
-
-/* A change of the setting applies to existing records, in both directions and across a crash. From
- * then on, older programs refuse the directory. */
+/* A change of the setting applies to existing records, in both directions and across a crash. */
 static void compression_changes(void **state)
 {
     struct rig *rig = *state;
     start(rig);
     write_records(rig, 500);
     uint64_t lz4 = settled_bytes(rig);
-    assert_true(least_reader(rig) < MANIFEST_FORMAT_ZSTD);
     set_compression(rig, 2, true);
     rig_crash(rig);
     assert_true(rig_stat(rig, STAT_loose_bytes) > 0);
@@ -149,7 +136,6 @@ static void compression_changes(void **state)
     assert_in_range(settled_bytes(rig), lz4 * 9 / 10, lz4 * 11 / 10);
     rig_crash(rig);
     check_records(rig);
-    assert_int_equal(least_reader(rig), MANIFEST_FORMAT_ZSTD);
 }
 
 static void compression_changes_if_encrypted(void **state)

@@ -291,27 +291,6 @@ static void old_manifest(void **state)
     repair(rig);
 }
 
-/* A manifest of format 1, which has no checkpoint, opens without a damage marker and is then
- * upgraded. */
-static void format_1(void **state)
-{
-    XXH128_canonical_t sum;
-    struct rig *rig = *state;
-    put_twenty(rig);
-    uint8_t *bytes = manifest_file(rig)->data;
-    kho_store16(bytes + 4, 1);
-    XXH128_canonicalFromHash(&sum, XXH3_128bits_withSeed(bytes + 32, kho_load64(bytes + 8) - 32,
-                                                         XXH3_64bits(bytes, 16)));
-    memcpy(bytes + 16, sum.digest, 16);
-    manifest_file(rig)->size = CHECKPOINT_AT;
-    rig_kill(rig);
-    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
-    assert_int_equal(check(rig, 1, 19, 1, 100), 0);
-    assert_int_equal(kho_load16(manifest_file(rig)->data + 4), 2);
-    assert_int_equal(kho_load16(manifest_file(rig)->data + 6), 1);
-    assert_int_equal(checkpoint_on_disk(rig), MARKED);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -328,7 +307,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(second_loss, setup, teardown),
         cmocka_unit_test_setup_teardown(zeroed_and_interrupted_footers, setup, teardown),
         cmocka_unit_test_setup_teardown(old_manifest, setup, teardown),
-        cmocka_unit_test_setup_teardown(format_1, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
