@@ -72,6 +72,7 @@ target_compile_options(kho_flags_plain INTERFACE -fno-strict-aliasing)
 target_compile_definitions(kho_flags_plain INTERFACE _GNU_SOURCE KHO_VERSION="${PROJECT_VERSION}")
 target_include_directories(kho_flags_plain INTERFACE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/include)
+target_link_libraries(kho_flags_plain INTERFACE PkgConfig::OPENSSL) # for base/sha256.h
 if(KHO_XXH_DISPATCH)
   target_compile_definitions(kho_flags_plain INTERFACE KHO_XXH_DISPATCH)
 endif()

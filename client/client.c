@@ -68,6 +68,7 @@ static void client_apply_options(struct client *client, const struct client_opti
     client->accept_unsigned_map = options->accept_unsigned_map;
     if (options->purpose != NULL)
         memcpy(client->purpose, options->purpose, strnlen(options->purpose, KHO_PURPOSE_MAX));
+    client->entropy.fill = options->entropy;
     client->has_etcd = options->etcd != NULL;
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
 }

@@ -53,8 +53,8 @@
 #include "client/scan/list.h"
 #include "client/scan/scan.h"
 
-/* Creates a client and starts to look for the cluster map. `seed` initialises the only random
- * generator, which supplies the writer id, generated keys and jitter. The real driver gets the seed
+/* Creates a client and starts to look for the cluster map. `seed` initialises the random
+ * generator, which supplies the writer id and jitter. The real driver gets the seed
  * from the kernel, and gets a new one after fork(). The simulator derives it from its own seed. */
 int client_create(const struct client_options *options, uint64_t seed, struct kho_now now,
                   struct client **ret_client);

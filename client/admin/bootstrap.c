@@ -167,8 +167,9 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
                                        struct kho_now now)
 {
     struct map_parts parts = bootstrap_spec_parts(&init->plan, table, since);
-    parts.cluster = kho_random_id(&client->random);
-    parts.seed = kho_random_next(&client->random);
+    parts.cluster = client_random_id(client);
+    const struct kho_id seed = client_random_id(client);
+    parts.seed = kho_load64(seed.bytes);
     parts.changed_ms = now.wall_ms;
     if (client->crypto != NULL) {
         parts.security.level = KHO_SECURITY_ENFORCED;

@@ -146,10 +146,8 @@ int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint3
                                context, now, ret_call);
     if (rc != 0)
         return rc;
-    if (kho_id_is_zero(&client->lease_holder)) {
-        kho_store64(client->lease_holder.bytes, kho_random_next(&client->random) | 1);
-        kho_store64(client->lease_holder.bytes + 8, kho_random_next(&client->random));
-    }
+    if (kho_id_is_zero(&client->lease_holder))
+        client->lease_holder = client_random_id(client);
     lease->query.holder = client->lease_holder;
     return 0;
 }

@@ -376,7 +376,9 @@ int async_open(struct uv_loop_s *loop, const struct client_options *options, kho
     int error = async_create(loop, options, &client);
     if (error != 0)
         return error;
-    error = client_create(options, os_seed(), os_now(), &client->core);
+    struct client_options core_options = *options;
+    core_options.entropy = os_entropy;
+    error = client_create(&core_options, os_seed(), os_now(), &client->core);
     if (error == 0 && opened != NULL)
         error = async_connect(client, 0, opened, arg, NULL);
     if (error != 0) {

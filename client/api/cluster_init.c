@@ -53,6 +53,7 @@ int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan
         error = async_create(loop, &options, &client);
     if (error != 0)
         return error;
+    options.entropy = os_entropy;
     struct init_result *result = os_allocate_zeroed(&client->heap, sizeof *result);
     error = result == NULL ? -ENOMEM
                            : client_create_unseeded(&options, os_seed(), os_now(), &client->core);

@@ -103,7 +103,12 @@ struct client {
     struct kho_heap heap;
     const struct rpc_hooks *hooks;      /* how client/rpc calls the directories above it */
     const struct kv_mode *const *modes; /* indexed by enum map_mode */
-    struct kho_random random;
+    struct kho_random random;           /* predictable from its output; see client_random_id() */
+    struct {
+        void (*fill)(void *to, size_t len); /* NULL in a simulation */
+        struct kho_id ids[16];
+        uint32_t left;
+    } entropy;
     struct kho_id cluster; /* the expected cluster id; if zero, the first map received sets it */
     /* The writer id in the versions that this client chooses. It is replaced after a write ends in
      * doubt, so that a later write cannot get the same version for another value (R6). */
@@ -245,6 +250,18 @@ static inline void client_release(struct client *client, void *memory)
         free(memory);
     else if (memory != NULL)
         client->heap.release(memory, client->heap.arg);
+}
+
+/* Returns an id that nobody can predict from the client's other ids or from its versions. */
+static inline struct kho_id client_random_id(struct client *client)
+{
+    if (client->entropy.fill == NULL)
+        return kho_random_id(&client->random);
+    if (client->entropy.left == 0) {
+        client->entropy.fill(client->entropy.ids, sizeof client->entropy.ids);
+        client->entropy.left = KHO_COUNT_OF(client->entropy.ids);
+    }
+    return client->entropy.ids[--client->entropy.left];
 }
 
 static inline bool client_has_map(const struct client *client)

@@ -647,7 +647,7 @@ int client_erase(struct client *client, const struct kho_erasure *erasure, uint3
         return -ENOMEM;
     call->flags = erasure->flags;
     call->authentic = true;
-    call->request = (struct receipt_claim){.id = kho_random_id(&client->random),
+    call->request = (struct receipt_claim){.id = client_random_id(client),
                                            .part = erasure->part,
                                            .parts = erasure->parts != 0 ? erasure->parts : 1};
     if (erasure->node != NULL)

@@ -65,12 +65,18 @@ unsigned os_forks(void)
     return forks;
 }
 
+void os_entropy(void *to, size_t len)
+{
+    KHO_ASSERT(len <= 256);
+    /* Once the kernel's pool is seeded, reads of up to 256 bytes are never short. Before that, a
+     * signal can interrupt the wait. */
+    while (getrandom(to, len, 0) != (ssize_t)len)
+        KHO_ASSERT(errno == EINTR);
+}
+
 uint64_t os_seed(void)
 {
     uint64_t seed = 0;
-    /* Once the kernel's pool is seeded, reads of up to 256 bytes are never short. Before that, a
-     * signal can interrupt the wait. */
-    while (getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed)
-        KHO_ASSERT(errno == EINTR);
+    os_entropy(&seed, sizeof seed);
     return seed;
 }

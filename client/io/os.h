@@ -15,6 +15,8 @@ struct kho_now os_now(void);
  * inherited without a system call per operation. Returns 0 or -ENOMEM. */
 int os_forks_watch(void);
 unsigned os_forks(void);
+/* Gets up to 256 random bytes from the kernel. */
+void os_entropy(void *to, size_t len);
 /* Returns 64 random bits from the kernel. */
 uint64_t os_seed(void);
 

@@ -67,6 +67,8 @@ static int detail_replica_cause(const struct client *client, const struct replic
         return (key_op->votes & replica_op_bit(r)) == 0 ? KHO_EUNKNOWN : 0;
     if (r->error != 0)
         return r->error;
+    if (r->no_value && r->collides)
+        return KHO_ECOLLISION;
     return r->no_value ? KHO_EDAMAGED : r->suspect ? KHO_EUNKNOWN : 0;
 }
 

@@ -185,7 +185,7 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     key_op->key = *to;
     key_op->key_len = (uint16_t)from->key_len;
     if (from->key_len == 0) {
-        struct kho_id id = kho_random_id(&client->random);
+        struct kho_id id = client_random_id(client);
         memcpy(*to, id.bytes, KV_CALL_GENERATED_KEY_SIZE);
         key_op->key_len = KV_CALL_GENERATED_KEY_SIZE;
         key_op->skips_query = true;

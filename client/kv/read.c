@@ -19,9 +19,9 @@
  * its attestation (proof.h), and that READ takes the place of the confirmation.
  *
  * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
- * is tried. If none is left, the read ends with KHO_EDAMAGED. A slow source is hedged (hedge.c). If
- * no quorum is reachable, the read ends with KHO_EUNAVAILABLE. The read restarts after KHO_EPURGED,
- * and after the loss of a replica whose response it depends on. */
+ * is tried. If none is left, the read ends with KHO_EDAMAGED or KHO_ECOLLISION. A slow source is
+ * hedged (hedge.c). If no quorum is reachable, the read ends with KHO_EUNAVAILABLE. The read
+ * restarts after KHO_EPURGED, and after the loss of a replica whose response it depends on. */
 #include "client/kv/read.h"
 
 #include "client/kv/hedge.h"
@@ -389,6 +389,15 @@ static void reader_restart_or_end(struct client *client, struct key_op *key_op, 
     key_op_abort(client, key_op, status, now);
 }
 
+/* Returns the reason why no replica can supply the record. */
+static int reader_fetch_error(const struct key_op *key_op)
+{
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->no_value && r->collides)
+            return KHO_ECOLLISION;
+    return KHO_EDAMAGED;
+}
+
 void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
                   struct kho_now now)
 {
@@ -402,7 +411,7 @@ void reader_fetch(struct client *client, struct key_op *key_op, const struct rea
     if (source != NULL)
         reader_request(client, source, REPLICA_OP_READ, now);
     else if (view->pending == 0)
-        reader_restart_or_end(client, key_op, KHO_EDAMAGED, now);
+        reader_restart_or_end(client, key_op, reader_fetch_error(key_op), now);
 }
 
 /* Probes a replica that has the highest version once more. If it still has that version, the record
@@ -556,6 +565,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
         /* This replica cannot supply the record. If it has not voted, a PROBE requests its vote. */
         replica_op_note_error(replica_op, status);
         replica_op->no_value = true;
+        replica_op->collides = status == KHO_ECOLLISION;
         /* After KHO_EUNKNOWN, the replica may have lost the version that it reported earlier, so it
          * has to vote again. */
         replica_op->replied &= status != KHO_EUNKNOWN;

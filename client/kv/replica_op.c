@@ -465,7 +465,7 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     struct record *record = &read->record;
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
-    int status = request_frame_record_matches(key_op, record) ? 0 : KHO_ECOLLISION;
+    int status = request_frame_record_matches(key_op, record) ? 0 : KHO_EDAMAGED;
     if (status == 0 && record->value != NULL)
         status = request_frame_check_value(client, key_op, record, wanted, &read->raw);
     if (wanted && status == 0) {
@@ -560,7 +560,7 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
     /* An error that makes the value unusable is reported to the key op after the last frame. */
     frame->large_status = 0;
     if (!request_frame_record_matches(replica_op->key_op, record))
-        frame->large_status = KHO_ECOLLISION;
+        frame->large_status = KHO_EDAMAGED;
     else if (!replica_op->key_op->want_value)
         return false; /* a protocol error, because only the header was requested */
     else if (reader_needs_version(replica_op->key_op, record->version))

@@ -8,7 +8,8 @@
  *     8   8 counter    the version's counter, 1 to KHO_COUNTER_CEILING
  *    16   4 writer
  *    20   4 value_len  for a ballot, the epoch in which it was proposed instead
- *    24  16 key        XXH3-128 of the key, seeded with the XXH3-64 of the collection's name
+ *    24  16 key        key_hash() for collection 0, whose seed is the XXH3-64
+ *                      of the collection's name
  *    40  16 content    content hash of the value; zero for a deletion. With KHO_IF_NEWER, the
  *                      last 12 bytes are replaced by the counter and the writer of the origin
  *    56   8 checksum   XXH3-64 of the preceding 56 bytes
@@ -25,10 +26,10 @@
 static void token_key(const struct key_op *key_op, uint8_t *to)
 {
     const char *name = key_op->call->collection_name;
-    XXH128_canonical_t canonical;
     uint64_t seed = XXH3_64bits(name, strlen(name));
-    XXH128_canonicalFromHash(&canonical, XXH3_128bits_withSeed(key_op->key, key_op->key_len, seed));
-    memcpy(to, canonical.digest, 16);
+    struct key_hash hash = key_hash(0, key_op->key, key_op->key_len, seed);
+    kho_store64(to, hash.low);
+    kho_store64(to + 8, hash.high);
 }
 
 /* What a token says about its write, beyond what the caller's item does. */

@@ -52,6 +52,7 @@ struct replica_op {
     bool suspect : 1;  /* the response is not a vote (R3) */
     bool unknown : 1;  /* the replica answered unknown (R2) */
     bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
+    bool collides : 1; /* the reason is that it has another key with this fingerprint */
     /* The outcome of the write at this replica. */
     bool acked : 1;
     bool refused : 1;

@@ -88,7 +88,9 @@
     X(ENOTAUTHORITY, -1038, "this node is not the map authority, so it cannot commit map changes") \
     X(EDENIED, -1039,                                                                              \
       "access denied, because the client lacks a grant or a role that the request needs")          \
-    X(ECOLLISION, -1040, "two keys have the same hash, so the record's value is unknown")          \
+    X(ECOLLISION, -1040,                                                                           \
+      "key collision: another key with the same fingerprint was written, and has replaced any "    \
+      "record of this key; use a different key")                                                   \
     X(ESTOPPING, -1041, "the node is stopping; retry later")                                       \
     X(EMAPLIMIT, -1068,                                                                            \
       "the node refused a cluster map that breaks a protocol limit; the node's log names the "     \

@@ -199,8 +199,8 @@ KHO_API void kho_cancel(struct kho *client, kho_call_id call);
  *
  * Errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
- * KHO_EDAMAGED, -ENOMEM. get and stat can also report KHO_ENOTFOUND, and a write with an expired
- * token can report KHO_ESTALE. */
+ * KHO_EDAMAGED, -ENOMEM. get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write
+ * with an expired token can report KHO_ESTALE. */
 KHO_API int kho_put(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
@@ -217,7 +217,8 @@ KHO_API int kho_append(struct kho *client, const char *collection, const struct 
 KHO_API int kho_get(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
-/* Works like kho_get, but returns only the version, length and content hash of each value. */
+/* Works like kho_get, but returns only the version, length and content hash of each value. Two
+ * values can be crafted to have the same content hash, so it does not prove that they are equal. */
 KHO_API int kho_stat(struct kho *client, const char *collection, const struct kho_item *items,
                      size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                      kho_call_id *ret_call);

@@ -155,13 +155,13 @@ struct audit_key {
 };
 
 /* Returns 32 more bits of the hash of a key's group, or 0 if the collection has no separator. The
- * partition and the fingerprint do not identify a group, because many groups share them. */
-static inline uint32_t audit_group_tag(const struct key_scheme *scheme, const void *key, size_t len)
+ * partition and the fingerprint do not identify a group, because many groups share them. `hash`
+ * comes from key_locate(). */
+static inline uint32_t audit_group_tag(const struct key_scheme *scheme, struct key_hash hash)
 {
     if (scheme->separator == KHO_NO_SEPARATOR)
         return 0;
-    len = key_placement_len(scheme->separator, key, len);
-    uint32_t tag = (uint32_t)key_hash(scheme->collection, key, len, scheme->seed).high;
+    uint32_t tag = (uint32_t)(hash.low >> KHO_GROUP_TAG_SHIFT);
     return tag != 0 ? tag : 1;
 }
 

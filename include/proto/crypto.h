@@ -1,8 +1,9 @@
 /* crypto.h: the cryptography that the cores use.
  *
- * The cores do not call OpenSSL. A driver gives each of them a `struct crypto`, which holds one
- * party's keys and the CAs that it trusts. security/credentials.h implements it with OpenSSL. The
- * simulator has a cheap and deterministic implementation, so that a seed still replays exactly.
+ * The cores call OpenSSL only for base/sha256.h. A driver gives each of them a `struct crypto`,
+ * which holds one party's keys and the CAs that it trusts. security/credentials.h implements it
+ * with OpenSSL. The simulator has a cheap and deterministic implementation, so that a seed still
+ * replays exactly.
  *
  * The object never changes, and any thread may use it. After a reload, the driver gives the core
  * another one between two steps. No function does I/O or reads a clock. Each may return -ENOMEM. */

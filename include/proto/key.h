@@ -1,7 +1,8 @@
 /* key.h: the hash, partition and fingerprint of a key.
  *
- * The key hash is XXH3-128 of the collection id (4 bytes, little-endian) and the key. It is seeded
- * with the cluster's seed, which makes collisions hard to craft.
+ * The key hash is the SHA-256 of { the cluster's seed 8, the collection id 4, the key }. Bytes 0 to
+ * 7 of the digest are its low half, and bytes 8 to 15 its high half. All integers are
+ * little-endian. SECURITY.md says what a collision costs, and what it does.
  *
  * The placement key is the part of the key before the collection's first separator byte, or the
  * whole key by default. A key's partition is the low 64 bits of the key hash of its placement key,
@@ -13,12 +14,14 @@
  *
  * The keys with one placement key are a group. In a cas collection, the first 16 bits of a key's
  * hash are replaced by those of its placement key's hash. A group is then one short range of
- * fingerprints, which can be listed without the rest of the partition. */
+ * fingerprints, which can be listed without the rest of the partition. Bits 16 to 47 of the low
+ * half also come from the placement key's hash. They identify the group in the audit log. */
 #ifndef KHO_PROTO_KEY_H
 #define KHO_PROTO_KEY_H
 
 #include <base/base.h>
 #include <base/hash.h>
+#include <base/sha256.h>
 
 #define KHO_KEY_MAX        1024u
 #define KHO_VALUE_MAX      (16u << 20)
@@ -39,12 +42,13 @@ struct key_fingerprint {
 static inline struct key_hash key_hash(uint32_t collection, const void *key, size_t key_len,
                                        uint64_t seed)
 {
-    uint8_t bytes[4 + KHO_KEY_MAX];
+    uint8_t bytes[12 + KHO_KEY_MAX], digest[SHA256_DIGEST_LENGTH];
     KHO_ASSERT(key_len <= KHO_KEY_MAX);
-    kho_store32(bytes, collection);
-    memcpy(bytes + 4, key, key_len);
-    XXH128_hash_t h = XXH3_128bits_withSeed(bytes, 4 + key_len, seed);
-    return (struct key_hash){.low = h.low64, .high = h.high64};
+    kho_store64(bytes, seed);
+    kho_store32(bytes + 8, collection);
+    memcpy(bytes + 12, key, key_len);
+    kho_sha256(bytes, 12 + key_len, digest);
+    return (struct key_hash){.low = kho_load64(digest), .high = kho_load64(digest + 8)};
 }
 
 /* Returns the partition of a key. `hash` is key_hash() of the whole key. `separator` is a byte
@@ -63,6 +67,8 @@ static inline uint32_t key_partition(uint32_t collection, const void *key, size_
 
 /* The bits of a hash's or fingerprint's `high` that the keys of a group share, if `grouped`. */
 #define KHO_GROUP_MASK (UINT64_C(0xFFFF) << 48)
+/* The position of the 32 bits of a hash's `low` that the keys of a group share. */
+#define KHO_GROUP_TAG_SHIFT 16
 
 /* What determines the hashes and partitions of a collection's keys; see map_key_scheme(). */
 struct key_scheme {
@@ -91,6 +97,8 @@ static inline uint32_t key_locate(const struct key_scheme *scheme, const void *k
     size_t placement_len = key_placement_len(scheme->separator, key, key_len);
     if (placement_len < key_len) {
         group = key_hash(scheme->collection, key, placement_len, scheme->seed);
+        const uint64_t tag_mask = (uint64_t)UINT32_MAX << KHO_GROUP_TAG_SHIFT;
+        hash.low = (group.low & tag_mask) | (hash.low & ~tag_mask);
         if (scheme->grouped)
             hash.high = (group.high & KHO_GROUP_MASK) | (hash.high & ~KHO_GROUP_MASK);
     }

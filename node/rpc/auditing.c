@@ -263,9 +263,8 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
         action = AUDIT_ACTION_DELETE;
         kind = ACCESS_DELETE;
     }
-    struct audit_key key =
-        auditing_key_of(policy, partition, status == 0 ? entry->hash : hash, record->key,
-                        record->key_len, auditing_outcome(status, WIRE_PRESENT));
+    struct audit_key key = auditing_key_of(policy, partition, status == 0 ? entry->hash : hash,
+                                           true, auditing_outcome(status, WIRE_PRESENT));
     uint8_t *version = auditing_key(conn, policy, action, kind, key);
     kho_store64(version, record->version.counter);
     kho_store32(version + 8, record->version.writer);
@@ -376,7 +375,9 @@ void auditing_group(const struct request *request, const struct access_policy *p
     struct audit_key first = cursor_of(request), last = first;
     if (!policy->audited || first.partition >= request->query.partition_to)
         return;
-    first.group = audit_group_tag(&policy->keys, request->body, request->body_len);
+    struct key_hash hash;
+    key_locate(&policy->keys, request->body, request->body_len, &hash);
+    first.group = audit_group_tag(&policy->keys, hash);
     last.fingerprint = (struct key_fingerprint){request->last_high, UINT8_MAX};
     range_add(request->conn, policy->collection, AUDIT_ACTION_LIST, ACCESS_GROUP, first, last);
 }

@@ -39,17 +39,15 @@ void auditing_stats(const struct server *server, uint64_t *stats);
 
 /* --- Handlers --------------------------------------------------------------------------------- */
 
-/* Returns a key as the log has it. `key` is NULL if the request has only its hash. */
+/* Returns a key as the log has it. `has_key` is false if the request has only its hash. */
 static inline struct audit_key auditing_key_of(const struct access_policy *policy,
                                                uint32_t partition, struct key_hash hash,
-                                               const void *key, size_t key_len,
-                                               enum audit_outcome outcome)
+                                               bool has_key, enum audit_outcome outcome)
 {
     return (struct audit_key){.partition = (uint16_t)partition,
                               .outcome = (uint8_t)outcome,
                               .fingerprint = key_fingerprint(hash),
-                              .group =
-                                  key != NULL ? audit_group_tag(&policy->keys, key, key_len) : 0};
+                              .group = has_key ? audit_group_tag(&policy->keys, hash) : 0};
 }
 
 /* Returns the outcome for a status. If that is 0, `state` (enum wire_state) decides. */

@@ -379,8 +379,8 @@ void store_memory_check(struct store *store, struct kho_now now)
 
 /* --- Blocks ----------------------------------------------------------------------------------- */
 
-/* Returns true if a key occurs twice in the block. Its records would then have to be compared with
- * each other. */
+/* Returns true if a fingerprint occurs twice in the block. Its records would then have to be
+ * compared with each other. */
 static bool has_duplicate_key(const struct store_entry *entries, uint32_t count)
 {
     enum { SLOTS = 1024 };
@@ -388,10 +388,10 @@ static bool has_duplicate_key(const struct store_entry *entries, uint32_t count)
     uint16_t slots[SLOTS] = {0};
     for (uint32_t i = 0; i < count; i++) {
         struct key_hash hash = entries[i].hash;
-        uint32_t slot = (uint32_t)hash.low % SLOTS;
+        uint32_t slot = (uint32_t)hash.high % SLOTS;
         for (; slots[slot] != 0; slot = (slot + 1) % SLOTS) {
             struct key_hash other = entries[slots[slot] - 1].hash;
-            if (other.low == hash.low && other.high == hash.high)
+            if (key_fingerprint_compare(key_fingerprint(other), key_fingerprint(hash)) == 0)
                 return true;
         }
         slots[slot] = (uint16_t)(i + 1);

@@ -74,13 +74,12 @@ static void check_token(const struct kho_item *given, bool tombstone)
 static void token_fix(struct kho_token *token, const struct kho_item *key_op, bool tombstone)
 {
     uint8_t *to = token->bytes;
-    XXH128_canonical_t canonical;
-    XXH128_canonicalFromHash(
-        &canonical, XXH3_128bits_withSeed(key_op->key, key_op->key_len, XXH3_64bits("people", 6)));
+    struct key_hash hash = key_hash(0, key_op->key, key_op->key_len, XXH3_64bits("people", 6));
     kho_store32(to, 0x546F686Bu);
     if ((to[5] & 2) == 0) /* otherwise these bytes are a ballot's epoch */
         kho_store32(to + 20, tombstone ? 0 : (uint32_t)key_op->value_len);
-    memcpy(to + 24, canonical.digest, 16);
+    kho_store64(to + 24, hash.low);
+    kho_store64(to + 32, hash.high);
     memset(to + 40, 0, 16);
     if (!tombstone)
         memcpy(to + 40, content_hash(key_op->value, key_op->value_len).bytes, 16);

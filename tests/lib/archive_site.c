@@ -142,7 +142,7 @@ struct audit_key site_locate(const struct site *site, uint32_t collection, const
     return (struct audit_key){.partition = (uint16_t)partition,
                               .outcome = AUDIT_OK,
                               .fingerprint = key_fingerprint(hash),
-                              .group = audit_group_tag(&scheme, key, strlen(key))};
+                              .group = audit_group_tag(&scheme, hash)};
 }
 
 void site_begin(struct site *site, uint32_t node)

@@ -78,6 +78,7 @@ target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
 
 # The retries of an import.
 target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
+  ${PROJECT_SOURCE_DIR}/client/cli/transfer/key_set.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
 # The scheduling decisions of the repair daemon.

@@ -319,7 +319,7 @@ const struct command command_import = {
         "The file may be compressed with gzip. Invalid records are reported and skipped. If "
         "several records have the same key, only the last is kept. In both cases the exit code is "
         "6.\n\n"
-        "Records that the cluster already has with the same content hash are skipped, so a second "
+        "Records that the cluster already has with the same value are skipped, so a second "
         "run resumes an interrupted one. The import uses up to 48 bytes of memory per key.",
     .examples = "kho import people people.csv --key id --dry-run\n"
                 "kho import people people.csv --key id --create\n"

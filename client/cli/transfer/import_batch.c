@@ -72,7 +72,7 @@ size_t batch_collect_waiting(struct batch *batch)
     batch->item_count = 0;
     for (size_t i = 0; i < batch->count; i++) {
         const struct slot *slot = &batch->slots[i];
-        if (slot->state != SLOT_WAITING)
+        if (slot->state != (batch->step == BATCH_GET ? SLOT_SAME_HASH : SLOT_WAITING))
             continue;
         batch->slot_of[batch->item_count] = i;
         batch->items[batch->item_count++] = (struct kho_item){
@@ -81,7 +81,7 @@ size_t batch_collect_waiting(struct batch *batch)
             .value = batch->bytes + slot->value,
             .value_len = slot->value_len,
             .token = slot->has_token ? &slot->token : NULL,
-            .expires_s = batch->stat_done ? slot->expires_s : 0, /* a stat refuses it */
+            .expires_s = batch->step == BATCH_PUT ? slot->expires_s : 0, /* a read refuses it */
         };
     }
     return batch->item_count;
@@ -93,18 +93,23 @@ static bool same_content(const struct batch *batch, const struct slot *slot,
     XXH128_canonical_t hash;
     if (result->value_len != slot->value_len || result->expires_s != slot->expires_s)
         return false;
+    if (batch->step == BATCH_GET)
+        return slot->value_len == 0 ||
+               memcmp(batch->bytes + slot->value, result->value, slot->value_len) == 0;
     XXH128_canonicalFromHash(&hash, XXH3_128bits(batch->bytes + slot->value, slot->value_len));
     return memcmp(hash.digest, result->hash, sizeof result->hash) == 0;
 }
 
-void batch_apply_stat_results(struct batch *batch, const struct kho_result *results, size_t count)
+void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
-    batch->stat_done = true;
+    bool needs_get = false;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
+        slot->state = SLOT_WAITING;
         if (status == 0 && same_content(batch, slot, &results[i]))
-            slot->state = SLOT_SKIPPED;
+            slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
+        needs_get |= slot->state == SLOT_SAME_HASH;
         /* A record that is absent, different or damaged keeps waiting, and is written by the
          * put. */
         if (status == 0 || status == KHO_ENOTFOUND || status == KHO_EDAMAGED ||
@@ -113,6 +118,7 @@ void batch_apply_stat_results(struct batch *batch, const struct kho_result *resu
         slot->state = SLOT_FAILED;
         slot->status = status;
     }
+    batch->step = needs_get ? BATCH_GET : BATCH_PUT;
 }
 
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count)

@@ -1,6 +1,6 @@
-/* import_batch.h: a batch of records being imported. kho_stat() first finds the records that the
- * cluster already has. kho_put() then writes the others. Writes that end in doubt are retried with
- * their tokens. */
+/* import_batch.h: a batch of records being imported. kho_stat() first finds the records whose
+ * content hash is unchanged. That hash can be forged, so kho_get() fetches them for a comparison.
+ * kho_put() then writes all that differ. Writes that end in doubt are retried with their tokens. */
 #ifndef KHO_CLIENT_CLI_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_CLI_TRANSFER_IMPORT_BATCH_H
 
@@ -14,8 +14,11 @@
 
 enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4 };
 
+enum batch_step { BATCH_STAT, BATCH_GET, BATCH_PUT };
+
 enum slot_state {
-    SLOT_WAITING, /* waiting for a stat or a put */
+    SLOT_WAITING,   /* waiting for a stat or a put */
+    SLOT_SAME_HASH, /* waiting for a get */
     SLOT_STORED,
     SLOT_SKIPPED,  /* the cluster already has this value */
     SLOT_REPEATED, /* replaced by a later record with the same key */
@@ -46,7 +49,7 @@ struct batch {
     struct kho_item *items; /* items of the call in flight; `slot_of` maps them to slots */
     size_t *slot_of;
     size_t item_count;
-    bool stat_done; /* the stat has completed, or is not needed */
+    enum batch_step step;
     unsigned tries;
 };
 
@@ -56,11 +59,11 @@ void batch_destroy(struct batch *batch);
 void batch_add(struct batch *batch, const struct format_record *record, uint64_t number);
 bool batch_full(const struct batch *batch);
 
-/* Fills `items` from the waiting slots. Returns their number. */
+/* Fills `items` from the slots that wait for the current step. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
-/* Applies the results of a stat. A record that the cluster already has with the same value is
- * marked SLOT_SKIPPED, and is not written. */
-void batch_apply_stat_results(struct batch *batch, const struct kho_result *results, size_t count);
+/* Applies the results of a stat or a get, and selects the next step. A record that the cluster
+ * already has with the same value is marked SLOT_SKIPPED, and is not written. */
+void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put. A write that is in doubt waits for a retry with its token. If that
  * finds that it was not applied, it is repeated without the token. There are up to BATCH_TRIES_MAX
  * attempts in total. */

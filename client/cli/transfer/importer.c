@@ -133,6 +133,7 @@ static void batch_finish(struct batch *batch)
         case SLOT_REPEATED:
             break;
         case SLOT_WAITING:
+        case SLOT_SAME_HASH:
         case SLOT_FAILED:
             im->counts.failed++;
             report_slot(im, batch, slot);
@@ -152,8 +153,8 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct batch *batch = arg;
     struct import *im = batch->owner;
     (void)client;
-    if (!batch->stat_done)
-        batch_apply_stat_results(batch, results, count);
+    if (batch->step != BATCH_PUT)
+        batch_apply_read_results(batch, results, count);
     else
         batch_apply_put_results(batch, results, count);
     batch_continue(batch);
@@ -185,7 +186,9 @@ static void batch_continue(struct batch *batch)
         return;
     }
     struct kho *client = im->connection->client;
-    int rc = (batch->stat_done ? kho_put : kho_stat)(client, im->options->collection, batch->items,
+    int rc = (batch->step == BATCH_PUT   ? kho_put
+              : batch->step == BATCH_GET ? kho_get
+                                         : kho_stat)(client, im->options->collection, batch->items,
                                                      batch->item_count, im->connection->deadline_ms,
                                                      results_cb, batch, NULL);
     if (rc == KHO_EBUSY) {
@@ -196,8 +199,10 @@ static void batch_continue(struct batch *batch)
     }
     if (rc == 0)
         return;
-    for (size_t i = 0; i < batch->item_count; i++) {
-        struct slot *slot = &batch->slots[batch->slot_of[i]];
+    for (size_t i = 0; i < batch->count; i++) {
+        struct slot *slot = &batch->slots[i];
+        if (slot->state != SLOT_WAITING && slot->state != SLOT_SAME_HASH)
+            continue;
         slot->state = SLOT_FAILED;
         slot->status = rc;
     }
@@ -211,7 +216,7 @@ static void send_current(struct import *im)
     if (batch == NULL)
         return;
     im->in_flight++;
-    batch->stat_done = im->options->store_all;
+    batch->step = im->options->store_all ? BATCH_PUT : BATCH_STAT;
     batch_continue(batch);
 }
 

@@ -4,7 +4,8 @@
 
 #include <stdlib.h>
 
-#include <base/hash.h>
+#include <base/base.h>
+#include <base/sha256.h>
 
 #include "client/cli/util/print.h"
 
@@ -36,8 +37,9 @@ struct key_set_entry *key_set_insert(struct key_set *key_set, const void *key, s
 {
     if (3 * (key_set->count + 1) > 2 * key_set->capacity)
         grow(key_set);
-    XXH128_hash_t hash = XXH3_128bits(key, len);
-    uint64_t low = hash.low64, high = hash.high64 | 1; /* nonzero, unlike a free entry */
+    uint8_t digest[SHA256_DIGEST_LENGTH];
+    kho_sha256(key, len, digest);
+    uint64_t low = kho_load64(digest), high = kho_load64(digest + 8) | 1; /* 0 is a free entry */
     struct key_set_entry *entry = find(key_set->entries, key_set->capacity, low, high);
     if (entry->low != low || entry->high != high) {
         *entry = (struct key_set_entry){.low = low, .high = high, .number = UINT64_MAX};

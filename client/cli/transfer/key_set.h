@@ -1,4 +1,4 @@
-/* key_set.h: detects duplicate keys in an import. It maps the 128-bit hash of each key to the
+/* key_set.h: detects duplicate keys in an import. It maps half of each key's SHA-256 to the
  * number of its last record. With 128 bits, a false match is negligible for any set that fits in
  * memory. The set needs about 48 bytes per key at the worst load factor. */
 #ifndef KHO_CLIENT_CLI_TRANSFER_KEY_SET_H

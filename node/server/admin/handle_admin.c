@@ -410,7 +410,7 @@ static void discard_audit(struct conn *conn, const struct wire_discard_request *
         return;
     uint8_t *version =
         auditing_key(conn, &policy, AUDIT_ACTION_DELETE, ACCESS_ADMIN,
-                     auditing_key_of(&policy, query->partition, query->hash, NULL, 0, AUDIT_OK));
+                     auditing_key_of(&policy, query->partition, query->hash, false, AUDIT_OK));
     kho_store64(version, query->version.counter);
     kho_store32(version + 8, query->version.writer);
 }

@@ -35,7 +35,7 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
     if (auditing_wants(policy, status) && kind != ACCESS_OBSERVE &&
         !KHO_MUTATION(audit_probe_unlogged))
         auditing_key(conn, policy, action, kind,
-                     auditing_key_of(policy, query->partition, query->hash, NULL, 0,
+                     auditing_key_of(policy, query->partition, query->hash, false,
                                      auditing_outcome(0, response->state)));
 }
 

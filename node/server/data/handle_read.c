@@ -53,11 +53,10 @@ static void read_audit(struct conn *conn, struct access_policy *policy,
          access_policy_load(server_of(conn), policy, query->collection) != 0) ||
         !policy->audited)
         return;
-    auditing_key(conn, policy,
-                 query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ,
-                 read_kind(query->key_len, query->mode),
-                 auditing_key_of(policy, query->partition, query->hash,
-                                 query->key_len > 0 ? query->key : NULL, query->key_len, outcome));
+    auditing_key(
+        conn, policy, query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ,
+        read_kind(query->key_len, query->mode),
+        auditing_key_of(policy, query->partition, query->hash, query->key_len > 0, outcome));
 }
 
 /* Counts one entry as complete. After the last one, it ends the request and returns true. */

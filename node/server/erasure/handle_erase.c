@@ -48,7 +48,7 @@ static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *key
         bool deleted = store_is_deleted(server->store, collection, &key);
         if (policy.audited)
             auditing_key(conn, &policy, AUDIT_ACTION_ERASE, ACCESS_ERASE,
-                         auditing_key_of(&policy, key.partition, key.hash, NULL, 0,
+                         auditing_key_of(&policy, key.partition, key.hash, false,
                                          deleted ? AUDIT_OK : AUDIT_FAILED));
         if (!deleted)
             return KHO_ENOTDELETED;

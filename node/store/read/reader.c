@@ -77,10 +77,11 @@ static void fail_missing_record(struct reader *reader, struct store_read *read, 
     unsigned long long offset = location_offset(read->location);
     /* A client can construct a collision, and can repeat the read as often as it likes. */
     if (collides && reader->collisions++ < COLLISIONS_LOGGED_MAX)
-        env_log(shared->env, EVENT_ERROR,
-                "segment-%016llx offset %llu: two keys of collection %u share the hash that "
-                "the index uses, so the value of one of them is unknown; please report this",
-                id, offset, read->collection);
+        env_log(
+            shared->env, EVENT_ERROR,
+            "segment-%016llx offset %llu: two keys of collection %u share the hash that "
+            "the index uses, so a write of one replaces the other; the keys were probably crafted",
+            id, offset, read->collection);
     else if (!collides)
         env_log(shared->env, EVENT_ERROR,
                 "segment-%016llx offset %llu: the block is intact but lacks a record that the "

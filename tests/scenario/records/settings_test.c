@@ -119,8 +119,6 @@ static void test_default_mode(void **state)
     struct story *s = story_begin(NULL, 5);
     const struct kho_collection_info plain = {.name = "plain", .separator = -1};
     node_kill(&s->nodes[2]);
-    assert_int_equal(create(s, plain), KHO_EUNAVAILABLE);
-    story_start(s, 2);
     assert_int_equal(create(s, plain), 0);
     assert_int_equal(mode_of(s, "plain"), MAP_MODE_CAS);
     story_end(s);

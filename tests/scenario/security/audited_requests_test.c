@@ -175,7 +175,7 @@ static uint32_t body_count(const struct scene *t, const struct audit_entry *entr
             (w.counter != 0 && kho_load64(entry->body + i + AUDIT_KEY_SIZE) != w.counter))
             continue;
         if (entry->action > AUDIT_ACTION_PREPARE && !w.by_fingerprint)
-            assert_int_equal(key.group, audit_group_tag(&scheme, w.key, strlen(w.key)));
+            assert_int_equal(key.group, audit_group_tag(&scheme, at.hash));
         count++;
     }
     return count;

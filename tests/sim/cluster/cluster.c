@@ -720,7 +720,8 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     kho_random_init(&cluster->random, sim->seed * 31 + 7);
     cluster->wall_ms = 1700000000000ull;
     cluster->id = kho_random_id(&cluster->random);
-    cluster->map_seed = kho_random_next(&cluster->random);
+    cluster->map_seed =
+        options->map_seed != 0 ? options->map_seed : kho_random_next(&cluster->random);
     cluster->net = vnet_create(sim, &options->net, &net_callbacks, cluster);
     if (options->etcd)
         cluster->etcd = vetcd_create(sim, sim_client_etcd_reported, cluster);

@@ -53,6 +53,7 @@ struct cluster_options {
     uint32_t zones;  /* equal to `replicas`, or 0 to give each node its own zone */
     uint32_t shards; /* per node, 1 to NODE_SHARDS_MAX */
     uint32_t partitions;
+    uint64_t map_seed; /* the seed of the key hash; 0 for a random one */
     /* Number of collections "ballast-<i>" in the first map. They only serve to use up the nodes'
      * memory (memory.c). */
     uint32_t filler_collections;

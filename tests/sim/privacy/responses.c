@@ -107,9 +107,8 @@ static uint32_t group_tag(const struct exchange *x, uint32_t collection, const u
     if (len == 0 || !cluster_has_separator(&cluster->options, collection))
         return 0;
     const uint8_t *end = memchr(key, CLUSTER_SEPARATOR, len);
-    return (uint32_t)key_hash(collection, key, end != NULL ? (size_t)(end - key) : len,
-                              cluster->map_seed)
-        .high;
+    size_t group_len = end != NULL ? (size_t)(end - key) : len;
+    return (uint32_t)(key_hash(collection, key, group_len, cluster->map_seed).low >> 16);
 }
 
 static uint8_t outcomes_of_state(uint8_t state)

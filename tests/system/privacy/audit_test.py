@@ -4,6 +4,7 @@ unnoticed."""
 
 import ctypes
 import glob
+import hashlib
 import os
 import re
 import resource
@@ -23,15 +24,8 @@ PROBE, READ, EAUDIT = 1, 6, -1092
 KEY, VALUE = "001099012345/id", "An-" + os.urandom(8).hex()
 AUDITOR = "pki/auditor/main"
 
-
-class Hash128(ctypes.Structure):
-    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
-
-
-xxhash = ctypes.CDLL("libxxhash.so.0")
-xxh64, xxh128 = xxhash.XXH3_64bits_withSeed, xxhash.XXH3_128bits_withSeed
-xxh64.restype, xxh128.restype = ctypes.c_uint64, Hash128
-xxh64.argtypes = xxh128.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
+xxh64 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
+xxh64.restype, xxh64.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
 
 
 class Replica:
@@ -44,10 +38,10 @@ class Replica:
         os.remove(path("current.map"))
         seed, partitions, nodes = struct.unpack_from("<QI4xH", self.map, 48)
         self.collection = struct.unpack_from("<I", self.map, 128 + 192 * nodes + 64)[0]
-        whole, group = (xxh128(struct.pack("<I", self.collection) + key, 4 + len(key), seed)
+        whole, group = (hashlib.sha256(struct.pack("<QI", seed, self.collection) + key).digest()
                         for key in (KEY.encode(), KEY.split("/")[0].encode()))
-        self.partition = group.low % partitions
-        self.hash = struct.pack("<QQ", whole.low, group.high >> 48 << 48 | whole.high % (1 << 48))
+        self.partition = int.from_bytes(group[:8], "little") % partitions
+        self.hash = whole[:2] + group[2:6] + whole[6:14] + group[14:16]
         self.socket = tls_context(path("pki", "service", service)).wrap_socket(connect(node.port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(hello())

@@ -1,8 +1,8 @@
 """The raw file system of a node that was encrypted from its creation contains no key, value,
 fingerprint or secret, although it has an audit log. The same search finds them on a plain node."""
 
-import ctypes
 import glob
+import hashlib
 import json
 import secrets
 import signal
@@ -20,18 +20,9 @@ records = {secrets.token_urlsafe(18).replace("-", "_"): secrets.token_urlsafe(24
 large = secrets.token_bytes(200000)
 
 
-class Hash128(ctypes.Structure):
-    _fields_ = ("low", ctypes.c_uint64), ("high", ctypes.c_uint64)
-
-
-xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_128bits_withSeed
-xxh3.restype, xxh3.argtypes = Hash128, (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)
-
-
 def fingerprint(seed, collection, key):
     """Returns the high 64 bits of a fingerprint, as footers and audit entries store them."""
-    text = struct.pack("<I", collection) + key.encode()
-    return struct.pack("<Q", xxh3(text, len(text), seed).high)
+    return hashlib.sha256(struct.pack("<QI", seed, collection) + key.encode()).digest()[8:16]
 
 
 def read(file):

@@ -50,9 +50,9 @@ static struct target target_make(const struct key_scheme *scheme, struct crypto_
 {
     struct key_hash hash;
     struct target target = {.collection = scheme->collection,
-                            .tag = audit_group_tag(scheme, key.data, key.len),
                             .partition = (uint16_t)key_locate(scheme, key.data, key.len, &hash),
                             .is_group = group};
+    target.tag = audit_group_tag(scheme, hash);
     target.first = target.last = key_fingerprint(hash);
     if (group) {
         uint64_t shared = scheme->grouped ? KHO_GROUP_MASK : 0;

@@ -15,7 +15,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include <uv.h>
@@ -414,14 +416,73 @@ static void blocking_open_fails(void **state)
     kho_blocking_close(NULL);
 }
 
+/* --- Generated keys --------------------------------------------------------------------------- */
+
+enum { APPENDED = 40 };
+static _Thread_local struct {
+    uint8_t bytes[4096];
+    size_t len;
+} drawn;
+
+/* Replaces the C library's function, to record the kernel's random bytes. */
+ssize_t getrandom(void *to, size_t len, unsigned flags)
+{
+    ssize_t got = syscall(SYS_getrandom, to, len, flags);
+    if (got > 0 && (size_t)got <= sizeof drawn.bytes - drawn.len) {
+        memcpy(drawn.bytes + drawn.len, to, (size_t)got);
+        drawn.len += (size_t)got;
+    }
+    return got;
+}
+
+static void on_appended(struct kho *client, const struct kho_result *results, size_t count,
+                        void *arg)
+{
+    for (size_t i = 0; i < count; i++) {
+        assert_int_equal(results[i].key_len, 16);
+        uint8_t *source = memmem(drawn.bytes, drawn.len, results[i].key, 16);
+        assert_non_null(source);
+        memset(source, 0, 16);
+    }
+    *(size_t *)arg = count;
+    kho_close(client, NULL, NULL);
+}
+
+/* Each generated key consists of its own random bytes from the kernel, so no key reveals another.
+ */
+static void appended_keys_are_random(void **state)
+{
+    static const struct kho_item items[APPENDED];
+    struct kho_options *options = options_of(nowhere, 50);
+    struct kho *client;
+    uv_loop_t loop;
+    size_t checked = 0;
+    (void)state;
+    drawn.len = 0;
+    assert_int_equal(uv_loop_init(&loop), 0);
+    assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), 0);
+    kho_options_destroy(options);
+    assert_int_equal(kho_append(client, "events", items, APPENDED, 0, on_appended, &checked, NULL),
+                     0);
+    uv_run(&loop, UV_RUN_DEFAULT);
+    assert_int_equal(checked, APPENDED);
+    assert_int_equal(uv_loop_close(&loop), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(error_messages),   cmocka_unit_test(error_names),
-        cmocka_unit_test(errors_retryable), cmocka_unit_test(options_refused),
-        cmocka_unit_test(deadlines_kept),   cmocka_unit_test(calls_refused),
-        cmocka_unit_test(cancel_and_close), cmocka_unit_test(fork_refused),
-        cmocka_unit_test(init_fails),       cmocka_unit_test(blocking_open_fails),
+        cmocka_unit_test(appended_keys_are_random),
+        cmocka_unit_test(error_messages),
+        cmocka_unit_test(error_names),
+        cmocka_unit_test(errors_retryable),
+        cmocka_unit_test(options_refused),
+        cmocka_unit_test(deadlines_kept),
+        cmocka_unit_test(calls_refused),
+        cmocka_unit_test(cancel_and_close),
+        cmocka_unit_test(fork_refused),
+        cmocka_unit_test(init_fails),
+        cmocka_unit_test(blocking_open_fails),
     };
     return cmocka_run_group_tests(tests, setup_address, teardown_address);
 }

@@ -216,9 +216,23 @@ static void test_errors(void **state)
     assert_null(kho_error_name(0));
 }
 
+/* The key hash is the SHA-256 that key.h describes. The values come from Python's hashlib. */
+static void test_key_hash(void **state)
+{
+    (void)state;
+    static const uint8_t longest[KHO_KEY_MAX];
+    struct key_hash hash = key_hash(3, "001099012345", 12, 42);
+    assert_int_equal(hash.low, 0x79E28EDA616986F5);
+    assert_int_equal(hash.high, 0x848167B0D5D12D3A);
+    hash = key_hash(3, longest, sizeof longest, 42);
+    assert_int_equal(hash.low, 0x386C71163D6A2D4B);
+    assert_int_equal(hash.high, 0xA2BF4366951FE81E);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_key_hash),
         cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_tombstone),
         cmocka_unit_test(test_truncated),

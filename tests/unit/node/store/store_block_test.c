@@ -88,7 +88,7 @@ static void block_declined(void **state)
     uint64_t sequence = 0;
     rig_ready(rig);
     put(rig, 1, 7, 2, 3);
-    for (int c = 0; c < 4; c++) {
+    for (int c = 0; c < 5; c++) {
         memset(&block, 0, sizeof block);
         for (uint32_t i = 100; i < 120; i++)
             block_add(&block, i, 1, 3);
@@ -100,8 +100,10 @@ static void block_declined(void **state)
             block_add(&block, 7, 2, 3); /* The same version is durable. */
         if (c == 2)
             block_add(&block, 7, 1, 3); /* An outdated version. */
-        if (c == 3)
+        if (c >= 3)
             block_add(&block, 110, 2, 3); /* A duplicate key. */
+        if (c == 4)
+            block.entries[20].hash.low ^= 1; /* Another hash with the same fingerprint. */
         assert_false(block_write(rig, &block, &sequence));
     }
     rig_run(rig);
