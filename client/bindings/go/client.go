@@ -161,8 +161,7 @@ type Collection struct {
 
 // CreateCollection creates a collection, or fails with [ErrCollectionExists]. After a timeout or a
 // cancellation, or if nodes were unreachable, the collection may have been created nonetheless.
-// Other clients may need a second to learn of it. The cluster's first collection of [ModeCAS], which
-// is the default, needs a response from every node.
+// Other clients may need a second to learn of it.
 func (c *Client) CreateCollection(ctx context.Context, collection Collection) error {
 	if len(collection.Separator) > 1 {
 		return errorf(ErrInvalid, "invalid separator %q: use one byte or none", collection.Separator)

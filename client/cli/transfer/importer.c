@@ -636,13 +636,7 @@ int import_run(struct connection *connection, const struct import_options *optio
         look_ahead(im);
     if (im->exit == 0 && options->create) {
         int rc = connection_create_collection(connection, options->collection, KHO_MODE_DEFAULT);
-        if (rc == KHO_EUNAVAILABLE)
-            report_error(rc,
-                         "collection %s: too few nodes responded; the cluster's first cas "
-                         "collection needs all of them, so start them, or run 'kho collection "
-                         "create %s --mode register'",
-                         options->collection, options->collection);
-        else if (rc != 0)
+        if (rc != 0)
             report_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
         im->exit = exit_code_for_status(rc);
     }

@@ -641,6 +641,11 @@ static void fake_push(struct fake_cluster *cluster, struct fake_conn *conn,
     assert_int_equal(map_decode(node->map, node->map_len, &now), 0);
     assert_int_equal(map_decode(body + WIRE_MAP_PUSH_HEADER, len - WIRE_MAP_PUSH_HEADER, &next), 0);
     bool same = now.epoch == next.epoch && now.hash == next.hash;
+    /* Relays are refused, so that a node stays behind for as long as a test needs that. */
+    if (body[16] == KHO_PUSH_RELAY) {
+        fake_respond(cluster, conn, request, WIRE_MAP_PUSH, 0, 0, KHO_ENOTAUTHORITY, NULL, 0);
+        return;
+    }
     if (cluster->busy_pushes > 0) {
         cluster->busy_pushes--;
         fake_respond(cluster, conn, request, WIRE_MAP_PUSH, 0, 0, KHO_EBUSY, NULL, 0);

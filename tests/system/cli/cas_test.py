@@ -53,14 +53,11 @@ def test_default_mode_is_register_with_two_replicas(clusters):
         "the remedy"
 
 
-def test_first_cas_collection_needs_every_node(clusters):
+def test_first_collection_is_created_while_a_node_is_down(clusters):
     cluster = clusters.local(None)
     cluster.kill("c")
-    for args in ("collection", "create", "plain"), ("import", "plain", __file__, "--format", "lines", "--create"):
-        result = cluster.kho(*args, "--deadline", "2s", expect=3)
-        assert "--mode register" in result.text, "the first cas collection needs every node: %s" % result
-    cluster.start("c")
-    assert not cluster.kho("collection", "create", "plain").text, "nothing is printed"
+    cluster.kho("collection", "create", "plain")
+    cluster.kho("put", "plain", "k", "v")
 
 
 def test_quota_refuses_puts_until_it_is_raised_or_removed(cluster):

@@ -244,7 +244,7 @@ static void test_digest(void **state)
     struct serving *s = serving_ready();
     struct wire_header header;
     struct wire_digest_entry entry;
-    serving_put(s, 0, "key-1", 100, "a", 1); /* partition 4 */
+    serving_put(s, 0, "key-4", 100, "a", 1); /* partition 4 */
     serving_put(s, 0, "key-8", 100, "a", 1); /* partition 4 */
     fake->marker = 66;                       /* partition 3 */
     for (int all = 0; all < 2; all++) {

@@ -156,7 +156,7 @@ static void test_read_statuses(void **state)
     frame_add_read(&frame, s, 9, "key-1", KHO_READ_RECORD, false);
     frame_add_read(&frame, s, 1, foreign, KHO_READ_RECORD, false);
     frame_add_read(&frame, s, 1, foreign, KHO_READ_RECORD, true);
-    frame_add_read(&frame, s, 1, "key-5", KHO_READ_RECORD, false); /* partition 3 */
+    frame_add_read(&frame, s, 1, "key-15", KHO_READ_RECORD, false); /* partition 3 */
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     uint64_t request = serving_send(s, 0, &frame, WIRE_READ, 0);
     serving_step(s);

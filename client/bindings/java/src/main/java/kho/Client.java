@@ -457,8 +457,7 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Creates a collection. The cluster's first one of the mode CAS, which is the default, needs a
-     * response from every node.
+     * Creates a collection.
      *
      * @param name 1 to 64 of {@code a-z 0-9 . _ -}
      * @throws KhoException {@code ECOLLECTIONEXISTS} if the name is taken. After a retryable error
