@@ -8,23 +8,33 @@
 
 /* --- Scanning the disks ----------------------------------------------------------------------- */
 
+static struct key_hash hash_of(const struct workload *w, uint32_t collection, const uint8_t *key,
+                               size_t len)
+{
+    uint8_t bytes[12 + 1024], digest[SHA256_DIGEST_LENGTH];
+    KHO_ASSERT(len <= 1024);
+    kho_store64(bytes, w->cluster->map_seed);
+    kho_store32(bytes + 8, collection);
+    memcpy(bytes + 12, key, len);
+    kho_sha256(bytes, 12 + len, digest);
+    return (struct key_hash){.low = kho_load64(digest), .high = kho_load64(digest + 8)};
+}
+
 uint32_t medium_locate(const struct workload *w, uint32_t collection, const uint8_t *key,
                        size_t len, struct key_hash *ret_hash)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint8_t bytes[4 + 1024];
-    KHO_ASSERT(len <= 1024);
-    kho_store32(bytes, collection);
-    memcpy(bytes + 4, key, len);
-    XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, 4 + len, w->cluster->map_seed), group = hash;
+    const uint64_t tag = UINT64_C(0xFFFFFFFF0000);
+    struct key_hash hash = hash_of(w, collection, key, len), group = hash;
     const uint8_t *end =
         cluster_has_separator(o, collection) ? memchr(key, CLUSTER_SEPARATOR, len) : NULL;
     if (end != NULL)
-        group = XXH3_128bits_withSeed(bytes, 4 + (size_t)(end - key), w->cluster->map_seed);
-    if (end != NULL && cluster_is_cas(o, collection))
-        hash.high64 = group.high64 >> 48 << 48 | hash.high64 << 16 >> 16;
-    *ret_hash = (struct key_hash){.low = hash.low64, .high = hash.high64};
-    return (uint32_t)(group.low64 % o->partitions);
+        group = hash_of(w, collection, key, (size_t)(end - key));
+    ret_hash->low = (group.low & tag) | (hash.low & ~tag);
+    ret_hash->high = hash.high;
+    if (cluster_is_cas(o, collection))
+        ret_hash->high = group.high >> 48 << 48 | hash.high << 16 >> 16;
+    return (uint32_t)(group.low % o->partitions);
 }
 
 static uint32_t partition_of(const struct workload *w, uint32_t collection, const uint8_t *key,
