@@ -345,7 +345,7 @@ int client_cluster_time(const struct client *client, struct kho_now now, uint64_
     uint64_t wall_ms = client_has_map(client) ? skew_majority_time(client, now) : 0;
     if (wall_ms == 0)
         return KHO_EUNAVAILABLE;
-    *ret_ms = wall_ms;
+    *ret_ms = kho_min(wall_ms, now.wall_ms);
     return 0;
 }
 

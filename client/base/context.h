@@ -113,8 +113,16 @@ struct client {
     /* The writer id in the versions that this client chooses. It is replaced after a write ends in
      * doubt, so that a later write cannot get the same version for another value (R6). */
     uint32_t writer;
-    uint64_t version_serial;    /* supplies the low bits of our version counters */
-    uint64_t ballot_serial;     /* makes our ballots unique (cas/ballot.c) */
+    uint64_t version_serial; /* supplies the low bits of our version counters */
+    uint64_t ballot_serial;  /* makes our ballots unique (cas/ballot.c) */
+    struct client_clocks {   /* the shards' logical clocks (rpc/clock_relay.c) */
+        struct logical_clock latest[LOGICAL_CLOCKS];
+        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* the sources of `latest` */
+        uint64_t serial; /* counts the changes of `statements` */
+        uint64_t next_relay_ns;
+        uint64_t wall_ms; /* the nodes' time when the current relay started */
+        bool answered;    /* the current relay has received a statement */
+    } clocks;
     bool has_written;           /* this client has started the write phase of at least one write */
     uint32_t update_serial;     /* numbers the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */

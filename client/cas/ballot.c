@@ -24,6 +24,7 @@
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/write_block.h"
+#include "client/rpc/clock_relay.h"
 
 #define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
 #define BALLOT_LOSSES_MAX     8u
@@ -145,50 +146,26 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
 
-/* Notes that `replica` has a far promise, which the next ballot need not exceed. It keeps the
- * lowest such counter, because the other replicas' clocks reach that one first. Of counters within
- * KHO_COUNTER_STEP of each other, it keeps the highest, so that one ballot exceeds them all. */
-static void ballot_set_aside(struct proposer *proposer, replica_mask_t replica, uint64_t counter)
+/* Returns the counter that is `lead_ms` ahead of the time from which ballots are drawn. */
+static uint64_t ballot_counter_in(const struct client *client, const struct key_op *key_op,
+                                  uint64_t lead_ms, struct kho_now now)
 {
-    if (proposer->far_replicas == 0 || counter + KHO_COUNTER_STEP < proposer->far_counter)
-        proposer->far_counter = counter;
-    else if (counter <= proposer->far_counter + KHO_COUNTER_STEP)
-        proposer->far_counter = kho_max(proposer->far_counter, counter);
-    proposer->far_replicas |= replica;
+    return version_counter_at(clock_relay_time(client, ballot_node_time(key_op, now), now) +
+                              lead_ms);
 }
 
-/* Notes a counter that a replica has reported, so that the next ballot exceeds it. A counter that
- * the other replicas would refuse from a restricted client is set aside instead, unless it is at
- * most KHO_COUNTER_STEP above the current ballot. */
-static void ballot_note_counter(const struct client *client, const struct replica_op *replica_op,
-                                uint64_t counter, struct kho_now now)
+/* Notes a counter that a replica has reported, so that the next ballot exceeds it. If the counter
+ * is ahead of all clocks that the client knows, the logical clocks have moved (R15). */
+static void ballot_note_counter(struct client *client, struct key_op *key_op, uint64_t counter,
+                                struct kho_now now)
 {
-    struct key_op *key_op = replica_op->key_op;
-    struct proposer *proposer = proposer_of(key_op);
-    uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
-    if (counter > proposer->ballot.counter + KHO_COUNTER_STEP && client_is_restricted(client) &&
-        counter >= version_counter_at(ballot_node_time(key_op, now) + lead_ms)) {
-        ballot_set_aside(proposer, replica_op_bit(replica_op), counter);
-    } else {
-        key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
-    }
-}
-
-/* Makes the next ballot exceed the lowest counter that was set aside, unless the other replicas can
- * form a quorum. Replicas with higher counters refuse that ballot, and are then set aside again. */
-static void ballot_exceed_far_if_needed(const struct client *client, struct key_op *key_op,
-                                        struct kho_now now)
-{
-    struct proposer *proposer = proposer_of(key_op);
-    if (proposer->far_replicas == 0)
+    key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
+    if (counter <= proposer_of(key_op)->ballot.counter)
         return;
-    replica_mask_t others =
-        ballot_summarise(client, key_op, now).trusted & (replica_mask_t)~proposer->far_replicas;
-    if (placements_have_quorum(key_op->placements, others, key_op->call->agreement))
-        return;
-    key_op->highest_version.counter =
-        kho_max(key_op->highest_version.counter, proposer->far_counter);
-    proposer->far_replicas = 0;
+    uint64_t wall_ms = ballot_node_time(key_op, now);
+    if (counter > version_counter_at(wall_ms + LOGICAL_LEAD_MIN_MS) &&
+        counter > ballot_counter_in(client, key_op, 0, now))
+        clock_relay_start(client, wall_ms, now);
 }
 
 /* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
@@ -214,7 +191,10 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         key_op_abort(client, key_op, -ENOMEM, now);
         return;
     }
-    ballot_exceed_far_if_needed(client, key_op, now);
+    /* The replica that has forced the ballot beyond the others' limit may have failed before its
+     * clock was relayed. Otherwise it reports its counter again. */
+    if (proposer->beyond_limit)
+        key_op->highest_version = proposer->rewriting ? proposer->bound : (struct version){0};
     if (proposer->step != PROPOSER_IDLE)
         key_op_reset_replicas(client, key_op);
     key_op_set_phase(client, key_op, KEY_OP_QUERY);
@@ -223,13 +203,14 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     proposer->step = wall_ms != 0 ? PROPOSER_PREPARING : PROPOSER_AWAITING_CLOCKS;
     proposer->wake_ns = 0;
     proposer->contended = proposer->overtaken = false;
-    proposer->newer_replicas = 0;
+    proposer->beyond_limit = false;
     proposer->promised_version = (struct version){0};
     proposer->promised_state = WIRE_ABSENT;
     proposer->drawn_ns = now.mono_ns;
+    uint64_t time_ms = clock_relay_time(client, wall_ms, now);
     if (wall_ms != 0)
-        proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, wall_ms),
-                                       wall_ms + proposer->ahead_ms);
+        proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, time_ms),
+                                       time_ms + proposer->ahead_ms);
     /* Any response tells the node's time, so a PROBE serves to learn it. */
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         replica_op_submit(client, r, wall_ms != 0 ? REPLICA_OP_PREPARE : REPLICA_OP_PROBE, now);
@@ -391,23 +372,34 @@ static bool ballot_key_exists(const struct key_op *key_op, const struct wire_pro
            key_op_condition(key_op).kind == KHO_IF_ABSENT && !proposer_of(key_op)->has_base;
 }
 
-/* Notes that a replica's version is above the ballot's bound. A read may miss that version, or find
- * a lower one chosen with the help of a replica that has a far promise. The replica with the far
- * promise would then refuse the next ballot, and this replica would refuse its lower bound. The
- * next read must therefore wait for this replica before it rewrites, and the read of a write must
- * reach this replica's version. */
-static void ballot_note_newer(const struct replica_op *replica_op, struct version version)
+/* Handles a ballot that is too far ahead for a replica whose wall clock shows `wall_ms`. Returns
+ * true if that replica may accept a later ballot. */
+static bool ballot_note_too_far(struct client *client, struct key_op *key_op, uint64_t wall_ms,
+                                struct kho_now now)
 {
-    struct proposer *proposer = proposer_of(replica_op->key_op);
-    if (proposer->far_replicas == 0 || (proposer->far_replicas & replica_op_bit(replica_op)) != 0)
-        return;
-    proposer->newer_replicas |= replica_op_bit(replica_op);
-    if (!proposer->rewriting)
-        proposer->at_least = version_max(proposer->at_least, version);
+    struct proposer *proposer = proposer_of(key_op);
+    uint64_t counter = proposer->ballot.counter;
+    clock_relay_start(client, ballot_node_time(key_op, now), now);
+    if (counter <= ballot_counter_in(client, key_op, BALLOT_WRITER_LEAD_MS, now))
+        return true;
+    /* If no replica has forced the ballot that high, the caller's version has, or the clocks have
+     * been set back. In the second case, the refusals bring the new time. */
+    if (counter > key_op->highest_version.counter + 1)
+        return proposer->losses < BALLOT_CLOCK_RETRIES;
+    if (client_is_restricted(client)) {
+        proposer->beyond_limit = true;
+        return true;
+    }
+    /* `insist` lifts the limit of one day. If it has not helped, the ballot is only worth retrying
+     * if the replica's limit is about to reach it. */
+    if (proposer->insist && !proposer->contended)
+        return counter <= version_counter_limit(wall_ms + KHO_CLOCK_SKEW_MAX_MS, 0);
+    proposer->insist = true;
+    return true;
 }
 
 static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal,
-                                const struct wire_probe_response *probe, uint64_t wall_ms)
+                                const struct wire_probe_response *probe)
 {
     struct key_op *key_op = replica_op->key_op;
     struct proposer *proposer = proposer_of(key_op);
@@ -415,36 +407,11 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
         replica_op->unknown = true;
         return;
     }
-    /* A ballot from the clocks is too far ahead if they have been set back since the client last
-     * heard them. The refusals bring the new time, so the next ballot may succeed. */
-    if (refusal == WIRE_REFUSED_TOO_FAR && proposer->losses < BALLOT_CLOCK_RETRIES &&
-        proposer->ballot.counter > key_op->highest_version.counter + 1) {
-        replica_op_note_error(replica_op, KHO_ETOOFAR);
-        proposer->contended = true;
-        return;
-    }
-    /* If another replica's version or promise has forced the ballot too far ahead for this replica,
-     * the next ballot sets `insist`, which lifts the limit of one day. If the ballot is too far
-     * ahead for another reason, or `insist` has not helped, this replica cannot promise. The
-     * exception is a ballot that the replica's limit is about to reach, because that limit rises
-     * with its clock. */
-    bool soon =
-        proposer->ballot.counter <= version_counter_limit(wall_ms + KHO_CLOCK_SKEW_MAX_MS, 0);
-    if (refusal == WIRE_REFUSED_TOO_FAR &&
-        ((proposer->insist && !proposer->contended && !soon) ||
-         proposer->ballot.counter > key_op->highest_version.counter + 1)) {
-        replica_op->unknown = true;
-        replica_op_note_error(replica_op, KHO_ETOOFAR);
-        key_op->refusal = KHO_ETOOFAR;
-        return;
-    }
-    replica_op_note_error(replica_op, KHO_EPROMISED);
+    replica_op_note_error(replica_op,
+                          refusal == WIRE_REFUSED_TOO_FAR ? KHO_ETOOFAR : KHO_EPROMISED);
     proposer->contended = true;
-    proposer->insist |= refusal == WIRE_REFUSED_TOO_FAR;
     proposer->overtaken |= refusal == WIRE_REFUSED_BALLOT;
     proposer->must_read |= refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
-    if (refusal == WIRE_REFUSED_BOUND)
-        ballot_note_newer(replica_op, probe->version);
 }
 
 void ballot_query_response(struct client *client, struct replica_op *replica_op,
@@ -462,12 +429,17 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
             replica_op_note_error(replica_op, KHO_EMALFORMED);
             refusal = WIRE_REFUSED_UNABLE;
         } else if (refusal != WIRE_REFUSED_UNABLE) {
-            ballot_note_counter(client, replica_op, heard, now);
+            ballot_note_counter(client, key_op, heard, now);
+        }
+        if (refusal == WIRE_REFUSED_TOO_FAR && !ballot_note_too_far(client, key_op, wall_ms, now)) {
+            replica_op_note_error(replica_op, KHO_ETOOFAR);
+            key_op->refusal = KHO_ETOOFAR;
+            refusal = WIRE_REFUSED_UNABLE;
         }
         if (refusal == WIRE_PROMISED)
             ballot_note_promise(replica_op, &response->probe);
         else
-            ballot_note_refusal(replica_op, refusal, &response->probe, wall_ms);
+            ballot_note_refusal(replica_op, refusal, &response->probe);
     }
     ballot_advance(client, key_op, now);
 }
@@ -542,6 +514,8 @@ void ballot_write_response(struct client *client, struct replica_op *replica_op,
                            struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
+    if (status == KHO_ETOOFAR)
+        clock_relay_start(client, replica_op->session->wall_ms, now);
     if (!key_op_note_write(client, replica_op, status, now))
         return;
     if (key_op->retained) {

@@ -371,7 +371,6 @@ static void cas_start(struct client *client, struct key_op *key_op, struct kho_n
     if (cas_mutation_keeps_ballot(client, key_op, now))
         return;
     proposer_of(key_op)->step = PROPOSER_IDLE;
-    proposer_of(key_op)->far_replicas = proposer_of(key_op)->newer_replicas = 0;
     proposer_of(key_op)->must_read |= key_op->call->held;
     if (key_op->has_token && key_op->ballot_epoch == 0) /* from a register collection */
         key_op_abort(client, key_op, KHO_ETOKEN, now);

@@ -72,13 +72,11 @@ static bool chosen_in_hand(const struct key_op *key_op, struct version version)
     return key_op->have_record && version_compare(key_op->version, version) == 0;
 }
 
-/* Returns true if some replica can supply the record of the view's highest version, and promise a
- * ballot for it. A replica whose promise is too far ahead for this client cannot (ballot.c). */
+/* Returns true if some replica can supply the record of the view's highest version. */
 static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable &&
-            (proposer_of(key_op)->far_replicas & replica_op_bit(r)) == 0)
+        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable)
             return true;
     return false;
 }
@@ -167,9 +165,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
         if (chosen_obtain(client, key_op, view, now))
             reader_write_back(client, key_op, view, key_op->call->agreement, now);
     } else if (proposer->overdue) {
-        /* A replica that has refused the last bound would refuse the same one again. */
-        if ((view->pending & proposer->newer_replicas) == 0)
-            chosen_rewrite(client, key_op, view, now);
+        chosen_rewrite(client, key_op, view, now);
     } else {
         if (proposer->disagreed_ns == 0)
             proposer->disagreed_ns = now.mono_ns;

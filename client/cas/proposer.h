@@ -35,6 +35,7 @@ struct proposer {
     bool rewriting : 1;     /* it proposes the record that was read, and not the caller's */
     bool contended : 1;     /* a replica has refused it for a reason that another ballot can cure */
     bool overtaken : 1;     /* that reason was a higher promise */
+    bool beyond_limit : 1;  /* that reason was the limit of a restricted client (R11.7) */
     bool insist : 1;        /* see wire_prepare_request.insist */
     /* The write. */
     bool must_read : 1; /* the next attempt begins with a read */
@@ -46,12 +47,6 @@ struct proposer {
     uint8_t asks;     /* how often the read has asked again */
 
     uint16_t ahead_ms; /* how far ahead of the nodes' time the ballot is drawn */
-    /* The replicas that have refused the last ballot's bound while others had far promises. */
-    replica_mask_t newer_replicas;
-    /* For a restricted client: the replicas that have reported a counter beyond what it may use at
-     * the others (R11.7), and the lowest such counter. */
-    replica_mask_t far_replicas;
-    uint64_t far_counter;
     uint64_t drawn_ns;
     struct version ballot;
     struct version bound;            /* a promise counts only if it reports at most this version */

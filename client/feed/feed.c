@@ -12,10 +12,12 @@
 
 #include "client/feed/cursor.h"
 #include "client/feed/page.h"
+#include "client/rpc/clock_relay.h"
 #include "client/rpc/clock_skew.h"
 
-#define FEED_ROUND_NS   (50 * CLIENT_MS_NS) /* from the start of one round to that of the next */
-#define FEED_REFRESH_NS (10 * CLIENT_MS_NS) /* how often a call checks on a refresh of the map */
+#define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* from the start of one round to that of the next */
+#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often a call checks on a refresh of the map */
+#define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
 
@@ -29,6 +31,7 @@ struct kho_feed {
      * has caught up. */
     bool resumed;
     uint64_t start_ns; /* the next listing does not start before this time */
+    uint64_t relay_ns; /* the first listing after this time relays the logical clocks */
     struct changes changes;
     struct delivered delivered;
     struct feed_call *call; /* the page in flight, or NULL */
@@ -71,6 +74,22 @@ static uint64_t feed_node_time(const struct client *client, uint32_t replicas, s
     return skew_cautious_time(client, quorum_read(&client->map, replicas), now);
 }
 
+/* Without regular relays, the fence would stay below all new versions after a clock fault, and each
+ * round would list them again. Returns 0 or -ENOMEM. */
+static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint64_t wall_ms,
+                             struct kho_now now)
+{
+    if (now.mono_ns < feed->relay_ns)
+        return 0;
+    for (uint32_t node = 0; node < client->endpoint_count; node++)
+        for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++)
+            if (routing_session(client, node, shard, now) == NULL)
+                return -ENOMEM;
+    feed->relay_ns = now.mono_ns + FEED_RELAY_NS;
+    clock_relay_start(client, wall_ms != 0 ? wall_ms : now.wall_ms, now);
+    return 0;
+}
+
 static int feed_start(struct client *client, struct kho_feed *feed, struct kho_now now,
                       uint64_t *ret_due_ns)
 {
@@ -96,10 +115,13 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     } else {
         if (cursor_check(&feed->cursor, &client->map, &collection) != 0)
             return KHO_ECURSOR;
-        query.fence = version_counter_at(kho_max(time_ms, KHO_FEED_LAG_MS) - KHO_FEED_LAG_MS);
+        uint64_t fence_ms = kho_max(clock_relay_time(client, time_ms, now), KHO_FEED_LAG_MS);
+        query.fence =
+            kho_max(version_counter_at(fence_ms - KHO_FEED_LAG_MS), client->map.watermark);
         query.after = feed->cursor.from_now ? KHO_COUNTER_MAX : feed->cursor.after;
     }
-    if (changes_start(client, &feed->changes, &query) != 0)
+    if (feed_relay_clocks(client, feed, time_ms, now) != 0 ||
+        changes_start(client, &feed->changes, &query) != 0)
         return -ENOMEM;
     feed->phase = learn_clocks ? FEED_CLOCKS : FEED_LISTING;
     feed->start_ns = now.mono_ns + FEED_ROUND_NS;

@@ -268,7 +268,13 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     uint64_t time_ms = signing_time_ms(client, now);
     uint64_t earliest_ms =
         kho_max(self->not_before_s * 1000, map_is_signed(current) ? current->changed_ms : 0);
-    parts->changed_ms = kho_max(signing_date_ms(client, now), earliest_ms);
+    /* If all nodes' clocks were far ahead, they would refuse their own date after the correction.
+     * This client's clock therefore limits the date, unless that clock is evidently behind. */
+    uint64_t date_ms = signing_date_ms(client, now);
+    uint64_t latest_ms = now.wall_ms + MAP_TIME_AHEAD_S * UINT64_C(1000) / 2;
+    if (date_ms > latest_ms && earliest_ms <= latest_ms)
+        date_ms = now.wall_ms;
+    parts->changed_ms = kho_max(date_ms, earliest_ms);
     if (time_ms / 1000 < self->not_before_s ||
         kho_max(time_ms, parts->changed_ms) / 1000 > self->not_after_s)
         return KHO_ECERTEXPIRED;

@@ -12,7 +12,8 @@
  *   PURGE      If the replicas still have the same tombstones, tell each one to purge them.
  *
  * A purge covers all collections, so it keeps tombstones for the longest keep_deletes_s of any
- * collection, by the clock of the slowest replica. Feed cursors stay valid for that long (R9).
+ * collection, by the slowest clock of the replicas and this client. Feed cursors stay valid for
+ * that long (R9).
  *
  * tests/model/watermarks.c shows that deleted records reappear if any of this is omitted.
  *
@@ -105,8 +106,7 @@ static void replica_frame(struct client *client, struct request *request,
                           struct kho_now now)
 {
     struct purge_replica *replica = request->owner;
-    uint64_t limit = purge_counter_limit(&client->map, header->wall_ms);
-    (void)now;
+    uint64_t limit = purge_counter_limit(&client->map, kho_min(header->wall_ms, now.wall_ms));
     for (uint32_t i = 0; i < header->count; i++) {
         if (request->type == WIRE_PURGE && len >= WIRE_STATUS_RESPONSE) {
             replica->unit->failed |= kho_load32(body) != 0;

@@ -170,7 +170,9 @@ struct session {
     struct request epoch_probe;
     struct request report_request; /* a health report (clock_skew.h) */
     uint8_t report_body[WIRE_HEALTH_REPORT];
-    bool skew_reported; /* a report was sent on this connection */
+    bool skew_reported;           /* a report was sent on this connection */
+    bool clock_answered;          /* `clock_request` has succeeded */
+    struct request clock_request; /* see clock_relay.h */
 
     struct client_op connect_op;
     struct client_op close_op;

@@ -254,6 +254,9 @@
     X(reader_holds, "a signed promise makes writers wait")                                         \
     X(reader_overtakes, "readers may overtake a writer again and again")                           \
     X(promises_shared, "the collections of a secured cluster share promises")                      \
+    X(clock_not_adopted, "a shard ignores the logical clocks that a client relays")                \
+    X(clock_unsigned, "a shard adopts logical clocks without checking their signature")            \
+    X(clock_follows_lead, "the lead of a service's ballot raises the limit clock")                 \
     X(ballot_unbounded, "a service may use a ballot that is a day ahead")                          \
     X(counter_unbounded, "each write of a service may raise a counter by a day")                   \
     X(purge_without_watermark, "old tombstones are purged without raising the purge watermark")

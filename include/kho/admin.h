@@ -531,9 +531,9 @@ enum kho_collection_setting {
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* Stores the latest time that the clocks of a majority of the nodes have reached, in milliseconds
- * since 1970. Expiry uses it, because neither the caller's clock nor a minority of wrong clocks can
- * move it forward. It does no I/O, and uses the responses of the last minute; kho_status gets one
+/* Stores the latest time that the caller's clock and those of a majority of the nodes have reached,
+ * in milliseconds since 1970. Expiry uses it, because it is ahead only if all of those clocks
+ * are. It does no I/O, and uses the responses of the last minute; kho_status gets one
  * from every node. Returns 0, KHO_EUNAVAILABLE if too few nodes have responded, or KHO_ECLOSED. */
 KHO_API int kho_cluster_time(struct kho *client, uint64_t *ret_ms);
 

@@ -7,7 +7,7 @@
  *
  * The guarantee: a write that ends with KHO_APPLIED is on stable storage on W of the record's R
  * replicas (2 of 3 by default). Every read that begins later returns that write or a newer one. No
- * option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R14.
+ * option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R15.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.

@@ -38,9 +38,12 @@
 #define ATTESTATIONS_PER_FRAME_MAX 32u
 
 enum attestation_kind {
-    ATTESTATION_RECORD = 1,         /* the signer stores this record under this version */
-    ATTESTATION_PROMISE = 2,        /* the signer has promised this ballot for only this record */
-    ATTESTATION_SUSPECT_PROMISE = 3 /* the same, but the signer is suspect (R3) */
+    ATTESTATION_RECORD = 1,          /* the signer stores this record under this version */
+    ATTESTATION_PROMISE = 2,         /* the signer has promised this ballot for only this record */
+    ATTESTATION_SUSPECT_PROMISE = 3, /* the same, but the signer is suspect (R3) */
+    /* The signer, which may be any node, has these logical clocks (R15). Their times take the place
+       of the key's hash, and the rest of the subject is zero. */
+    ATTESTATION_CLOCK = 4
 };
 
 /* What an attestation is about. The map supplies the rest of the statement. */
@@ -132,7 +135,8 @@ static inline int attestation_verify(const struct crypto *crypto, const struct m
     struct kho_id key_id;
     if (attestation[3] != 0 || node >= map->node_count || partition >= map->partitions)
         return KHO_ESIGNATURE;
-    if (!map_is_replica_in_any_placement(map, partition, replicas, node) &&
+    if (attestation_kind(attestation) != ATTESTATION_CLOCK &&
+        !map_is_replica_in_any_placement(map, partition, replicas, node) &&
         !KHO_MUTATION(attestation_replica))
         return KHO_ESIGNATURE;
     int status = crypto_node_key_id(crypto, key, &key_id);

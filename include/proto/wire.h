@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
- * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R14.
+ * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R15.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/proto/wire_vectors.txt has examples of their bytes.
@@ -104,6 +104,13 @@
  * has no cas collection, and with KHO_ETOOFAR if the counter is too far ahead.
  *   request   { counter 8 }, count 1
  *   response  { highest 8 }, count 1
+ *
+ * CLOCK with count 0 asks for a statement of the shard's logical clocks (R15). With count 1 or 2,
+ * it raises them to those of other shards' statements, and the response is empty. Its status is
+ * KHO_ETOOFAR if a time is 100 years ahead, and KHO_ESIGNATURE if an attestation is invalid. The
+ * attestation is zero, and is not checked, unless the map is signed.
+ *   request   { version_ms 8, limit_ms 8, attestation 100 } x count
+ *   response  one such statement, count 1
  *
  * WRITE stores records. A status of 0 means that the record is durable. The values of one request
  * total at most KHO_FRAME_VALUES_MAX bytes uncompressed. With KHO_FRAME_COPY, the records are
@@ -439,6 +446,7 @@ enum wire_type {
     WIRE_PRINCIPALS = 24,
     WIRE_AUDIT = 25,
     WIRE_ERASE = 26,
+    WIRE_CLOCK = 27,
     WIRE_TYPE_END
 };
 
@@ -616,6 +624,8 @@ enum {
     WIRE_PREPARE_REQUEST = 48,
     WIRE_PREPARE_RESPONSE = 48,
     WIRE_FENCE_BODY = 8,
+    WIRE_CLOCK_TIMES = 16, /* the part of a statement before its attestation */
+    WIRE_CLOCK_STATEMENT = 116,
     WIRE_STATUS_RESPONSE = 8,  /* for WRITE, MARKER_CLEAR, DISCARD and PURGE */
     WIRE_PURGE_GENERATION = 8, /* precedes each record with KHO_FRAME_COPY */
     WIRE_BLOCK_HEADER = 16,    /* in WRITE_BLOCKS */

@@ -7,6 +7,7 @@
 #define KHO_PROTO_WIRE_CODEC_H
 
 #include <base/hash.h>
+#include <proto/logical_clock.h>
 #include <proto/wire.h>
 
 /* Returns false if a node reports an epoch or a durable sequence that is impossibly high. A client
@@ -473,6 +474,12 @@ static inline void wire_health_report_decode(const uint8_t *from, struct wire_he
 {
     ret->clock_skew_ms = (int64_t)kho_load64(from);
     ret->epoch = kho_load64(from + 8);
+}
+
+/* Returns one time of a CLOCK statement. `kind` is an enum logical_clock_kind. */
+static inline uint64_t wire_clock_time(const uint8_t statement[WIRE_CLOCK_TIMES], int kind)
+{
+    return kho_load64(statement + 8 * (size_t)kind);
 }
 
 /* Sets clock_ahead_ms and clock_behind_ms in `stats`, for a clock that is `skew_ms` ahead of the

@@ -47,6 +47,7 @@ static const struct kind {
 static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_MAP] = ACCESS_CONNECT,
     [WIRE_FLUSH] = ACCESS_CONNECT,
+    [WIRE_CLOCK] = ACCESS_CONNECT,
 
     /* Each key of these is checked as well, for the kind in the comment. */
     [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER, or OBSERVE for a key hash of zero */

@@ -44,6 +44,7 @@ static const struct request_type {
     [WIRE_MAP_PUSH] = {EXEMPT, NULL},
     [WIRE_STATUS] = {EXEMPT, NULL},
     [WIRE_FLUSH] = {EXEMPT, NULL},
+    [WIRE_CLOCK] = {EXEMPT, NULL},
     [WIRE_LEASE] = {EXEMPT, NULL},
     [WIRE_DIGEST] = {EXEMPT, NULL},
     [WIRE_TOMBSTONES] = {EXEMPT, NULL},

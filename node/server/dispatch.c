@@ -161,6 +161,8 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_probe(conn, header, body, len);
     case WIRE_PREPARE:
         return handle_prepare(conn, header, body, len);
+    case WIRE_CLOCK:
+        return handle_clock(conn, header, body, len);
     case WIRE_FENCE:
         return handle_fence(conn, header, body, len);
     case WIRE_WRITE:

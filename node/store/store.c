@@ -309,7 +309,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
         return;
     }
     store->recovered = true;
-    store_promises_restore(store);
+    store_promises_restore(store, now);
     if (shared->options.crypto != NULL && !KHO_MUTATION(headers_without_secret))
         manifest_protect(&shared->manifest, shared->options.secret);
     store_encryption_start(store);
@@ -721,6 +721,7 @@ static void housekeeping(struct store *store, struct kho_now now)
             log_write_empty_commit(&store->log, now);
         space_check(store, now);
         store_promises_allocate(store, now);
+        store_clocks_update(store, now);
         commit_latency_advance(&store->log.latency, now.mono_ns);
         segment_preallocate(store, now);
         segment_throttle(store, now);

@@ -12,6 +12,7 @@
 #ifndef KHO_NODE_STORE_STORE_H
 #define KHO_NODE_STORE_STORE_H
 
+#include <proto/logical_clock.h>
 #include <proto/map.h>
 #include <proto/wire.h>
 #include <proto/wire_metrics.h>
@@ -219,6 +220,15 @@ uint64_t store_highest_promise(const struct store *store);
 /* Returns 0 if the durable promise mark is at least `below`, or -EAGAIN if it is being raised; ask
  * again in the next step. Returns KHO_ENOSPACE, KHO_EREADONLY or -ENOMEM if that has failed. */
 int store_mark_status(const struct store *store, uint64_t below);
+
+/* --- Logical clocks (R15) --------------------------------------------------------------------- */
+
+/* store_clock() reads a logical clock. store_time() returns the later of it and the wall clock. */
+uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now);
+uint64_t store_time(const struct store *store, enum logical_clock_kind kind, struct kho_now now);
+/* Raises a logical clock to `ms`. The limit clock is never behind the version clock. */
+void store_clock_raise(struct store *store, enum logical_clock_kind kind, uint64_t ms,
+                       struct kho_now now);
 
 /* --- Changes (R9) ----------------------------------------------------------------------------- */
 

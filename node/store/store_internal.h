@@ -53,6 +53,8 @@ struct store {
     /* The normal memory limit; the environment's limit is higher during recovery. */
     uint64_t memory_max;
     struct promises promises;
+    struct logical_clock clocks[LOGICAL_CLOCKS];
+    bool lead_logged;           /* the log says that the version clock is ahead of the wall clock */
     uint64_t promises_retry_ns; /* when to allocate their table again; 0 if that never failed */
     struct {
         uint64_t durable, writing; /* in the manifest on disk, and in the one being written */
@@ -88,7 +90,9 @@ void store_encryption_start(struct store *store);
 /* Adds the statistics of encryption to `stats`. */
 void store_encryption_stats(const struct store *store, uint64_t *stats);
 /* Raises all promises to the mark in the manifest that recovery has read. */
-void store_promises_restore(struct store *store);
+void store_promises_restore(struct store *store, struct kho_now now);
+/* Makes the logical clocks follow the floor and the purge watermark, and logs their lead. */
+void store_clocks_update(struct store *store, struct kho_now now);
 /* Allocates the table of promises if the map has a cas collection and that is still to be done. */
 void store_promises_allocate(struct store *store, struct kho_now now);
 /* Lowers the promise mark as far as the promises allow. The store must be stopping. */

@@ -1,5 +1,5 @@
 /* store_promise.c: decides which promises and fences are given, and makes them survive a restart
- * (store.h, R8).
+ * (store.h, R8). It also owns the logical clocks, which follow the promises (R15).
  *
  * A promise takes effect in memory at once (promises.h), and is not written to disk. Instead, the
  * manifest has the promise mark, a counter above all promises, and after a restart every promise
@@ -44,10 +44,11 @@ int store_mark_status(const struct store *store, uint64_t below)
     return store->mark.error != 0 ? store->mark.error : -EAGAIN;
 }
 
-void store_promises_restore(struct store *store)
+void store_promises_restore(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     store->mark.durable = shared->manifest.promise_mark;
+    store_clock_raise(store, LOGICAL_VERSION, store->mark.durable >> KHO_COUNTER_TIME_BITS, now);
     if (!KHO_MUTATION(restart_forgets_promises))
         promises_raise_floor(&store->promises, shared->manifest.promise_mark);
     promises_separate(&store->promises, &shared->map);
@@ -94,7 +95,7 @@ void store_promises_allocate(struct store *store, struct kho_now now)
     store->promises_retry_ns = now.mono_ns + TABLE_RETRY_NS;
 }
 
-/* --- The limits of restricted clients (R11) --------------------------------------------------- */
+/* --- The logical clocks (R15), and the limits of restricted clients (R11) --------------------- */
 
 /* How far a ballot may be ahead of the clock. Both limits exceed MARK_AHEAD_MS, so that a replica
  * accepts a ballot above the floor of another one that has restarted. A writer may always go
@@ -103,8 +104,49 @@ enum { READER_AHEAD_MS = 15000, WRITER_AHEAD_MS = 30000 };
 /* How far a ballot may be above a counter that is already beyond those limits. The steps are so
  * small that no series of requests can outrun the clock. */
 enum { READER_STEP = KHO_COUNTER_STEP, WRITER_STEP = 2 * KHO_COUNTER_STEP, PROMISE_STEP = 16 };
-/* A ballot that the limit will reach within this time is refused with WAIT instead of TOO_FAR. */
-enum { LIMIT_WAIT_MS = 60000 };
+
+uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
+{
+    return logical_clock_read(&store->clocks[kind], now.mono_ns);
+}
+
+uint64_t store_time(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
+{
+    return kho_max(store_clock(store, kind, now), now.wall_ms);
+}
+
+void store_clock_raise(struct store *store, enum logical_clock_kind kind, uint64_t ms,
+                       struct kho_now now)
+{
+    if (logical_clock_raise(&store->clocks[kind], ms, now.mono_ns))
+        logical_clock_raise(&store->clocks[LOGICAL_LIMIT], ms, now.mono_ns);
+}
+
+/* Raises a clock towards a counter that ballots must exceed. The lead that a service may have added
+ * to the counter does not count, or each of its ballots would allow a higher one. */
+static void clock_follow(struct store *store, enum logical_clock_kind kind, uint64_t counter,
+                         struct kho_now now)
+{
+    uint64_t ms = counter >> KHO_COUNTER_TIME_BITS, time_ms = store_time(store, LOGICAL_LIMIT, now);
+    if (ms > time_ms && !KHO_MUTATION(clock_follows_lead))
+        ms -= kho_min(ms - time_ms, WRITER_AHEAD_MS);
+    store_clock_raise(store, kind, ms, now);
+}
+
+void store_clocks_update(struct store *store, struct kho_now now)
+{
+    clock_follow(store, LOGICAL_VERSION, store->promises.floor, now);
+    /* A feed needs a fence at or above the watermark (R9.5). */
+    uint64_t purged_ms = store->shared.map.watermark >> KHO_COUNTER_TIME_BITS;
+    store_clock_raise(store, LOGICAL_VERSION, purged_ms + KHO_FEED_LAG_MS + 1, now);
+    uint64_t lead_ms = store_time(store, LOGICAL_VERSION, now) - now.wall_ms;
+    if (lead_ms > KHO_CLOCK_SKEW_MAX_MS && !store->lead_logged)
+        env_log(store->shared.env, EVENT_WARNING,
+                "new versions are %llu s ahead of this node's clock, because a clock is or was "
+                "wrong; retention and purging are late by that time, which shrinks by itself",
+                (unsigned long long)lead_ms / 1000);
+    store->lead_logged = lead_ms > (store->lead_logged ? 0 : KHO_CLOCK_SKEW_MAX_MS);
+}
 
 /* Returns the highest counter that the key has from a record, a purge or the floor. */
 static uint64_t known_counter(const struct store *store, const struct wire_probe_response *probe)
@@ -115,15 +157,16 @@ static uint64_t known_counter(const struct store *store, const struct wire_probe
 
 /* Returns the highest ballot that a restricted client may use. `rewrites` is as in struct
  * store_proposer. */
-static uint64_t ballot_limit(uint64_t known, struct version promise, const struct version *rewrites,
-                             struct kho_now now)
+static uint64_t ballot_limit(const struct store *store, uint64_t known, struct version promise,
+                             const struct version *rewrites, struct kho_now now)
 {
+    uint64_t time_ms = store_time(store, LOGICAL_LIMIT, now);
     if (KHO_MUTATION(ballot_unbounded))
         return KHO_COUNTER_CEILING;
     if (rewrites != NULL)
-        return kho_max(version_counter_at(now.wall_ms + READER_AHEAD_MS),
+        return kho_max(version_counter_at(time_ms + READER_AHEAD_MS),
                        kho_max(known, rewrites->counter) + READER_STEP);
-    return kho_max(version_counter_at(now.wall_ms + WRITER_AHEAD_MS),
+    return kho_max(version_counter_at(time_ms + WRITER_AHEAD_MS),
                    kho_max(known + WRITER_STEP, promise.counter + PROMISE_STEP));
 }
 
@@ -143,7 +186,7 @@ bool store_counter_allowed(const struct store *store, const struct store_entry *
         return counter <= known + WRITER_STEP || KHO_MUTATION(counter_unbounded);
     struct version promise =
         promises_get(&store->promises, record->collection, key_fingerprint(entry->hash));
-    return counter <= ballot_limit(known, promise, NULL, now);
+    return counter <= ballot_limit(store, known, promise, NULL, now);
 }
 
 /* --- Promises --------------------------------------------------------------------------------- */
@@ -183,12 +226,14 @@ static bool held_by_another(const struct store *store, const struct wire_prepare
 }
 
 /* Returns WIRE_PROMISED unless the ballot is too far ahead. */
-static enum wire_refusal refusal_by_limit(const struct wire_prepare_request *request,
+static enum wire_refusal refusal_by_limit(const struct store *store,
+                                          const struct wire_prepare_request *request,
                                           const struct store_proposer *proposer, uint64_t known,
                                           struct version promise, struct kho_now now)
 {
     uint64_t counter = request->ballot.counter;
     if (!proposer->restricted) {
+        known = kho_max(known, version_counter_at(store_clock(store, LOGICAL_VERSION, now)));
         /* Only an insisting proposer may count from the key's promise. Otherwise a series of
          * PREPAREs could gain a day with each one. */
         if (request->insist)
@@ -198,13 +243,8 @@ static enum wire_refusal refusal_by_limit(const struct wire_prepare_request *req
         return too_far_ahead(counter, known, request->insist, now) ? WIRE_REFUSED_TOO_FAR
                                                                    : WIRE_PROMISED;
     }
-    if (counter > KHO_COUNTER_CEILING)
-        return WIRE_REFUSED_TOO_FAR;
-    if (counter <= ballot_limit(known, promise, proposer->rewrites, now))
-        return WIRE_PROMISED;
-    now.wall_ms += LIMIT_WAIT_MS;
-    return counter <= ballot_limit(known, promise, proposer->rewrites, now) ? WIRE_REFUSED_WAIT
-                                                                            : WIRE_REFUSED_TOO_FAR;
+    uint64_t limit = ballot_limit(store, known, promise, proposer->rewrites, now);
+    return counter <= kho_min(limit, KHO_COUNTER_CEILING) ? WIRE_PROMISED : WIRE_REFUSED_TOO_FAR;
 }
 
 /* Returns true if the ballot is above everything that it must exceed. A cluster with a signed map
@@ -237,7 +277,7 @@ static enum wire_refusal refusal_of(const struct store *store,
         store->phase != STORE_READY)
         return WIRE_REFUSED_UNABLE;
     enum wire_refusal refusal =
-        refusal_by_limit(request, proposer, known_counter(store, probe), promise, now);
+        refusal_by_limit(store, request, proposer, known_counter(store, probe), promise, now);
     if (refusal != WIRE_PROMISED)
         return refusal;
     if (proposer->rewrites == NULL ? probe->version.counter > request->bound
@@ -285,6 +325,7 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
         .probe = *probe,
         .promise = kho_max(promise.counter, kho_max(probe->version.counter, watermark)),
         .refusal = (uint8_t)refusal};
+    clock_follow(store, LOGICAL_LIMIT, ret_response->promise, now);
 }
 
 /* --- Fences ----------------------------------------------------------------------------------- */
@@ -312,9 +353,11 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
 {
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
-    if (too_far_ahead(below, 0, false, now))
+    if (too_far_ahead(below, version_counter_at(store_clock(store, LOGICAL_VERSION, now)), false,
+                      now))
         return KHO_ETOOFAR;
     promises_raise_fence(&store->promises, collection, below);
+    clock_follow(store, LOGICAL_VERSION, below, now);
     mark_advance(store, below, now);
     return 0;
 }

@@ -66,9 +66,10 @@ static int check_same_version(struct store *store, struct key_fingerprint finger
 /* Returns true if a version counter is too far in the future (R6). `known_counter` is the key's
  * highest counter on this replica, stored or promised, or 0. No write may exceed
  * version_counter_limit(). An original write (not a copy) also must not be more than a day above
- * the highest of the clock, `known_counter` and the purge `watermark`. */
+ * the highest of the clock, `known_counter` and `shard_counter`, which is the purge watermark or
+ * the version clock. */
 static bool counter_too_far_ahead(uint64_t counter, bool copy, uint64_t known_counter,
-                                  uint64_t watermark, struct kho_now now)
+                                  uint64_t shard_counter, struct kho_now now)
 {
     uint64_t clock = version_counter_at(now.wall_ms);
     uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
@@ -77,7 +78,7 @@ static bool counter_too_far_ahead(uint64_t counter, bool copy, uint64_t known_co
     if (copy)
         return counter > version_counter_limit(now.wall_ms, known_counter) &&
                !KHO_MUTATION(copy_unbounded);
-    return counter > kho_max(clock, kho_max(known_counter, watermark)) + day ||
+    return counter > kho_max(clock, kho_max(known_counter, shard_counter)) + day ||
            counter > version_counter_limit(now.wall_ms, known_counter);
 }
 
@@ -181,8 +182,10 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     uint64_t known_counter =
         kho_max(exists ? durable->version.counter : 0, lookup.found ? lookup.version.counter : 0);
     struct version promise = promise_for(store, fingerprint, record, copy);
+    uint64_t version_ms = logical_clock_read(&store->clocks[LOGICAL_VERSION], now.mono_ns);
     if (counter_too_far_ahead(record->version.counter, copy,
-                              kho_max(known_counter, promise.counter), shared->map.watermark, now))
+                              kho_max(known_counter, promise.counter),
+                              kho_max(shared->map.watermark, version_counter_at(version_ms)), now))
         return KHO_ETOOFAR;
     if (lookup.same_version) {
         *ret_sequence = KHO_MUTATION(retry_acked_early) ? store->log.durable : lookup.same_sequence;

@@ -394,6 +394,11 @@ static size_t seed_promises(uint8_t *to, uint8_t hold)
     frame_add_record(&f, SERVING_CAS, "key-1", 100, "value", 5);
     len += seed_frame(to + len, &f, WIRE_WRITE, 0);
     frame_begin(&f);
+    len += seed_frame(to + len, &f, WIRE_CLOCK, 0);
+    frame_begin(&f);
+    memset(frame_add(&f, WIRE_CLOCK_STATEMENT), 0, WIRE_CLOCK_STATEMENT);
+    len += seed_frame(to + len, &f, WIRE_CLOCK, 0);
+    frame_begin(&f);
     kho_store64(frame_add(&f, WIRE_FENCE_BODY), 200);
     return len + seed_frame(to + len, &f, WIRE_FENCE, 0);
 }

@@ -17,5 +17,6 @@ extern const struct model model_attested_copy;
 extern const struct model model_attested_rewrite;
 extern const struct model model_erasure;
 extern const struct model model_erasure_groups;
+extern const struct model model_clocks;
 
 #endif

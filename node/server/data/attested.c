@@ -27,6 +27,13 @@ static int subject_of(struct conn *conn, const struct record *record,
                                   ret_subject);
 }
 
+static struct attestation_subject subject_of_clocks(const uint8_t *statement)
+{
+    return (struct attestation_subject){
+        .key.hash = {.low = wire_clock_time(statement, LOGICAL_VERSION),
+                     .high = wire_clock_time(statement, LOGICAL_LIMIT)}};
+}
+
 /* --- Signing ---------------------------------------------------------------------------------- */
 
 /* A copy of a data directory includes the node key. If another machine signed with it, one replica
@@ -79,6 +86,15 @@ int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare 
                 &subject, ret_attestation);
 }
 
+int attested_sign_clocks(struct conn *conn, uint8_t statement[WIRE_CLOCK_STATEMENT])
+{
+    struct attestation_subject subject = subject_of_clocks(statement);
+    if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF)
+        return 0;
+    attested_charge(conn, 1);
+    return sign(server_of(conn), ATTESTATION_CLOCK, &subject, statement + WIRE_CLOCK_TIMES);
+}
+
 /* --- Checking --------------------------------------------------------------------------------- */
 
 static int verify(struct server *server, uint32_t replicas,
@@ -103,6 +119,19 @@ int attested_check_prepare(struct conn *conn, const struct access_policy *policy
     if (KHO_MUTATION(rewrite_unattested))
         return 0;
     return check_record(server_of(conn), policy->replicas, &prepare->record, prepare->attestation);
+}
+
+int attested_check_clocks(struct conn *conn, const uint8_t statement[WIRE_CLOCK_STATEMENT])
+{
+    struct attestation_subject subject = subject_of_clocks(statement);
+    const uint8_t *attestation = statement + WIRE_CLOCK_TIMES;
+    if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF ||
+        KHO_MUTATION(clock_unsigned))
+        return 0;
+    attested_charge(conn, 1);
+    if (attestation_kind(attestation) != ATTESTATION_CLOCK)
+        return KHO_ESIGNATURE;
+    return verify(server_of(conn), 0, &subject, attestation);
 }
 
 /* The promises among the replicas of one placement. */

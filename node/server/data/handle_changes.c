@@ -42,7 +42,8 @@ enum frame_result handle_changes(struct conn *conn, const struct wire_header *he
     if (header->count != 1 || len != WIRE_CHANGES_REQUEST ||
         !wire_changes_request_decode(body, &query))
         return FRAME_MALFORMED;
-    uint64_t latest_ms = kho_max(now.wall_ms, KHO_FEED_LAG_MS) - KHO_FEED_LAG_MS;
+    uint64_t time_ms = store_time(server->store, LOGICAL_VERSION, now);
+    uint64_t latest_ms = kho_max(time_ms, KHO_FEED_LAG_MS) - KHO_FEED_LAG_MS;
     uint64_t fence = kho_min(query.fence, version_counter_at(latest_ms));
     int status = changes_check(conn, &query.range, &policy);
     if (status == 0 && !KHO_MUTATION(feed_fences))

@@ -1,5 +1,5 @@
 /* handle_promise.c: PREPARE, which promises a ballot for each of its keys, and FENCE, which
- * promises one for all keys of the shard (R8).
+ * promises one for all keys of the shard (R8). CLOCK reports or raises the logical clocks (R15).
  *
  * The store decides at once, and normally the response follows at once too. If the durable promise
  * mark does not cover the promises yet, the response waits in server->awaiting_mark. The connection
@@ -240,6 +240,63 @@ enum frame_result handle_fence(struct conn *conn, const struct wire_header *head
         await_mark(request, below);
     else
         fence_finish(request, status);
+    return FRAME_DONE;
+}
+
+/* --- CLOCK ------------------------------------------------------------------------------------ */
+
+static void clock_report(struct conn *conn, const struct wire_header *header)
+{
+    struct server *server = server_of(conn);
+    uint8_t statement[WIRE_CLOCK_STATEMENT] = {0}, *to = NULL;
+    kho_store64(statement, store_clock(server->store, LOGICAL_VERSION, server->shared.now));
+    kho_store64(statement + 8, store_clock(server->store, LOGICAL_LIMIT, server->shared.now));
+    int status = attested_sign_clocks(conn, statement);
+    if (status == 0)
+        to = conn_frame_reserve(conn, NULL, WIRE_CLOCK, header->request, 0, sizeof statement);
+    else
+        request_send_status(conn, WIRE_CLOCK, header->request, status);
+    if (to == NULL)
+        return;
+    memcpy(to, statement, sizeof statement);
+    conn_frame_added(conn, sizeof statement, 1);
+    conn_frame_end(conn, 0, 0);
+}
+
+/* A statement that is not ahead is ignored, so that correct clocks cost no check of a signature. */
+static int clock_adopt(struct conn *conn, const uint8_t *statement)
+{
+    struct store *store = server_of(conn)->store;
+    struct kho_now now = conn->shared->now;
+    bool ahead = false;
+    for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
+        uint64_t ms = wire_clock_time(statement, kind);
+        if (!logical_clock_plausible(ms, now.wall_ms))
+            return KHO_ETOOFAR;
+        ahead |= ms > store_time(store, kind, now);
+    }
+    if (!ahead || KHO_MUTATION(clock_not_adopted))
+        return 0;
+    int status = attested_check_clocks(conn, statement);
+    for (int kind = 0; kind < LOGICAL_CLOCKS && status == 0; kind++)
+        store_clock_raise(store, kind, wire_clock_time(statement, kind), now);
+    return status;
+}
+
+enum frame_result handle_clock(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
+{
+    int status = 0;
+    if (header->count > LOGICAL_CLOCKS || len != header->count * (uint32_t)WIRE_CLOCK_STATEMENT)
+        return FRAME_MALFORMED;
+    if (!backpressure_check_signatures(conn))
+        return FRAME_WAIT;
+    for (uint32_t at = 0; at < len && status == 0; at += WIRE_CLOCK_STATEMENT)
+        status = clock_adopt(conn, body + at);
+    if (header->count == 0)
+        clock_report(conn, header);
+    else
+        request_send_status(conn, WIRE_CLOCK, header->request, status);
     return FRAME_DONE;
 }
 

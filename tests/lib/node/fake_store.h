@@ -25,6 +25,7 @@ struct fake_record {
 struct store {
     struct shard_env *env;
     enum store_phase phase;
+    uint64_t clocks[LOGICAL_CLOCKS];
     struct fake_record records[FAKE_RECORDS_MAX];
     uint32_t count;
     uint64_t durable, taken; /* Sequence numbers of the last durable and the last begun commit. */
@@ -419,6 +420,20 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
 uint64_t store_highest_promise(const struct store *store)
 {
     return store->promised;
+}
+uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
+{
+    (void)now;
+    return store->clocks[kind];
+}
+uint64_t store_time(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
+{
+    return kho_max(store->clocks[kind], now.wall_ms);
+}
+void store_clock_raise(struct store *store, enum logical_clock_kind kind, uint64_t ms,
+                       struct kho_now now)
+{
+    store->clocks[kind] = kho_max(store_clock(store, kind, now), ms);
 }
 int store_mark_status(const struct store *store, uint64_t below)
 {

@@ -690,9 +690,9 @@ static void test_limits_of_ballots(void **state)
     fetch(replicas[0], &older);
     struct node *node = replicas[0];
     uint64_t now = clock_now(), far = now + DAY / 2;
-    assert_int_equal(reader_prepare(node, &older, now + 20 * SECOND, &proof), WIRE_REFUSED_WAIT);
+    assert_int_equal(reader_prepare(node, &older, now + 20 * SECOND, &proof), WIRE_REFUSED_TOO_FAR);
     assert_int_equal(reader_prepare(node, &older, far, &proof), WIRE_REFUSED_TOO_FAR);
-    assert_int_equal(writer_prepare(node, now + 40 * SECOND), WIRE_REFUSED_WAIT);
+    assert_int_equal(writer_prepare(node, now + 40 * SECOND), WIRE_REFUSED_TOO_FAR);
     assert_int_equal(writer_prepare(node, far), WIRE_REFUSED_TOO_FAR);
     assert_int_equal(writer_prepare(node, UINT64_MAX), WIRE_REFUSED_TOO_FAR);
     assert_int_equal(write_to(node, "far", now + 40 * SECOND), KHO_ETOOFAR);
@@ -708,9 +708,8 @@ static void test_limits_of_ballots(void **state)
     story_end(s);
 }
 
-/* Two replicas have promises that are too far ahead for the third. A service waits only for the
- * nearer one. */
-static void test_nearest_far_promise(void **state)
+/* Two replicas have promises that are too far ahead for the third. A service exceeds them. */
+static void test_two_far_promises(void **state)
 {
     (void)state;
     begin(true);
@@ -723,23 +722,24 @@ static void test_nearest_far_promise(void **state)
 }
 
 /* The replicas have three versions, and the one with the highest has a promise that is too far
- * ahead. A reader rewrites the highest version of the other two. */
+ * ahead. A reader relays its clock, and rewrites that version. */
 static void test_far_promise_on_highest_version(void **state)
 {
     (void)state;
     begin(true);
     assert_int_equal(write_to(replicas[1], "second", clock_now()), 0);
     assert_int_equal(write_to(replicas[0], "third", clock_now() + 1), 0);
-    assert_int_equal(prepare_as(&s->cluster->admin, 1, replicas[0], clock_now() + DAY / 2).refusal,
-                     0);
+    replicas[0]->skew_ms = KHO_COUNTER_AHEAD_MS / 2;
+    assert_int_equal(writer_prepare(replicas[0], clock_now()), WIRE_PROMISED);
+    replicas[0]->skew_ms = 0;
+    story_run_ms(s, 1000);
     sim_client_restart_as(s->client, &reader.crypto);
-    story_expect(s, "k", "second");
+    story_expect(s, "k", "third");
     assert_in_range(node_stat(replicas[0], STAT_promises_refused), 1, 3);
     story_end(s);
 }
 
-/* Leaves a reader's rewrite on replica 0 alone, and gives replica 1 a far promise. A service then
- * needs the promises of replicas 0 and 2, although the chosen version is that of 1 and 2. */
+/* Leaves a reader's rewrite on replica 0 alone, and gives replica 1 a far promise. */
 static void begin_with_unchosen_rewrite(void)
 {
     struct proof proof = {0};
@@ -785,8 +785,8 @@ static int put_if_unchanged(uint32_t delay_ms)
     return run_with_slow_reads(&result, delay_ms);
 }
 
-/* A conditional write finishes the rewrite, because it cannot get promises for the chosen version.
- * It does so even if the replica with the rewrite is always the last to respond to a read. */
+/* A conditional write succeeds, even if the replica with the rewrite is always the last to respond
+ * to a read. */
 static void test_far_promise_on_chosen_version(void **state)
 {
     (void)state;
@@ -832,7 +832,7 @@ int main(void)
         cmocka_unit_test(test_other_tenant),
         cmocka_unit_test(test_promise_survives_new_collection),
         cmocka_unit_test(test_limits_of_ballots),
-        cmocka_unit_test(test_nearest_far_promise),
+        cmocka_unit_test(test_two_far_promises),
         cmocka_unit_test(test_far_promise_on_highest_version),
         cmocka_unit_test(test_far_promise_on_chosen_version),
         cmocka_unit_test(test_limit_of_counters),

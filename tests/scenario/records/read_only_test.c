@@ -405,8 +405,8 @@ static void fence(struct node *node, uint64_t counter)
     raw_close(&raw);
 }
 
-/* One replica's promise is further ahead than the others let a service go. The service does not
- * follow it, even after it has lost a ballot. It does follow a promise that a majority has. */
+/* One replica's promise is further ahead than the others let a service go. The service can write
+ * all the same, and also if a majority has that promise. */
 static void test_far_promise(void **state)
 {
     (void)state;

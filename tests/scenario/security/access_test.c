@@ -53,6 +53,7 @@ static const struct row {
 } rows[] = {
     {WIRE_MAP, PLAIN, "AMUnrlwe"},
     {WIRE_FLUSH, PLAIN, "AMUnrlwe"},
+    {WIRE_CLOCK, PLAIN, "AMUnrlwe"},
     {WIRE_PROBE, EMPTY, "AMUnrlwe"},
     {WIRE_MAP_PUSH, RELAY, "AMUnrlwe"},
     {WIRE_PROBE, PLAIN, "Arlwe"},
@@ -220,6 +221,7 @@ static struct message build(const struct story *s, const struct row *row)
         break;
     case WIRE_MAP:
     case WIRE_FLUSH:
+    case WIRE_CLOCK:
     case WIRE_DAMAGE_MARKERS:
     case WIRE_PRINCIPALS:
     case WIRE_MARKER_CLEAR: /* these four are sent without entries */

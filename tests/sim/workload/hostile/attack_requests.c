@@ -245,6 +245,12 @@ static void admin_request_make(struct hostile *h, struct probe_attack *a)
         wire_purge_request_encode(&(struct wire_purge_request){place->partition, 0},
                                   body_extend(a, WIRE_PURGE_REQUEST));
         break;
+    case WIRE_CLOCK: { /* If a shard adopted this time, the writers' versions would show it. */
+        uint8_t *statement = body_extend(a, WIRE_CLOCK_STATEMENT);
+        kho_store64(statement, h->w->cluster->wall_ms + 30 * KHO_YEAR_MS);
+        statement[WIRE_CLOCK_TIMES + 2] = ATTESTATION_CLOCK;
+        break;
+    }
     case WIRE_FENCE:
         kho_store64(body_extend(a, WIRE_FENCE_BODY), counter);
         break;
@@ -262,7 +268,7 @@ static bool has_range(uint8_t type)
 static bool role_allows(const struct hostile *h, uint8_t type)
 {
     bool monitor = h->disguise.principal == &h->monitor.crypto.self;
-    return type == WIRE_MAP || type == WIRE_FLUSH ||
+    return type == WIRE_MAP || type == WIRE_FLUSH || type == WIRE_CLOCK ||
            (monitor && (type == WIRE_STATUS || type == WIRE_DIGEST || type == WIRE_DAMAGE_MARKERS ||
                         type == WIRE_PRINCIPALS));
 }

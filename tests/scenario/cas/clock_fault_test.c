@@ -1,0 +1,240 @@
+/* clock_fault_test.c: once wrong clocks are corrected, services work without an admin's help, and a
+ * hostile service cannot move the logical clocks (R15). */
+#include "tests/scenario/lib/story.h"
+
+#include "client/feed/cursor.h"
+
+static const int64_t HOUR_MS = 3600 * 1000, DECADE_MS = 10 * KHO_YEAR_MS;
+
+static struct fake_crypto writer_crypto, reader_crypto;
+static struct sim_client *writer, *reader;
+static struct kho_feed_cursor cursor;
+static struct story *s;
+
+/* Returns how far the version of a new value is ahead of the true time. */
+static int64_t put(const char *key, const char *value)
+{
+    struct outcome outcome = story_write(s, writer, CLIENT_PUT, key, value, NULL, 1000);
+    assert_int_equal(outcome.status, 0);
+    return (int64_t)((outcome.version.counter >> KHO_COUNTER_TIME_BITS) -
+                     sim_client_now(writer).wall_ms);
+}
+
+static void begin(void)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.clients = 3;
+    options.shards = 2;
+    options.cas[0] = options.cas[1] = true;
+    options.certificates = true;
+    options.level = KHO_SECURITY_ENFORCED;
+    options.tombstone_ms = options.scrub_ms = 60000;
+    options.keep_deletes_s = 3600;
+    fake_crypto_init(&writer_crypto, KHO_ROLE_SERVICE, "writer", 0);
+    fake_crypto_init(&reader_crypto, KHO_ROLE_SERVICE, "reader", 0);
+    s = story_begin(&options, 1);
+    story_grant(s, "writer", 1, KHO_RIGHT_WRITE);
+    story_grant(s, "reader", 1, KHO_RIGHT_LIST);
+    sim_client_restart_as(writer = &s->cluster->clients[1], &writer_crypto.crypto);
+    sim_client_restart_as(reader = &s->cluster->clients[2], &reader_crypto.crypto);
+    cursor = (struct kho_feed_cursor){{0}};
+    put("old", "1");
+}
+
+static void set_clocks(int64_t skew_ms)
+{
+    for (unsigned i = 0; i < 3; i++)
+        s->nodes[i].skew_ms = skew_ms;
+}
+
+/* Runs one round of the feed in a new process, like a backup. Returns the number of changes. */
+static size_t follow(void)
+{
+    struct kho_feed *feed;
+    size_t changes = 0;
+    sim_client_restart_as(reader, &reader_crypto.crypto);
+    assert_int_equal(client_feed_open(reader->client, "records", &cursor, &feed), 0);
+    for (bool done = false; !done;) {
+        struct call_result result = {0};
+        assert_int_equal(submit_feed(&result, reader, feed, 5000), 0);
+        assert_true(call_result_wait(&result, reader, 60 * SIM_S));
+        assert_int_equal(result.status, 0);
+        changes += result.count;
+        cursor = result.feed_cursor;
+        done = result.list_done != 0;
+        call_result_fini(&result);
+    }
+    return changes;
+}
+
+/* The clocks are wrong for some seconds, while the service writes and `restarts` nodes restart. */
+static void fault(int64_t skew_ms, unsigned restarts)
+{
+    set_clocks(skew_ms);
+    for (unsigned i = 0; i < 3; i++) {
+        put("during", "1");
+        if (i < restarts) {
+            node_kill(&s->nodes[i]);
+            story_start(s, i);
+        }
+        story_run_ms(s, 6000);
+    }
+    set_clocks(0);
+}
+
+/* After a jump in either direction, any two nodes accept writes of old and new keys. */
+static void test_writes_recover(void **state)
+{
+    (void)state;
+    const int64_t jumps[] = {45000, 7 * HOUR_MS, -7 * HOUR_MS, DECADE_MS, -DECADE_MS};
+    for (unsigned i = 0; i < KHO_COUNT_OF(jumps) * 4 * 3; i++) {
+        begin();
+        fault(jumps[i / 12], i / 3 % 4);
+        node_kill(&s->nodes[i % 3]);
+        for (char key[] = "a"; key[0] < 'i'; key[0]++)
+            put(key, "2");
+        put("old", "2");
+        put("during", "2");
+        story_expect(s, "during", "2");
+        story_end(s);
+    }
+}
+
+/* Without a restart or a feed, only the keys that were written during the fault stay ahead. A node
+ * that has missed the fault accepts their rewrite by a service that may only read. */
+static void test_single_keys(void **state)
+{
+    (void)state;
+    begin();
+    node_kill(&s->nodes[2]);
+    fault(7 * HOUR_MS, 0);
+    sim_client_restart_as(writer, &writer_crypto.crypto);
+    story_start(s, 2);
+    node_kill(&s->nodes[0]);
+    assert_int_equal(story_read(s, reader, CLIENT_GET, "during", 1000).status, 0);
+    assert_in_range(put("during", "2"), 7 * HOUR_MS - 10000, 7 * HOUR_MS);
+    assert_in_range(put("new", "2") + 1000, 0, 2000);
+    story_end(s);
+}
+
+/* Puts need no retries while the versions are ahead, and the lead ends after twice its length. */
+static void test_lead_ends(void **state)
+{
+    (void)state;
+    begin();
+    fault(HOUR_MS, 2);
+    sim_client_restart_as(writer, &writer_crypto.crypto);
+    put("during", "2");
+    story_run_ms(s, HOUR_MS);
+    uint64_t retries = writer->client->observed.cas_retries;
+    assert_in_range(put("during", "3"), HOUR_MS / 2 - 10000, HOUR_MS / 2 + 10000);
+    assert_int_equal(writer->client->observed.cas_retries, retries);
+    story_run_ms(s, HOUR_MS + 20000);
+    assert_in_range(put("during", "4") + 1000, 0, 2000);
+    story_end(s);
+}
+
+/* A cursor from during the fault misses no later write, and goes on advancing. */
+static void test_feed(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        int64_t skew_ms = i < 2 ? 7 * HOUR_MS : DECADE_MS;
+        begin();
+        set_clocks(skew_ms);
+        assert_int_equal(follow(), 1);
+        fault(skew_ms, i % 2 * 2);
+        put("old", "2");
+        put("new", "2");
+        story_run_ms(s, 30000);
+        assert_int_equal(follow(), 3);
+        assert_int_equal(follow(), 0);
+        put("newer", "2");
+        assert_int_equal(follow(), 1);
+        story_end(s);
+    }
+}
+
+/* An admin with a correct clock does not let the nodes' clocks expire a record, purge a tombstone,
+ * or date a map that a node would refuse after the correction. */
+static void test_admin_during_fault(void **state)
+{
+    (void)state;
+    struct kho_repair_result repaired;
+    uint64_t time_ms;
+    begin();
+    assert_int_equal(follow(), 1);
+    assert_int_equal(story_write(s, writer, CLIENT_DEL, "gone", NULL, NULL, 0).status, 0);
+    set_clocks(DECADE_MS);
+    story_run_ms(s, 300000);
+    assert_int_equal(story_repair(s, &repaired), 0);
+    assert_int_equal(repaired.tombstones_purged, 0);
+    struct kho_now now = sim_client_now(s->client);
+    assert_int_equal(client_cluster_time(s->client->client, now, &time_ms), 0);
+    assert_int_equal(time_ms, now.wall_ms);
+    node_kill(&s->nodes[2]);
+    story_grant(s, "another", 1, KHO_RIGHT_READ);
+    set_clocks(0);
+    story_start(s, 2);
+    story_run_ms(s, 3000);
+    node_kill(&s->nodes[1]);
+    put("old", "2");
+    assert_int_equal(follow(), 2);
+    story_end(s);
+}
+
+/* Sends a request to the first shard of a node, and copies the body of the response. */
+static int request(unsigned node, uint8_t type, const uint8_t *body, size_t len, uint8_t *ret_body)
+{
+    struct wire_header header;
+    const uint8_t *response;
+    struct raw raw;
+    assert_int_equal(raw_open(&raw, &s->nodes[node], NULL, 0), 0);
+    raw_send(&raw, type, 0, len > 0, raw.hello.epoch, raw.hello.map_hash, body, len);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
+    if (ret_body != NULL)
+        memcpy(ret_body, response, header.length - KHO_FRAME_HEADER);
+    raw_close(&raw);
+    return header.status;
+}
+
+/* Neither the highest allowed ballots, nor relays, nor altered statements put a clock ahead. */
+static void test_hostile_service(void **state)
+{
+    (void)state;
+    uint8_t statement[WIRE_CLOCK_STATEMENT], body[WIRE_PREPARE_REQUEST];
+    begin();
+    s->cluster->raw_crypto = &writer_crypto.crypto;
+    for (unsigned i = 0; i < 6; i++) {
+        struct wire_prepare_response response;
+        uint64_t now_ms = node_now(&s->nodes[0]).wall_ms;
+        struct wire_prepare_request prepare = {.key = {1, 0, {i + 1, i + 1}},
+                                               .ballot = {version_counter_at(now_ms + 30000), 1}};
+        wire_prepare_request_encode(&prepare, body);
+        assert_int_equal(request(i % 3, WIRE_PREPARE, body, sizeof body, statement), 0);
+        wire_prepare_response_decode(statement, &response);
+        assert_int_equal(response.refusal, WIRE_PROMISED);
+        assert_int_equal(request(i % 3, WIRE_CLOCK, NULL, 0, statement), 0);
+        assert_in_range(wire_clock_time(statement, LOGICAL_LIMIT), now_ms,
+                        node_now(&s->nodes[0]).wall_ms);
+        assert_int_equal(request((i + 1) % 3, WIRE_CLOCK, statement, sizeof statement, NULL), 0);
+        kho_store64(statement + i % 2 * 8, now_ms + HOUR_MS);
+        assert_int_equal(request((i + 1) % 3, WIRE_CLOCK, statement, sizeof statement, NULL),
+                         KHO_ESIGNATURE);
+    }
+    kho_store64(statement, UINT64_MAX);
+    assert_int_equal(request(0, WIRE_CLOCK, statement, sizeof statement, NULL), KHO_ETOOFAR);
+    assert_int_equal(request(0, WIRE_CLOCK, statement, 16, NULL), KHO_EMALFORMED);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_writes_recover),     cmocka_unit_test(test_single_keys),
+        cmocka_unit_test(test_lead_ends),          cmocka_unit_test(test_feed),
+        cmocka_unit_test(test_admin_during_fault), cmocka_unit_test(test_hostile_service),
+    };
+    return cmocka_run_group_tests_name("clock_fault", tests, NULL, NULL);
+}
