@@ -46,6 +46,7 @@ struct sim_event {
     X(clock_hour)                                                                                  \
     X(clock_decade)                                                                                \
     X(clock_back)                                                                                  \
+    X(clock_all)                                                                                   \
     X(wipe)                                                                                        \
     X(swap)                                                                                        \
     X(clone)                                                                                       \
@@ -77,6 +78,7 @@ struct sim_event {
     X(footer_corrupt)                                                                              \
     /* the network */                                                                              \
     X(delay)                                                                                       \
+    X(latency)                                                                                     \
     X(reorder)                                                                                     \
     X(drop)                                                                                        \
     X(half_drop)                                                                                   \

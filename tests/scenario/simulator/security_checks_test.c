@@ -1,6 +1,7 @@
 /* security_checks_test.c: each check of a secured run fails when it should. The tests share one run
  * without faults, which passes all checks, and show the checks what they must report. */
 #include "tests/sim/workload/hostile/hostile_internal.h"
+#include "tests/sim/workload/unaided.h"
 #include "tests/sim/workload/workload.h"
 
 #include <setjmp.h>
@@ -111,13 +112,39 @@ static void test_denials(void **state)
     expect_failed("has had the right");
 }
 
+/* A service that cannot work fails the run, unless the health verdict reports a problem. */
+static void test_unaided_service(void **state)
+{
+    (void)state;
+    assert_int_equal(w->checked.unaided, 1);
+    for (uint32_t node = 0; node < w->cluster->options.nodes; node++)
+        vnet_block(w->cluster->net, 0, node, true, true);
+    w->round++;
+    unaided_check(w);
+    expect_failed("is called healthy");
+    node_kill(workload_replica(w, 0, 0));
+    w->round++;
+    unaided_check(w);
+    assert_string_equal(sim.failure, "");
+    assert_true(w->exempted[EXEMPT_unaided_unhealthy]);
+}
+
+/* A ceiling allows for chance, but less so in a long range of seeds. */
+static void test_ceilings(void **state)
+{
+    (void)state;
+    assert_false(exemption_exceeded(100, 8, 30));
+    assert_true(exemption_exceeded(100, 9, 30));
+    assert_false(exemption_exceeded(100, 241, 2000));
+    assert_true(exemption_exceeded(100, 242, 2000));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_attacks_ran),
-        cmocka_unit_test(test_records),
-        cmocka_unit_test(test_secrets),
-        cmocka_unit_test(test_denials),
+        cmocka_unit_test(test_attacks_ran),     cmocka_unit_test(test_records),
+        cmocka_unit_test(test_secrets),         cmocka_unit_test(test_denials),
+        cmocka_unit_test(test_unaided_service), cmocka_unit_test(test_ceilings),
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);
 }

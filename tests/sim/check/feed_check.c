@@ -88,7 +88,8 @@ void feed_check_change(struct feed_check *check, uint32_t part, uint32_t key, ui
     bool backwards = version_compare(version, newest) < 0;
     if (k->delivered && k->part != part)
         sim_fail(h->sim, "the feed delivers key %u in the parts %u and %u", key, k->part, part);
-    else if (backwards && !purged && !h->ops[op].exempt)
+    else if (backwards && !h->ops[op].exempt &&
+             !workload_exempts(check->w, EXEMPT_feed_after_purge, purged))
         sim_fail(h->sim, "the feed goes backwards: key %u has version %llu.%u after %llu.%u", key,
                  (unsigned long long)version.counter, version.writer,
                  (unsigned long long)newest.counter, newest.writer);

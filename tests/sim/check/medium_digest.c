@@ -346,6 +346,7 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
         if (((w->ever_weak_mask >> node->index & 1) != 0 || since > 1) &&
             digest_difference_is_legitimate(w, scan, i, t)) {
             w->checked.digests_older++;
+            w->exempted[EXEMPT_digest_older] = true;
             continue;
         }
         trace_disk(w, node->name, scan);

@@ -123,3 +123,9 @@ bool node_is_weak(const struct workload *w, const struct node *node)
 {
     return (int32_t)node->index == w->weak_node || (int32_t)node->index == w->second_weak_node;
 }
+
+bool workload_exempts(struct workload *w, enum exemption exemption, bool applies)
+{
+    w->exempted[exemption] |= applies;
+    return applies;
+}

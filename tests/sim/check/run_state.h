@@ -6,6 +6,7 @@
 #ifndef KHO_TESTS_SIM_CHECK_RUN_STATE_H
 #define KHO_TESTS_SIM_CHECK_RUN_STATE_H
 
+#include "tests/sim/check/exemptions.h"
 #include "tests/sim/check/history.h"
 #include "tests/sim/check/map_changes.h"
 #include "tests/sim/cluster/call_result.h"
@@ -176,7 +177,7 @@ struct injector {
     X(forged_records, "forged writes refused")                                                     \
     X(forged_maps, "forged maps refused")                                                          \
     X(replayed_maps, "maps replayed")                                                              \
-    X(far_promises, "far promises that needed an admin")                                           \
+    X(unaided, "rounds after which services worked unaided")                                       \
     X(encrypted, "encrypted runs")                                                                 \
     X(nonces, "nonces checked")                                                                    \
     X(images, "images of encrypted nodes searched")                                                \
@@ -250,6 +251,8 @@ struct workload {
     int32_t second_weak_node; /* a second weak node in an unsurvivable run, otherwise -1 */
     int32_t skewed_node;      /* the node whose clock may be far off */
     uint64_t skew_max_ms;     /* the furthest that a node's clock has been ahead */
+    uint64_t jump_max_ms;     /* the furthest that all nodes' clocks have been ahead together */
+    uint64_t jump_until_ns;   /* no other clock fault begins before this time */
     bool buggy_fence;         /* a buggy client has asked a node for a fence as late as its clock */
     uint64_t node_fault_count; /* node faults so far */
     int32_t faulty_node;       /* the node that is down, unreachable or failing, or -1 */
@@ -263,6 +266,7 @@ struct workload {
     /* Segments that were compacted and reused, counted since each node's last start. */
     uint64_t compacted, recycled;
     struct checked checked;
+    bool exempted[EXEMPTION_COUNT];
     struct shard_report last_reports[VNET_NODES_MAX][NODE_SHARDS_MAX];
     uint64_t epoch;          /* the newest epoch of any node at the end of the last round */
     uint32_t ever_weak_mask; /* a bit per node that has been the weak node */
@@ -283,6 +287,8 @@ enum run_security run_security_by_name(const char *name);
 /* These do the same for the option --encryption. */
 const char *run_encryption_name(enum run_encryption encryption);
 enum run_encryption run_encryption_by_name(const char *name);
+/* Returns `applies`. If it is true, the run counts as having used the exemption. */
+bool workload_exempts(struct workload *workload, enum exemption exemption, bool applies);
 /* Returns roughly how long the calls of a round take if they are fast. */
 uint64_t workload_round_ns(const struct workload *workload);
 /* Returns true if the key's collection has the mode cas. */

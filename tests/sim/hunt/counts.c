@@ -7,6 +7,16 @@
 #include <jansson.h>
 #include <unistd.h>
 
+static const struct {
+    const char *name;
+    unsigned ceiling;
+    const char *reason;
+} exemptions[] = {
+#define EXEMPTION_ROW(name, ceiling, reason) {"exempt " #name, ceiling, reason},
+    SIM_EXEMPTIONS(EXEMPTION_ROW)
+#undef EXEMPTION_ROW
+};
+
 void counts_init(struct counts *c, uint64_t from)
 {
     *c = (struct counts){.from = from, .next = from};
@@ -77,6 +87,8 @@ void counts_add(struct counts *c, const struct run_result *r)
 #define CHECKED_ADD(name, text) c->checked.name += r->checked.name;
     WORKLOAD_CHECKED(CHECKED_ADD)
 #undef CHECKED_ADD
+    for (int e = 0; e < EXEMPTION_COUNT; e++)
+        c->exempted[e] += r->exempted[e];
     c->steps += r->steps;
     c->rounds += r->rounds;
     c->memory_bytes = kho_max(c->memory_bytes, r->memory_bytes);
@@ -100,6 +112,34 @@ unsigned counts_unfired_faults(const struct counts *c)
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         unfired += c->faults[i] == 0;
     return unfired;
+}
+
+static bool volume_exceeded(uint64_t used, uint64_t total, unsigned ceiling, const char *reason,
+                            FILE *to)
+{
+    if (used <= total * ceiling / 1000 + EXEMPT_VOLUME_SLACK)
+        return false;
+    fprintf(to, "%llu exemptions in %llu checks exceed the ceiling of %u per 1,000: %s\n",
+            (unsigned long long)used, (unsigned long long)total, ceiling, reason);
+    return true;
+}
+
+unsigned counts_check_exemptions(const struct counts *c, FILE *to)
+{
+    unsigned exceeded = 0;
+    for (int e = 0; e < EXEMPTION_COUNT; e++) {
+        if (!exemption_exceeded(exemptions[e].ceiling, c->exempted[e], c->seeds))
+            continue;
+        fprintf(to, "%s: %llu of %llu seeds exceed the ceiling of %u per 1,000: %s\n",
+                exemptions[e].name, (unsigned long long)c->exempted[e],
+                (unsigned long long)c->seeds, exemptions[e].ceiling, exemptions[e].reason);
+        exceeded++;
+    }
+#define VOLUME_CHECK(counter, total, ceiling, reason)                                              \
+    exceeded += volume_exceeded(c->counter, c->total, ceiling, reason, to);
+    SIM_EXEMPT_VOLUMES(VOLUME_CHECK)
+#undef VOLUME_CHECK
+    return exceeded;
 }
 
 /* --- The state file --------------------------------------------------------------------------- */
@@ -152,6 +192,8 @@ static void counts_from_json(struct counts *c, const json_t *root)
 #define CHECKED_LOAD(name, text) c->checked.name = json_get_number(checked, #name);
     WORKLOAD_CHECKED(CHECKED_LOAD)
 #undef CHECKED_LOAD
+    for (int e = 0; e < EXEMPTION_COUNT; e++)
+        c->exempted[e] = json_get_number(root, exemptions[e].name);
     c->next = json_get_number(root, "next");
     c->simulated_s = json_number_value(json_object_get(root, "simulated_s"));
     c->cpu_s = json_number_value(json_object_get(root, "cpu_s"));
@@ -231,6 +273,8 @@ int counts_save(const struct counts *c, const char *path)
     json_object_set_new(checked, #name, json_integer((json_int_t)c->checked.name));
     WORKLOAD_CHECKED(CHECKED_SAVE)
 #undef CHECKED_SAVE
+    for (int e = 0; e < EXEMPTION_COUNT; e++)
+        json_object_set_new(root, exemptions[e].name, json_integer((json_int_t)c->exempted[e]));
     json_object_set_new(root, "checked", checked);
     /* The rename replaces the file atomically. */
     int rc = json_dump_file(root, temp_path, JSON_INDENT(1)) == 0 ? rename(temp_path, path) : -1;
@@ -273,6 +317,8 @@ void counts_print(const struct counts *c, FILE *to)
 #define CHECKED_PRINT(name, text) print_count(to, text, c->checked.name);
     WORKLOAD_CHECKED(CHECKED_PRINT)
 #undef CHECKED_PRINT
+    for (int e = 0; e < EXEMPTION_COUNT; e++)
+        print_count(to, exemptions[e].name, c->exempted[e]);
     print_count(to, "segments compacted", c->compacted);
     print_count(to, "segments reused", c->recycled);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {

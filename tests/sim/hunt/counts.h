@@ -26,6 +26,7 @@ struct counts {
     uint64_t gave_up, compacted, recycled, steps, rounds;
     uint64_t memory_bytes; /* peak memory of the largest run */
     struct checked checked;
+    uint64_t exempted[EXEMPTION_COUNT]; /* the seeds that have used each exemption */
     double simulated_s, cpu_s, real_s;
     uint64_t faults[SIM_FAULT_COUNT];
 };
@@ -38,6 +39,8 @@ bool counts_seed_finished(const struct counts *counts, uint64_t seed);
 double counts_speedup(const struct counts *counts);
 /* Returns the number of fault classes that never fired. */
 unsigned counts_unfired_faults(const struct counts *counts);
+/* Prints each exemption that exceeds its ceiling, and returns their number. */
+unsigned counts_check_exemptions(const struct counts *counts, FILE *to);
 
 /* Loads a state file. Returns 1 on success, or 0 if the file is missing or belongs to another
  * build. Returns -1 and prints the reason to stderr if the file cannot be used. */

@@ -133,6 +133,8 @@ static int verdict_print(struct hunt_state *h)
     printf("seeds from %llu; all below %llu have finished\n", (unsigned long long)c->from,
            (unsigned long long)c->next);
     counts_print(c, stdout);
+    if (counts_check_exemptions(c, stdout) > 0)
+        code = 1;
     if (h->o->all_classes && counts_unfired_faults(c) > 0) {
         printf("%u fault classes never fired\n", counts_unfired_faults(c));
         code = 1;

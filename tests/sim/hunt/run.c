@@ -38,6 +38,7 @@ static void run_workload(struct sim *sim, const struct limits *limits, struct ru
                              .calls_per_round = w->plan.calls,
                              .unsurvivable = w->plan.unsurvivable,
                              .failed = sim->failed};
+    memcpy(r->exempted, w->exempted, sizeof r->exempted);
     memcpy(r->faults, sim->faults, sizeof r->faults);
     memcpy(r->failure, sim->failure, sizeof r->failure);
     sim->print_trace = false;

@@ -15,6 +15,7 @@ struct run_result {
     uint64_t calls;                /* client calls */
     uint64_t records_ok, records_failed, records_doubtful, records_damaged;
     uint64_t gave_up; /* linearizability searches that gave up */
+    bool exempted[EXEMPTION_COUNT];
     uint64_t compacted, recycled;
     struct checked checked;
     uint64_t faults[SIM_FAULT_COUNT];

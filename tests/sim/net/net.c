@@ -13,13 +13,13 @@ static bool link_blocked(const struct vconn *c, int side)
 
 uint64_t vnet_delay(struct vnet *net)
 {
-    return rng_delay(&net->timing_rng, net->options.delay_ns);
+    return rng_delay(&net->timing_rng, net->options.delay_ns) + net->options.distance_ns;
 }
 
 uint64_t vconn_delay(struct vconn *c)
 {
     uint64_t lag = c->net->sim->now_ns < c->lag_until ? c->lag_ns : 0;
-    return rng_delay(&c->timing_rng, c->net->options.delay_ns) + lag;
+    return rng_delay(&c->timing_rng, c->net->options.delay_ns) + c->net->options.distance_ns + lag;
 }
 
 static void flow_free(struct flow *flow)

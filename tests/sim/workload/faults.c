@@ -35,6 +35,7 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_clock_hour] = 20,
     [SIM_FAULT_clock_decade] = 20,
     [SIM_FAULT_clock_back] = 20,
+    [SIM_FAULT_clock_all] = 40,
     [SIM_FAULT_wipe] = 1,
     [SIM_FAULT_swap] = 1,
     [SIM_FAULT_clone] = 1,
@@ -55,6 +56,7 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_map_corrupt] = 1,
     [SIM_FAULT_footer_corrupt] = 8,
     [SIM_FAULT_delay] = 16,
+    [SIM_FAULT_latency] = 60,
     [SIM_FAULT_drop] = 20,
     [SIM_FAULT_half_drop] = 20,
     [SIM_FAULT_partition] = 2,
@@ -214,6 +216,8 @@ static void inject_clock_fault(struct injector *injector)
     struct workload *w = injector->workload;
     struct node *node = &w->cluster->nodes[w->skewed_node];
     int64_t skew;
+    if (w->sim->now_ns < w->jump_until_ns)
+        return;
     switch (injector->fault) {
     case SIM_FAULT_clock_hour:
         skew = rng_below(&injector->rng, 2) == 0 ? hour : -hour;
@@ -243,6 +247,45 @@ static void inject_clock_fault(struct injector *injector)
     w->skew_max_ms = kho_max(w->skew_max_ms, skew > 0 ? (uint64_t)skew : 0);
 }
 
+static void set_all_clocks(struct workload *w, int64_t nodes_ms, int64_t clients_ms)
+{
+    sim_trace(w->sim,
+              "fault: the clocks of all nodes are off by %lld ms, and of all clients by %lld",
+              (long long)nodes_ms, (long long)clients_ms);
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
+        w->cluster->nodes[i].skew_ms = nodes_ms;
+        w->cluster->nodes[i].clock_changes++;
+    }
+    for (uint32_t i = 0; i < w->cluster->options.clients; i++)
+        w->cluster->clients[i].skew_ms = clients_ms;
+}
+
+static void correct_all_clocks(void *owner, uint64_t round)
+{
+    struct workload *w = owner;
+    if (w->round == round && !w->faults_stopped)
+        set_all_clocks(w, 0, 0);
+}
+
+/* Makes the clocks of all nodes jump together for a while. The clients follow only a jump of less
+ * than a day, because an admin needs a roughly correct clock to date a map (R15). */
+static void inject_common_jump(struct injector *injector)
+{
+    static const uint64_t limits_ms[] = {120000, 12 * 3600 * 1000, 10 * KHO_YEAR_MS};
+    struct workload *w = injector->workload;
+    struct kho_random *rng = &injector->rng;
+    if (w->sim->now_ns < w->jump_until_ns)
+        return;
+    uint64_t ms = rng_below(rng, limits_ms[rng_below(rng, KHO_COUNT_OF(limits_ms))]);
+    uint64_t lasts_ns = rng_below(rng, workload_round_ns(w) / 2 + SIM_S);
+    int64_t skew_ms = rng_below(rng, 3) == 0 ? -(int64_t)ms : (int64_t)ms;
+    sim_fault(w->sim, SIM_FAULT_clock_all);
+    set_all_clocks(w, skew_ms, ms < limits_ms[1] && rng_below(rng, 2) == 0 ? skew_ms : 0);
+    w->jump_max_ms = kho_max(w->jump_max_ms, skew_ms > 0 ? ms : 0);
+    w->jump_until_ns = w->sim->now_ns + lasts_ns + 3 * SIM_S;
+    sim_after(w->sim, lasts_ns, correct_all_clocks, w, w->round);
+}
+
 static void inject_net_fault(struct injector *injector)
 {
     const struct cluster_options *options = &injector->workload->cluster->options;
@@ -258,6 +301,12 @@ static void inject_net_fault(struct injector *injector)
         vnet_open_idle_connections(net, node, shard, options->clients_max, ns);
         break;
     }
+    case SIM_FAULT_latency:
+        sim_fault(injector->workload->sim, SIM_FAULT_latency);
+        vnet_options(net)->distance_ns = rng_between(&injector->rng, 0, 5) * 10 * SIM_MS;
+        sim_trace(injector->workload->sim, "fault: a round trip takes %llu ms longer",
+                  (unsigned long long)(2 * vnet_options(net)->distance_ns / SIM_MS));
+        break;
     case SIM_FAULT_delay:
         vnet_lag(net, &injector->rng, rng_between(&injector->rng, SIM_MS, 500 * SIM_MS), ns);
         break;
@@ -291,6 +340,7 @@ static void injector_run(struct injector *injector)
         inject_footer_damage(injector);
         break;
     case SIM_FAULT_delay:
+    case SIM_FAULT_latency:
     case SIM_FAULT_drop:
     case SIM_FAULT_half_drop:
     case SIM_FAULT_slow_reader:
@@ -308,6 +358,9 @@ static void injector_run(struct injector *injector)
     case SIM_FAULT_clock_decade:
     case SIM_FAULT_clock_back:
         inject_clock_fault(injector);
+        break;
+    case SIM_FAULT_clock_all:
+        inject_common_jump(injector);
         break;
     case SIM_FAULT_garbage:
         inject_garbage(injector);
@@ -412,7 +465,9 @@ static void node_heal(struct workload *w, struct node *node)
         cluster_run(w->cluster, SIM_MS);
     if (node->stopping)
         sim_fail(w->sim, "%s doesn't stop within a minute", node->name);
-    else if (node->up && (node_stat(node, STAT_readonly) != 0 || node_is_weak(w, node)))
+    else if (node->up &&
+             (workload_exempts(w, EXEMPT_readonly_restarted, node_stat(node, STAT_readonly) != 0) ||
+              node_is_weak(w, node)))
         /* Restart a read-only node so that it accepts writes again. Restart a weak node because
          * recovery finds corruption in blocks that no footer covers. */
         node_kill(node);
@@ -449,6 +504,7 @@ void faults_heal(struct workload *w)
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         node_heal(w, &w->cluster->nodes[i]);
+    w->exempted[EXEMPT_file_restored] |= w->corrupt_file != 0;
     admin_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         wait_until_serving(w, &w->cluster->nodes[i], retry_generation[i]);
@@ -470,6 +526,7 @@ void faults_heal(struct workload *w)
         struct node *node = &w->cluster->nodes[i];
         if (!node->up || node_stat(node, STAT_readonly) == 0)
             continue;
+        w->exempted[EXEMPT_readonly_restarted] = true;
         node_kill(node);
         node_bring_up(w, node);
         wait_until_serving(w, node, 0);

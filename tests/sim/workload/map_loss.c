@@ -129,7 +129,7 @@ void map_loss_check(struct workload *w)
 {
     struct map_loss loss = {.w = w};
     sim_rng(w->sim, "map loss", 0, &loss.rng);
-    if (!map_loss_begin(&loss))
+    if (workload_exempts(w, EXEMPT_node_loss_skipped, !map_loss_begin(&loss)))
         return;
     enum map_loss_change kind = map_in_etcd(workload_newest_map(w))
                                     ? LOSS_COLLECTION
@@ -144,7 +144,9 @@ void map_loss_check(struct workload *w)
     if (absent != NULL) {
         node_start(absent);
         /* If the start finds damage, losing a node would be a second failure, so skip the check. */
-        if (!node_wait_serving(absent, 900 * SIM_S) || node_stat(absent, STAT_damage_markers) > 0)
+        if (workload_exempts(w, EXEMPT_node_loss_skipped,
+                             !node_wait_serving(absent, 900 * SIM_S) ||
+                                 node_stat(absent, STAT_damage_markers) > 0))
             return;
     }
     cluster_run(w->cluster, 2 * SIM_S); /* the nodes store the maps that are still in flight */

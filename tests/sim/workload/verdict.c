@@ -19,10 +19,9 @@
 #include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/memory.h"
+#include "tests/sim/workload/unaided.h"
 
-/* READ_DEADLINE_MS is generous, because a slow disk may need most of a second per operation, and
- * that must not make a record unavailable. */
-enum { REPAIR_TRIES = 8, SPACE_TRIES = 20, LIST_PAGE_RECORDS = 16, READ_DEADLINE_MS = 10000 };
+enum { REPAIR_TRIES = 8, SPACE_TRIES = 20, LIST_PAGE_RECORDS = 16 };
 
 /* --- Queries of single replicas --------------------------------------------------------------- */
 
@@ -162,29 +161,16 @@ void verdict_read_all(struct workload *w, struct sim_client *sim_client, bool re
     const char *when = repaired ? "after repair" : "after the faults ended";
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
-        struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
-        struct call_result result = {0};
-        size_t op =
-            history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
-        int rc =
-            submit_records(&result, sim_client, CLIENT_GET,
-                           tracked->in_events ? "events" : "records", &item, 1, READ_DEADLINE_MS);
-        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1) {
-            sim_fail(w->sim, "%s: get of key %u does not complete (submit returned %d)", when,
-                     tracked->history_key, rc);
-            return;
-        }
-        int status = result.results[0].status;
-        bool excused =
-            status == KHO_EDAMAGED && !repaired && newest_write_in_doubt_is_lost(w, tracked);
+        int status = workload_get(w, sim_client, tracked);
+        bool excused = status == KHO_EDAMAGED && !repaired &&
+                       workload_exempts(w, EXEMPT_doubtful_value_lost,
+                                        newest_write_in_doubt_is_lost(w, tracked));
         if (status != 0 && status != KHO_ENOTFOUND && !excused) {
             for (uint32_t k = 0; k < w->cluster->options.replicas; k++)
                 (void)verdict_probe(w, tracked, k, &(struct wire_probe_response){0});
             sim_fail(w->sim, "%s: get of key %u fails: %s", when, tracked->history_key,
                      kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
         }
-        record_read_result(w, tracked, op, &result.results[0], false);
-        call_result_fini(&result);
     }
 }
 
@@ -290,7 +276,8 @@ static bool some_replica_lags_in_purging(struct workload *w, struct sim_client *
         lags |= kept <= purged;
     }
     /* The keys of "persons" are not tracked, so any difference may come from their tombstones. */
-    return lags || (differ && w->cluster->options.has_persons);
+    return workload_exempts(w, EXEMPT_purge_lags,
+                            lags || (differ && w->cluster->options.has_persons));
 }
 
 void verdict_verify(struct workload *w, struct sim_client *sim_client)
@@ -494,6 +481,9 @@ void verdict(struct workload *w)
     if (!w->sim->failed && !w->calls_completed)
         sim_fail(w->sim, "%u calls have not completed two minutes after the faults ended",
                  w->calls_in_flight);
+    unaided_check(w);
+    vnet_options(w->cluster->net)->distance_ns =
+        0; /* services must cope with it, so it ends last */
     privacy_settle(w);
     if (w->sim->failed)
         return;
@@ -626,6 +616,7 @@ static void unsurvivable_heal(struct workload *w)
 {
     w->faults_stopped = true;
     vnet_heal(w->cluster->net);
+    vnet_options(w->cluster->net)->distance_ns = 0;
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
@@ -687,22 +678,9 @@ void verdict_unsurvivable(struct workload *w)
     consumers_catch_up(w, sim_client, CONSUMERS_UNSURVIVABLE);
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
-        struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
-        struct call_result result = {0};
-        size_t op =
-            history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
-        int rc =
-            submit_records(&result, sim_client, CLIENT_GET,
-                           tracked->in_events ? "events" : "records", &item, 1, READ_DEADLINE_MS);
-        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1)
-            sim_fail(w->sim,
-                     "unsurvivable damage: get of key %u does not complete (submit returned %d)",
-                     tracked->history_key, rc);
-        else
-            record_read_result(w, tracked, op, &result.results[0], false);
+        int status = workload_get(w, sim_client, tracked);
         if (!w->sim->failed)
-            unsurvivable_check_status(w, tracked, result.results[0].status);
-        call_result_fini(&result);
+            unsurvivable_check_status(w, tracked, status);
     }
     if (!w->sim->failed)
         wait_for_all_calls(w);

@@ -305,15 +305,12 @@ static void round_run(struct workload *w)
         faults_heal(w);
     if (!w->sim->failed)
         verdict(w);
-    struct sim_client *admin = &w->cluster->clients[w->cluster->client_count - 1];
-    if (!w->sim->failed)
-        grants_prepare_writers(w, admin);
     if (!w->sim->failed)
         privacy_round_end(w);
     if (!w->sim->failed && w->cluster->options.cas[0])
         workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
-        workload_put_all(w, admin);
+        workload_put_all(w, &w->cluster->clients[0]);
 }
 
 static void choose_disk_speeds(struct workload *w)
@@ -396,6 +393,9 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         privacy_run_end(w);
     if (!sim->failed && !w->plan.unsurvivable && !w->limits.keep_running)
         map_loss_check(w);
+    w->exempted[EXEMPT_unsurvivable] = w->plan.unsurvivable;
+    w->exempted[EXEMPT_crash_window] = w->cluster->window_hits > 0;
+    w->exempted[EXEMPT_search_gave_up] = w->history.gave_up > 0;
 }
 
 void workload_fini(struct workload *w)

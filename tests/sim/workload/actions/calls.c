@@ -195,8 +195,10 @@ static void version_check(struct workload *w, struct version version, bool cas)
 {
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
-    uint64_t ahead_ms = cas ? 30 * 60 * 1000 + (w->buggy_fence ? w->skew_max_ms : 0) : 11000;
-    if (ms > now_ms + ahead_ms)
+    uint64_t ahead_ms = cas ? 30 * 60 * 1000 : 11000;
+    uint64_t wrong_ms = kho_max(w->jump_max_ms, w->buggy_fence ? w->skew_max_ms : 0);
+    if (ms > now_ms + ahead_ms &&
+        !workload_exempts(w, EXEMPT_version_ahead, ms <= now_ms + ahead_ms + wrong_ms))
         sim_fail(w->sim, "a write got a version %llu ms in the future",
                  (unsigned long long)(ms - now_ms));
 }
@@ -226,8 +228,9 @@ static void record_cas_result(struct job *job, const struct job_item *item,
     /* The replicas in an outdated map may have been removed (client/doc/connections.md). */
     bool outdated = job->is_calm && r->status == KHO_EUNAVAILABLE &&
                     job->result.lowest_epoch < workload_newest_map(w)->epoch;
-    if (job->is_calm && !outdated && r->status != 0 && r->status != KHO_ECHANGED &&
-        r->status != KHO_EUNDECIDABLE)
+    if (job->is_calm && r->status != 0 && r->status != KHO_ECHANGED &&
+        !workload_exempts(w, EXEMPT_outdated_map, outdated) &&
+        !workload_exempts(w, EXEMPT_verdict_hidden, r->status == KHO_EUNDECIDABLE))
         sim_fail(w->sim, "without faults, a conditional write of key %u fails with %d",
                  item->history_key, r->status);
     w->checked.conditions_met += r->status == 0 && w->history.ops[item->op].condition != KHO_ALWAYS;
@@ -245,12 +248,17 @@ static void record_cas_result(struct job *job, const struct job_item *item,
         history_changed(&w->history, item->op, version_of(r));
 }
 
+static enum history_result history_result_of(const struct kho_result *r)
+{
+    return r->outcome == KHO_APPLIED       ? HISTORY_OK
+           : r->outcome == KHO_NOT_APPLIED ? HISTORY_NO_EFFECT
+                                           : HISTORY_IN_DOUBT;
+}
+
 static void record_write_result(struct job *job, struct job_item *item, const struct kho_result *r)
 {
     struct workload *w = job->w;
-    enum history_result outcome = r->outcome == KHO_APPLIED       ? HISTORY_OK
-                                  : r->outcome == KHO_NOT_APPLIED ? HISTORY_NO_EFFECT
-                                                                  : HISTORY_IN_DOUBT;
+    enum history_result outcome = history_result_of(r);
     if (!status_fits_outcome(job, item, r))
         sim_fail(w->sim, "a write ended with status %d and outcome %d", r->status, (int)r->outcome);
     if (job->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
@@ -678,8 +686,53 @@ void workload_start_calls(struct workload *w)
             sim_after(w->sim, rng_below(&w->rng[i], 10 * SIM_MS), client_next_call, w, i);
 }
 
-void workload_put(struct workload *w, struct sim_client *sim_client,
-                  const struct tracked_key *tracked, bool del)
+const struct tracked_key *workload_new_key(struct workload *w, struct kho_random *rng)
+{
+    uint8_t key[16];
+    kho_store64(key, kho_random_next(rng));
+    kho_store64(key + 8, kho_random_next(rng));
+    size_t index = track_key(w, key, sizeof key, history_key(&w->history), true);
+    return &w->tracked_keys[index];
+}
+
+/* Makes a call for one key and waits for it. Returns false if that has failed the run. The deadline
+ * is generous, because a slow disk may need most of a second per operation. */
+static bool call_and_wait(struct workload *w, struct sim_client *sim_client, enum client_verb verb,
+                          const struct tracked_key *tracked, const struct kho_item *item,
+                          struct call_result *ret_result)
+{
+    int rc = submit_records(ret_result, sim_client, verb, tracked->in_events ? "events" : "records",
+                            item, 1, 10000);
+    if (rc == 0 && call_result_wait(ret_result, sim_client, 60 * SIM_S) && ret_result->count == 1) {
+        struct access_need need = {tracked_collection(tracked),
+                                   verb == CLIENT_GET ? KHO_RIGHT_READ : KHO_RIGHT_WRITE};
+        access_check_status(w, sim_client->index, ret_result, need, ret_result->results[0].status);
+        return true;
+    }
+    sim_fail(w->sim,
+             "after the faults ended: a call for key %u does not complete (submit returned %d)",
+             tracked->history_key, rc);
+    return false;
+}
+
+int workload_get(struct workload *w, struct sim_client *sim_client,
+                 const struct tracked_key *tracked)
+{
+    struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
+    struct call_result result = {0};
+    size_t op =
+        history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
+    int status = KHO_EDEADLINE;
+    if (call_and_wait(w, sim_client, CLIENT_GET, tracked, &item, &result)) {
+        status = result.results[0].status;
+        record_read_result(w, tracked, op, &result.results[0], false);
+    }
+    call_result_fini(&result);
+    return status;
+}
+
+int workload_try_put(struct workload *w, struct sim_client *sim_client,
+                     const struct tracked_key *tracked, bool del)
 {
     struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
     struct call_result result = {0};
@@ -695,18 +748,24 @@ void workload_put(struct workload *w, struct sim_client *sim_client,
         item.version = (struct kho_version){write->if_version.counter, write->if_version.writer};
     }
     item.expires_s = expiry_of(w, tracked->in_events, value);
-    int rc = submit_records(&result, sim_client, del ? CLIENT_DEL : CLIENT_PUT,
-                            tracked->in_events ? "events" : "records", &item, 1, 10000);
-    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1 ||
-        result.results[0].status != 0)
-        sim_fail(w->sim,
-                 "after the faults ended: a %s of key %u fails (submit returned %d, status %d)",
-                 del ? "delete" : "put", tracked->history_key, rc,
-                 result.count == 1 ? result.results[0].status : 0);
-    else
-        history_end(&w->history, op, HISTORY_OK, 0, version_of(&result.results[0]));
+    int status = KHO_EDEADLINE;
+    if (call_and_wait(w, sim_client, del ? CLIENT_DEL : CLIENT_PUT, tracked, &item, &result)) {
+        status = result.results[0].status;
+        history_end(&w->history, op, history_result_of(&result.results[0]), 0,
+                    version_of(&result.results[0]));
+    }
     free(bytes);
     call_result_fini(&result);
+    return status;
+}
+
+void workload_put(struct workload *w, struct sim_client *sim_client,
+                  const struct tracked_key *tracked, bool del)
+{
+    int status = workload_try_put(w, sim_client, tracked, del);
+    if (status != 0)
+        sim_fail(w->sim, "after the faults ended: a %s of key %u fails with %d",
+                 del ? "delete" : "put", tracked->history_key, status);
 }
 
 void workload_put_all(struct workload *w, struct sim_client *sim_client)

@@ -40,5 +40,12 @@ void workload_put_all(struct workload *workload, struct sim_client *sim_client);
 /* Records the result of one key of a get or stat in the history. */
 void record_read_result(struct workload *workload, const struct tracked_key *tracked, size_t op,
                         const struct kho_result *result, bool stat);
+/* These make one call, wait for it, record it in the history and return its status. */
+int workload_try_put(struct workload *workload, struct sim_client *sim_client,
+                     const struct tracked_key *tracked, bool del);
+int workload_get(struct workload *workload, struct sim_client *sim_client,
+                 const struct tracked_key *tracked);
+/* Tracks a new random key in "events". The result is valid until the next key is tracked. */
+const struct tracked_key *workload_new_key(struct workload *workload, struct kho_random *rng);
 
 #endif

@@ -266,8 +266,10 @@ static void check_deletes_are_kept(struct workload *w)
     const struct map *map = workload_newest_map(w);
     uint64_t keep_ms = w->cluster->options.keep_deletes_s * UINT64_C(1000);
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
-    if (map != NULL && keep_ms > 0 &&
-        (map->watermark >> KHO_COUNTER_TIME_BITS) + keep_ms > now_ms + CLOCK_AHEAD_MS)
+    uint64_t due_ms = map != NULL ? (map->watermark >> KHO_COUNTER_TIME_BITS) + keep_ms : 0;
+    if (keep_ms > 0 && due_ms > now_ms + CLOCK_AHEAD_MS &&
+        !workload_exempts(w, EXEMPT_purged_early,
+                          due_ms <= now_ms + kho_min(w->jump_max_ms, KHO_COUNTER_AHEAD_MS)))
         sim_fail(w->sim, "the purge watermark is younger than keep_deletes_s (%u s)",
                  w->cluster->options.keep_deletes_s);
 }

@@ -5,14 +5,9 @@
  */
 #include "tests/sim/workload/actions/grants.h"
 
-#include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/actions/admin.h"
-#include "tests/sim/workload/actions/calls.h"
 
 enum { DISTURBANCES_PER_ROUND = 6, CERTIFICATES_MAX = 64, TRIES = 8, CALM_DEADLINE_MS = 20000 };
-/* How far ahead of the clock a node accepts the ballots of services (R11.7). Only a grossly wrong
- * clock lets it accept one that is FAR_AHEAD_MS ahead. */
-enum { READER_LEAD_MS = 15000, WRITER_LEAD_MS = 30000, FAR_AHEAD_MS = 90000 };
 
 /* The steps, in the order in which a running cluster is secured. */
 enum step {
@@ -280,70 +275,9 @@ bool grants_restore(struct workload *w, struct sim_client *admin)
     return changes;
 }
 
-static uint64_t highest_promise(struct node *node, uint32_t shard)
-{
-    static const uint8_t only_ask[WIRE_FENCE_BODY];
-    struct wire_header header;
-    const uint8_t *body;
-    struct raw raw;
-    int rc = raw_open_shard(&raw, node, shard, NULL, 0);
-    if (rc == 0) {
-        raw_send(&raw, WIRE_FENCE, 0, 1, raw.hello.epoch, raw.hello.map_hash, only_ask,
-                 sizeof only_ask);
-        rc = raw_receive(&raw, &header, &body);
-    }
-    uint64_t highest = rc == 0 && header.status == 0 ? kho_load64(body) : 0;
-    raw_close(&raw);
-    return highest;
-}
-
-/* Returns the highest promise of any node. If `skip_highest` is set, it ignores the node that has
- * that promise, because a quorum can do without one node. */
-static uint64_t highest_needed_promise(struct workload *w, bool skip_highest)
-{
-    const struct cluster_options *o = &w->cluster->options;
-    uint64_t highest[2] = {0};
-    for (uint32_t n = 0; n < o->nodes; n++) {
-        uint64_t promise = 0;
-        for (uint32_t shard = 0; shard < o->shards; shard++)
-            promise = kho_max(promise, highest_promise(&w->cluster->nodes[n], shard));
-        highest[1] = kho_max(highest[1], kho_min(highest[0], promise));
-        highest[0] = kho_max(highest[0], promise);
-    }
-    return highest[skip_highest];
-}
-
-/* Waits until services may use ballots above the promises that they need. Returns false at once if
- * a wrong clock has put those so far ahead that only an admin can exceed them. If no wrong clock
- * explains such a promise, it returns true without waiting, so that the services' calls fail the
- * run. */
-static bool await_promises(struct workload *w, bool skip_highest, uint64_t lead_ms)
-{
-    if (w->grants == NULL || !w->cluster->options.cas[0])
-        return true;
-    uint64_t needed_ms = highest_needed_promise(w, skip_highest) >> KHO_COUNTER_TIME_BITS;
-    uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
-    if (needed_ms > now_ms + FAR_AHEAD_MS) {
-        bool excused = w->buggy_fence && w->skew_max_ms >= FAR_AHEAD_MS;
-        w->checked.far_promises += excused;
-        return !excused;
-    }
-    if (needed_ms > now_ms + lead_ms)
-        cluster_run(w->cluster, (needed_ms - now_ms - lead_ms) * SIM_MS);
-    return true;
-}
-
-void grants_prepare_writers(struct workload *w, struct sim_client *admin)
-{
-    if (!await_promises(w, true, WRITER_LEAD_MS))
-        workload_put_all(w, admin);
-}
-
-/* Before the repair, one replica may be damaged, so a quorum may need the highest promise. */
 struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *admin)
 {
-    if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0 ||
-        !await_promises(w, false, READER_LEAD_MS))
+    if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0)
         return admin;
     return &w->cluster->clients[w->plan.clients - 1];
 }

@@ -25,9 +25,6 @@ void grants_start_changes(struct workload *workload);
 /* After the faults: finishes securing the cluster, and restores all grants. Every change must
  * succeed. Returns true if the map may have changed. */
 bool grants_restore(struct workload *workload, struct sim_client *admin);
-/* After the repair: if far promises keep services from writing, it waits for the clocks to catch
- * up, or has `admin` write every key (client/doc/protocol-limits.md). */
-void grants_prepare_writers(struct workload *workload, struct sim_client *admin);
 /* Returns the client for the reads after the faults: a read-only one, or `admin`. */
 struct sim_client *grants_pick_reader(struct workload *workload, struct sim_client *admin);
 
