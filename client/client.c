@@ -65,7 +65,6 @@ static void client_apply_options(struct client *client, const struct client_opti
         memcpy(client->zone, options->zone, strlen(options->zone));
     client->crypto = options->crypto;
     client->trust_due_ns = CLIENT_NEVER;
-    client->accept_unsigned_map = options->accept_unsigned_map;
     if (options->purpose != NULL)
         memcpy(client->purpose, options->purpose, strnlen(options->purpose, KHO_PURPOSE_MAX));
     client->entropy.fill = options->entropy;

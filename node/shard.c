@@ -81,6 +81,11 @@ void shard_start(struct shard *shard, const struct file_found *files, size_t cou
         audit_log_start(shard->audit, files, count);
 }
 
+bool shard_secured(const struct shard *shard)
+{
+    return shard->options.crypto != NULL;
+}
+
 int shard_audit_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id)
 {
     return audit_state_key_id(bytes, len, ret_id);
@@ -109,8 +114,6 @@ enum shard_phase shard_phase(const struct shard *shard)
     enum store_phase phase = store_phase(shard->store);
     if (shard->stopping)
         return shard_all_ended(shard) ? SHARD_STOPPED : SHARD_STOPPING;
-    if (phase == STORE_FAILED && audit_phase(shard) == AUDIT_PLAINTEXT)
-        return SHARD_FAILED;
     if (phase == STORE_STARTING || audit_phase(shard) < AUDIT_IDLE)
         return SHARD_STARTING;
     if (audit_phase(shard) == AUDIT_UNUSABLE)
@@ -210,8 +213,6 @@ void shard_step_end(struct shard *shard, struct kho_now now)
     if (now.mono_ns >= shard->server.health.next_check_ns)
         health_check(&shard->server);
     shard_stop_step(shard, now);
-    if (shard->audit != NULL && store_phase(shard->store) == STORE_READY)
-        audit_log_encrypt_state(shard->audit);
     if (shard->audit != NULL)
         audit_log_step(shard->audit, now);
 }

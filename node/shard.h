@@ -44,7 +44,7 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard);
 void shard_destroy(struct shard *shard);
 
 /* Inspects a whole file "audit-state" without a key. Returns 1 and stores the id of the master key
- * that it needs, 0 if it is not encrypted, or KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+ * that it needs, or returns KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
 int shard_audit_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 
 /* Stores the buffers that most file reads and writes use in `ret_areas`, so that a driver can
@@ -86,6 +86,8 @@ void shard_tune(struct shard *shard, const struct shard_tuning *tuning);
 /* Replaces options.crypto after a reload. The shard must have been created with one. The old object
  * is not used after the call. */
 void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
+/* Returns true if the shard has a certificate and master keys. */
+bool shard_secured(const struct shard *shard);
 /* Replaces the master keys of an encrypted shard; `keyring` is copied and must not be empty. The
  * shard then writes its envelopes again under the first key, and counts those that remain in the
  * statistic old_key_files. */

@@ -190,15 +190,12 @@ static int service_issue(struct local_cluster *local)
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
                      unsigned shards, const char *memory, const struct security_options *security)
 {
-    char verb[] = "up",
-         words[8][16] = {"--memory", "", "--nodes", "", "--shards", "", "--secure", "--encrypt"};
+    char verb[] = "up", words[7][16] = {"--memory", "", "--nodes", "", "--shards", "", "--secure"};
     char *options[LOCAL_OPTIONS_MAX + 1] = {words[0], words[1], words[2],
                                             words[3], words[4], words[5]};
     bool secure = security != NULL && security->secure;
     if (secure)
         options[6] = words[6];
-    if (security != NULL && security->encrypt)
-        options[secure ? 7 : 6] = words[7];
     *local = (struct local_cluster){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
     if (temp_dir_create(local, parent) != 0)

@@ -78,7 +78,6 @@ static const struct arg option_table[] = {
      .help = "How compaction compresses the new collection: lz4 or zstd."},
     SECURE_OPTION(AT(security)),
     AUDIT_OPTION(AT(security)),
-    ENCRYPT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir), 1,
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
@@ -216,7 +215,7 @@ static bool is_open_loop(const struct load_options *o)
 static bool wants_local_nodes(const struct load_options *o)
 {
     return o->local != 0 || o->shards != 0 || o->dir != NULL || o->memory != NULL ||
-           o->security.secure || o->security.encrypt;
+           o->security.secure;
 }
 
 static void options_fill_defaults(struct load_options *o)

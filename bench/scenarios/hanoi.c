@@ -56,7 +56,6 @@ static const struct arg option_table[] = {
     MODE_OPTION(AT(mode)),
     SECURE_OPTION(AT(security)),
     AUDIT_OPTION(AT(security)),
-    ENCRYPT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
     {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
@@ -441,8 +440,7 @@ static int cluster_choose(struct hanoi_options *o, char *error, size_t error_siz
         return args_fail(
             error, error_size,
             "--cluster uses a running cluster and --local starts a new one; use only one of them");
-    if (o->cluster == NULL && o->local == 0 && o->dir == NULL && !o->security.secure &&
-        !o->security.encrypt)
+    if (o->cluster == NULL && o->local == 0 && o->dir == NULL && !o->security.secure)
         o->cluster = args_environment("KHO_CLUSTER");
     if (o->local == 0)
         o->local = LOCAL_NODES;

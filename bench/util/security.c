@@ -7,14 +7,13 @@ int security_check(struct security_options *options, const char *cluster, char *
     if (cluster != NULL && options->secure)
         return args_fail(why, why_size,
                          "--secure applies only to local nodes; with --cluster, use --certs");
-    if (cluster != NULL && options->encrypt)
-        return args_fail(why, why_size, "--encrypt applies only to local nodes");
     if (cluster == NULL && options->certs != NULL)
         return args_fail(why, why_size, "--certs needs --cluster; for local nodes, use --secure");
     if (cluster != NULL && options->certs == NULL)
         options->certs = args_environment("KHO_CERTS");
     if (options->audit && !options->secure && options->certs == NULL)
         return args_fail(why, why_size, "--audit needs --secure, or --cluster with --certs");
+    options->audit |= options->secure;
     return 0;
 }
 
@@ -23,10 +22,7 @@ void security_report(struct report *report, const struct security_options *optio
     const char *role = options->secure ? "service" : options->certs != NULL ? "admin" : NULL;
     json_object_set_new(report->root, "security", json_string(role != NULL ? role : "off"));
     json_object_set_new(report->root, "audit", json_boolean(options->audit));
-    json_object_set_new(report->root, "encrypt", json_boolean(options->encrypt));
     if (role != NULL)
-        report_line(report, "Security", "TLS, with the role %s%s", role,
+        report_line(report, "Security", "TLS and encryption, with the role %s%s", role,
                     options->audit ? "; each access is audited" : "");
-    if (options->encrypt)
-        report_line(report, "Encryption", "the nodes encrypt their data");
 }

@@ -1,4 +1,4 @@
-/* security.h: the options --secure, --audit, --encrypt and --certs, and how reports state them. */
+/* security.h: the options --secure, --audit and --certs, and how reports state them. */
 #ifndef KHO_BENCH_UTIL_SECURITY_H
 #define KHO_BENCH_UTIL_SECURITY_H
 
@@ -6,9 +6,8 @@
 #include "bench/util/report.h"
 
 struct security_options {
-    bool secure;       /* the local nodes enforce TLS and grants */
+    bool secure;       /* the local nodes use TLS, grants, audit and encryption */
     bool audit;        /* the benchmark's collections are audited */
-    bool encrypt;      /* the local nodes encrypt their data */
     const char *certs; /* an admin's certificate directory for --cluster, or NULL */
 };
 
@@ -17,17 +16,12 @@ struct security_options {
     {                                                                                              \
         "secure", NULL, ARG_FLAG, (at) + offsetof(struct security_options, secure),                \
             .help =                                                                                \
-                "Make the local nodes enforce TLS, and run the load as a service with a grant."    \
+                "Use TLS, audit and encryption on the local nodes, and run the load as a service." \
     }
 #define AUDIT_OPTION(at)                                                                           \
     {                                                                                              \
         "audit", NULL, ARG_FLAG, (at) + offsetof(struct security_options, audit),                  \
-            .help = "With --secure or --certs, log each access in the nodes' audit logs."          \
-    }
-#define ENCRYPT_OPTION(at)                                                                         \
-    {                                                                                              \
-        "encrypt", NULL, ARG_FLAG, (at) + offsetof(struct security_options, encrypt),              \
-            .help = "Make the local nodes encrypt their data."                                     \
+            .help = "With --certs, log each access in the nodes' audit logs."                      \
     }
 #define CERTS_OPTION(at)                                                                           \
     {                                                                                              \
@@ -40,7 +34,7 @@ struct security_options {
 int security_check(struct security_options *options, const char *cluster, char *why,
                    size_t why_size);
 /* States in the report who runs the load: "off" (plaintext), "service" or "admin". The text omits
- * "off". It also states whether the load is audited, and whether the local nodes are encrypted. */
+ * "off". It also states whether the load is audited. */
 void security_report(struct report *report, const struct security_options *options);
 
 #endif

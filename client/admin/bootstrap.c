@@ -6,7 +6,7 @@
  * yet, so two admins cannot create two clusters with the same first node. The other nodes get the
  * map afterwards.
  *
- * With an admin's certificate, the map is signed and enforcing, and the nodes have the names in
+ * With an admin's certificate, the map is signed, and the nodes have the names in
  * their certificates.
  *
  * The call fails if the plan is invalid, or if a node cannot be reached, speaks another protocol,

@@ -66,14 +66,6 @@ static const char *parse_purpose(struct setting *s)
     return parse_text(s);
 }
 
-static const char *parse_unsigned_map(struct setting *s)
-{
-    if (strcmp(s->text, "accept") != 0 && strcmp(s->text, "refuse") != 0)
-        return "write 'accept' or 'refuse'";
-    *(bool *)s->member = strcmp(s->text, "accept") == 0;
-    return NULL;
-}
-
 static const char *parse_id(struct setting *s)
 {
     size_t digits = 2 * sizeof s->id->bytes;
@@ -144,8 +136,6 @@ static const struct option {
     OPTION(cluster_id, parse_id),
     {"certs", NULL, 0, 0},
     OPTION(purpose, parse_purpose),
-    {"unsigned_map", parse_unsigned_map, offsetof(struct client_options, accept_unsigned_map),
-     sizeof(bool)},
     OPTION(deadline_ms, parse_ms),
     OPTION(unavailable_after_ms, parse_ms),
     OPTION(hedge_ms, parse_ms_or_off),
@@ -342,7 +332,6 @@ int options_resolve_identity(const struct kho_options *options, struct client_op
     if (options != NULL) {
         ret->certs = options->values.certs;
         ret->crypto = options->values.crypto;
-        ret->accept_unsigned_map = options->values.accept_unsigned_map;
     }
     return 0;
 }

@@ -13,7 +13,7 @@ void options_defaults(struct client_options *ret);
  * kho_options_set, -ENOMEM if `options` is NULL, or -EINVAL if `cluster` is not set. */
 int options_resolve(const struct kho_options *options, struct client_options *ret);
 
-/* Like options_resolve(), but takes only the certificate and `unsigned_map`, and the defaults for
+/* Like options_resolve(), but takes only the certificate, and the defaults for
  * everything else. NULL is allowed. Returns 0 or the first error of kho_options_set. */
 int options_resolve_identity(const struct kho_options *options, struct client_options *ret);
 

@@ -162,7 +162,6 @@ struct client {
     uint32_t crypto_serial;      /* counts the replacements of `crypto` */
     uint64_t trust_due_ns;       /* when trust_step() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
-    bool accept_unsigned_map;
     char *seed_list;         /* a copy of options.cluster */
     struct endpoint **seeds; /* NULL unless the seeds are being queried */
     uint32_t seed_count;

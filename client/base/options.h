@@ -31,7 +31,6 @@ struct client_options {
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */
     const struct crypto *crypto;
     const char *purpose;
-    bool accept_unsigned_map;
     const char *etcd;
     const char *etcd_user, *etcd_password;
     const char *etcd_ca, *etcd_cert, *etcd_key;

@@ -71,7 +71,7 @@ static const struct {
     {&command_cert_issue, NULL},
     {&command_cert_show, NULL},
     {&command_cert_revoke, NULL},
-    {&command_cluster_secure, "Access control"},
+    {&command_cluster_sign, "Access control"},
     {&command_grant_add, NULL},
     {&command_grant_rm, NULL},
     {&command_grant_ls, NULL},

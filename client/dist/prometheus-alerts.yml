@@ -161,20 +161,11 @@ groups:
       - alert: KhoRequestsDenied
         expr: >-
           sum without (node, zone) (rate(kho_node_requests_denied_total[5m])) > 0
-          and ignoring (state) kho_cluster_security{state="enforced"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: The nodes keep denying requests.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorequestsdenied
-
-      - alert: KhoSecurityPermissive
-        expr: kho_cluster_security{state="permissive"} == 1
-        for: 1d
-        labels: {severity: warning}
-        annotations:
-          summary: Security has been permissive for a day, so it protects nothing yet.
-          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khosecuritypermissive
 
       - alert: KhoAuditBacklog
         expr: kho_node_audit_backlog_bytes / kho_node_audit_limit_bytes >= 0.25
@@ -207,17 +198,6 @@ groups:
         annotations:
           summary: A data directory has left the cluster without being erased, so all receipts stay open.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodirectorylost
-
-      - alert: KhoEncryptionIncomplete
-        expr: >-
-          kho_node_plaintext_files > 0
-          or kho_node_encrypted_shards == 0
-          and ignoring (node, zone) max without (node, zone) (kho_node_encrypted_shards) > 0
-        for: 1d
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.node }} has had unencrypted data for a day.
-          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoencryptionincomplete
 
       - alert: KhoKeyRotationStuck
         expr: kho_node_old_key_files > 0

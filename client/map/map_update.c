@@ -148,16 +148,11 @@ int map_update_preview(struct client *client, struct map_update *update, struct 
 
 static bool map_update_needs_force(const struct client *client, const struct map_update *update);
 
-static bool map_update_signs(const struct client *client, const struct map_update *update)
-{
-    return map_is_signed(&client->map) || update->secures;
-}
-
 /* Builds the proposal from the current map. */
 static int map_update_propose(struct client *client, struct map_update *update, struct kho_now now)
 {
     struct map_update_parts *parts;
-    if (map_update_signs(client, update) && !signing_is_admin(client))
+    if (map_is_signed(&client->map) && !signing_is_admin(client))
         return KHO_EDENIED;
     int rc = map_draft_create(client, update, &parts, now);
     if (rc != 0)
@@ -793,7 +788,7 @@ static void map_update_retry(struct client *client, struct map_update *update, i
 static int map_update_prepare(struct client *client, const struct map_update *update,
                               struct kho_now now)
 {
-    if (!map_update_signs(client, update) || !signing_is_admin(client))
+    if (!map_is_signed(&client->map) || !signing_is_admin(client))
         return 0;
     uint32_t lost = 0;
     for (uint32_t i = 0; i < client->map.node_count; i++) {

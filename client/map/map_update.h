@@ -75,7 +75,6 @@ struct map_update {
     bool discards_records;
     /* A data directory that may leave a signed map without being listed as lost, or zero. */
     struct kho_id erased;
-    bool secures;     /* the edit may turn an unsigned map into a signed one */
     bool unconfirmed; /* the nodes need not confirm the current map (signing_prepare()) */
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */

@@ -66,8 +66,6 @@ static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
 static int signing_check_current(const struct client *client, uint64_t time_s,
                                  struct principal *ret_signer)
 {
-    if (!map_is_signed(&client->map))
-        return KHO_EUNSIGNED;
     return map_signer(client->crypto, &client->map, time_s, ret_signer);
 }
 
@@ -266,8 +264,7 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     const struct map *current = &client->map;
     const struct principal *self = &client->crypto->self;
     uint64_t time_ms = signing_time_ms(client, now);
-    uint64_t earliest_ms =
-        kho_max(self->not_before_s * 1000, map_is_signed(current) ? current->changed_ms : 0);
+    uint64_t earliest_ms = kho_max(self->not_before_s * 1000, current->changed_ms);
     /* If all nodes' clocks were far ahead, they would refuse their own date after the correction.
      * This client's clock therefore limits the date, unless that clock is evidently behind. */
     uint64_t date_ms = signing_date_ms(client, now);

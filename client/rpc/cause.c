@@ -254,7 +254,7 @@ static void denial_add_role(const struct client *client, enum client_verb verb,
     bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
                     verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS ||
                     verb == CLIENT_PRINCIPALS;
-    /* The nodes deny nothing to an admin or in an unsecured cluster, and anyone may get the map. */
+    /* The nodes deny nothing to an admin or in an insecure cluster, and anyone may get the map. */
     if (client->map.security.level == KHO_SECURITY_OFF || has_role(client, KHO_ROLE_ADMIN) ||
         verb == CLIENT_MAP_REFRESH)
         denial_add(text, " was denied by the map authority; for etcd, check the user, the "

@@ -211,18 +211,12 @@ int routing_map_verify(const struct client *client, const struct map *map)
     if (client->crypto == NULL || map_bytes_equal(map, client->map.bytes, client->map.length) ||
         map_bytes_equal(map, saved->bytes, saved->len))
         return 0;
-    if (!map_is_signed(map) && held == NULL && !client->accept_unsigned_map &&
-        !KHO_MUTATION(map_unsigned_first))
-        return KHO_EUNSIGNED;
     int status = map_may_follow(client->crypto, held, map, MAP_NO_CLOCK, &judgement);
     if (status != 0)
         return status == -ENOMEM ? status : KHO_EUNSIGNED;
-    if (saved->bytes == NULL || map_decode(saved->bytes, saved->len, &newer) != 0 ||
-        !map_is_signed(&newer))
+    if (saved->bytes == NULL || map_decode(saved->bytes, saved->len, &newer) != 0)
         return 0;
-    return map_is_signed(map) && !map_is_revoked(&newer.security, &judgement.signer)
-               ? 0
-               : KHO_EUNSIGNED;
+    return !map_is_revoked(&newer.security, &judgement.signer) ? 0 : KHO_EUNSIGNED;
 }
 
 /* Returns 1 if the map should be installed, 0 if it is not newer, or the reason to refuse it. */

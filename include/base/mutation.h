@@ -95,7 +95,6 @@
     X(map_signer_forgotten, "a client accepts a rival map from an admin that expired long ago")    \
     X(map_time_decreases, "the time of a signed map may decrease")                                 \
     X(map_time_unbounded, "a node accepts a signed map with any time")                             \
-    X(map_level_decreases, "a permissive map may follow an enforcing one")                         \
     X(map_revocation_dropped, "a map may drop the revocation of a valid certificate")              \
     X(map_any_shard, "every shard accepts signed maps, although it may lack a revocation")         \
     X(map_base_unconfirmed, "an admin signs a successor of a backdated map from one node")         \
@@ -155,7 +154,7 @@
     X(read_by_fingerprint, "the right to read is enough to read by fingerprint")                   \
     X(erase_puts, "the right to erase is enough for a put")                                        \
     X(erase_sees_hash, "the right to erase reveals content hashes")                                \
-    X(plaintext_served, "an enforcing node admits plaintext connections")                          \
+    X(plaintext_served, "a secured node admits plaintext connections")                             \
     X(node_as_client, "a node admits a client with a node's certificate")                          \
     X(revoked_served, "a node admits a revoked certificate")                                       \
     X(expired_served, "a node serves an expired certificate")                                      \
@@ -196,9 +195,9 @@
     X(nonce_repeats, "a nonce consists only of the offset, which repeats after a crash")           \
     X(data_key_shared, "all segments are encrypted with the same data key")                        \
     X(manifest_unauthenticated, "the manifest's envelope does not cover the rest of the file")     \
-    X(plaintext_accepted, "a node with a master key accepts unencrypted files by default")         \
-    X(plaintext_continued, "a node that gets a master key appends to an unencrypted segment")      \
-    X(plaintext_kept, "a node that gets a master key does not rewrite its segments")               \
+    X(plaintext_accepted, "a node with a master key accepts unencrypted files")                    \
+    X(stored_map_trusted, "a secured node does not authenticate its stored map")                   \
+    X(stored_map_older, "a secured node starts from a map that it has replaced")                   \
     X(rotation_skipped, "the manifest stays encrypted with the old master key")                    \
     X(audit_probe_unlogged, "a PROBE is not written to the audit log")                             \
     X(audit_read_unlogged, "a READ that waits for the disk is not written to the audit log")       \
@@ -218,8 +217,6 @@
     X(audit_no_reserve, "services may use the part of the audit log that is for admins")           \
     X(audit_key_reused, "a restarted shard continues with the data key of its last audit file")    \
     X(footer_searched, "compaction and streams look for blocks inside footers")                    \
-    X(headers_without_secret, "a node with a certificate writes headers that clients can imitate") \
-    X(unprotected_continued, "a node that gets a certificate appends to an unprotected segment")   \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
     X(far_write_not_copied,                                                                        \

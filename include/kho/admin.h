@@ -668,8 +668,7 @@ KHO_API void kho_map_lost_directory(const struct kho_map *map, uint32_t index,
                                     struct kho_lost_directory *ret_lost);
 
 enum kho_security_action {
-    /* Raises the cluster to `level` unless it is there already, records the keys of the nodes, and
-     * signs the map with this client's certificate. */
+    /* Records the keys of the connected nodes, and signs the map with this client's certificate. */
     KHO_SECURITY_SIGN = 1,
     KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end */
     KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; an empty purpose matches every purpose */
@@ -690,13 +689,12 @@ enum kho_security_action {
 struct kho_security_change {
     size_t struct_size;
     enum kho_security_action action;
-    enum kho_security level;
     struct kho_grant grant;
     struct kho_limit limit;
     struct kho_revocation revocation;
-    /* If the current map is unsigned or its signer has expired, a majority of the nodes must hold
-     * it, because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. It must be 0
-     * for the other actions. */
+    /* If the signer of the current map has expired, a majority of the nodes must hold that map,
+     * because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. It must be 0 for
+     * the other actions. */
     int force;
     int reserved;                             /* must be 0 */
     char auditor[KHO_PRINCIPAL_NAME_MAX + 1]; /* the name in an auditor's certificate */
@@ -704,16 +702,13 @@ struct kho_security_change {
 };
 /* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
  * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN always commits a
- * new epoch. All nodes must be reachable for the first signature, and a majority afterwards.
+ * new epoch.
  *
- * The call returns -EINVAL if a name, a purpose, the rights or the level is invalid. It can end
+ * The call returns -EINVAL if a name, a purpose or the rights are invalid. It can end
  * with the errors of kho_collection_drop(), and with these:
  * - KHO_EDENIED: the client has no admin's certificate. Nothing was sent.
  * - KHO_ECERTEXPIRED, KHO_ECERTREVOKED: the nodes would refuse this admin's signature.
- * - KHO_EUNSIGNED: the map is not signed, and the change is not KHO_SECURITY_SIGN with the level
- *   KHO_SECURITY_PERMISSIVE. It also means that too few nodes hold the map (see `force`).
- * - KHO_ENOTLS: a node has no node key.
- * - KHO_ENODENAME: for the first signature, a node's certificate is not for its name in the map.
+ * - KHO_EUNSIGNED: the cluster is insecure, or too few nodes hold the map (see `force`).
  * - KHO_ENOCOLLECTION: the grant's collection does not exist.
  * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, the map already lists KHO_AUDITORS_MAX
  *   auditors, or it is full.
@@ -732,7 +727,7 @@ struct kho_principal {
      * that expires first. A CA that expires earlier shortens the period. */
     uint64_t not_before_s, not_after_s;
     uint64_t connections;
-    uint64_t denials;      /* including the requests that a permissive cluster would have denied */
+    uint64_t denials;
     uint64_t throttled_ms; /* how long its limit has paused it */
 };
 typedef void (*kho_principals_cb)(struct kho *client, int status,
@@ -825,7 +820,7 @@ struct kho_cluster_plan {
     unsigned replicas;     /* 0 selects 3, or the number of nodes if that is smaller */
     unsigned write_quorum; /* 0 selects a majority of the replicas */
     unsigned read_quorum;  /* 0 selects the smallest quorum that overlaps the write quorum */
-    /* NULL, or options of which only `certs` and `unsigned_map` are used. Nodes that have
+    /* NULL, or options of which only `certs` is used. Nodes that have
      * certificates need the certificate of an admin. */
     const struct kho_options *options;
 };

@@ -143,8 +143,8 @@
       "the node is secured and refuses plaintext; name a certificate directory with --certs or "   \
       "the option certs")                                                                          \
     X(ENOTLS, -1087,                                                                               \
-      "the node has no certificate, and a client with one never uses plaintext; start the node "   \
-      "with --certs")                                                                              \
+      "the node has no certificate, and a client with one never uses plaintext; an insecure "      \
+      "cluster needs clients without --certs")                                                     \
     X(ETLS, -1088,                                                                                 \
       "the TLS connection failed; both sides need TLS 1.3 and a certificate, and nothing between " \
       "them may alter the traffic")                                                                \
@@ -152,8 +152,8 @@
       "a signature is missing or invalid, so the message may be forged; check the node that sent " \
       "it")                                                                                        \
     X(EUNSIGNED, -1090,                                                                            \
-      "the cluster map is not signed by a valid admin certificate; an admin must sign it with "    \
-      "'kho cluster secure --permissive'")                                                         \
+      "the cluster map is not signed by a valid admin certificate; in a secured cluster, an "      \
+      "admin must run 'kho cluster sign'")                                                         \
     X(EQUOTA, -1091,                                                                               \
       "the collection's quota is used up; raise it with 'kho collection set NAME --quota SIZE', "  \
       "or delete existing records to make room for puts")                                          \

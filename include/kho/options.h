@@ -17,9 +17,6 @@
  * purpose (at most 48 printable ASCII characters, without spaces)
  *     Why this client accesses records. Only the grants with this purpose then apply. By default,
  *     all grants of the service apply.
- * unsigned_map ("accept" or "refuse"; default "refuse")
- *     With "accept", a client with `certs` accepts an unsigned map until it has seen a signed one.
- *     Only the program that secures a cluster needs this.
  * deadline_ms (1 to 86,400,000; default 10,000)
  *     The deadline of calls whose own deadline is 0.
  * unavailable_after_ms (1 to 86,400,000; default 2,000)

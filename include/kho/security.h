@@ -52,11 +52,10 @@ static inline const char *kho_role_name(unsigned role)
     return names[role < KHO_ROLES ? role : 0];
 }
 
-/* The level of a cluster never decreases. */
+/* The level is chosen when a cluster is created, and never changes. */
 enum kho_security {
-    KHO_SECURITY_OFF = 0,    /* the map is not signed, and every client may do everything */
-    KHO_SECURITY_PERMISSIVE, /* the map is signed; nodes count what they would deny, and allow it */
-    KHO_SECURITY_ENFORCED    /* nodes refuse plaintext, and deny what is not granted */
+    KHO_SECURITY_OFF = 0, /* the map is not signed, and every client may do everything */
+    KHO_SECURITY_ENFORCED /* the cluster is secured: TLS, grants, audit and encryption */
 };
 
 /* There is no right to write without reading, because the response to a conflicting write would let

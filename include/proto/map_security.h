@@ -2,7 +2,7 @@
  *
  * Header (16 bytes)
  *   off len field
- *     0   1 level        enum kho_security: KHO_SECURITY_PERMISSIVE or KHO_SECURITY_ENFORCED
+ *     0   1 level        KHO_SECURITY_ENFORCED
  *     1   1 reserved
  *     2   2 grant_count
  *     4   2 limit_count
@@ -222,9 +222,8 @@ static inline int map_security_decode(const uint8_t *bytes, size_t len, struct m
                              .signature_len = kho_load16(bytes + 10),
                              .auditor_count = kho_load16(bytes + 12),
                              .lost_count = kho_load16(bytes + 14)};
-    if ((s.level != KHO_SECURITY_PERMISSIVE && s.level != KHO_SECURITY_ENFORCED) ||
-        s.chain_len < 1 || s.chain_len > CRYPTO_CHAIN_MAX || s.signature_len < 1 ||
-        s.signature_len > CRYPTO_SIGNATURE_MAX)
+    if (s.level != KHO_SECURITY_ENFORCED || s.chain_len < 1 || s.chain_len > CRYPTO_CHAIN_MAX ||
+        s.signature_len < 1 || s.signature_len > CRYPTO_SIGNATURE_MAX)
         return KHO_EMAP;
     if (map_security_size(&s) != len)
         return KHO_EMALFORMED;

@@ -141,8 +141,6 @@ static inline const char *map_succession_refusal(const struct map *held, const s
         return NULL;
     if (next->changed_ms < held->changed_ms && !KHO_MUTATION(map_time_decreases))
         return "its time is before that of the current map";
-    if (next->security.level < held->security.level && !KHO_MUTATION(map_level_decreases))
-        return "it lowers the security level";
     if (!map_keeps_revocations(held, next) && !KHO_MUTATION(map_revocation_dropped))
         return "it drops the revocation of a certificate that is still valid";
     return NULL;
@@ -155,19 +153,16 @@ struct map_judgement {
 
 /* Decides whether a party that holds the map `held`, which is NULL if it has none, may replace it
  * with `next`. `now_s` is a node's time, or MAP_NO_CLOCK. A client may also move to a map that is
- * not newer (R5), and only the signer of such a map is judged. An unsigned map passes unless `held`
- * is signed, so the caller decides whether a first map may be unsigned.
+ * not newer (R5), and only the signer of such a map is judged.
  *
  * Returns 0, -ENOMEM, KHO_EUNSIGNED (no valid admin has signed `next`) or KHO_EMAPLIMIT (`next`
- * lowers the level or the time, drops a revocation, or is dated too far ahead). */
+ * lowers the time, drops a revocation, or is dated too far ahead). */
 static inline int map_may_follow(const struct crypto *crypto, const struct map *held,
                                  const struct map *next, uint64_t now_s, struct map_judgement *ret)
 {
     *ret = (struct map_judgement){0};
-    if (held != NULL && !map_is_signed(held))
-        held = NULL; /* anybody could have written it, so it restricts no successor */
     if (!map_is_signed(next)) {
-        if (held == NULL || KHO_MUTATION(map_unsigned_follows))
+        if (held == NULL ? KHO_MUTATION(map_unsigned_first) : KHO_MUTATION(map_unsigned_follows))
             return 0;
         ret->reason = "it is not signed";
         return KHO_EUNSIGNED;

@@ -292,7 +292,7 @@
  * PRINCIPALS lists the shard's own certificate, and then the principals that
  * are connected or were denied something recently. Role 0 stands for all plaintext connections. If
  * a principal uses several certificates, the period is that of the one which expires first.
- * `denials` includes refused connections, and what a permissive cluster would have denied.
+ * `denials` includes refused connections.
  *   request   empty
  *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
  *             denials 8, throttled_ms 8 } x count, over one or more frames
@@ -389,7 +389,7 @@
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
-#define KHO_CLIENT_ADMIN   2u /* asks for a reserved connection; an enforcing node ignores it */
+#define KHO_CLIENT_ADMIN   2u /* asks for a reserved connection; a secured node ignores it */
 
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
@@ -545,9 +545,7 @@ enum wire_marker_kind {
     X(promises_given, "ballots promised for keys of cas collections since start")                  \
     X(promises_refused, "ballots refused for keys of cas collections since start")                 \
     X(writes_outbid, "writes refused since start because a higher ballot was promised")            \
-    X(plaintext_connections, "open connections without TLS")                                       \
-    X(requests_denied,                                                                             \
-      "requests denied since start, including those that permissive mode allowed")                 \
+    X(requests_denied, "requests denied since start")                                              \
     X(handshakes_failed, "TLS handshakes that failed or were dropped since start")                 \
     X(certificate_rejected,                                                                        \
       "1 if the certificate files are invalid, so that older ones stay in use")                    \
@@ -563,7 +561,6 @@ enum wire_marker_kind {
     X(audit_full, "1 if the audit log cannot be written, so that audited requests are refused")    \
     X(encrypted, "1 if new data is encrypted on the disk")                                         \
     X(key_id, "the first 32 bits of the id of the current master key; 0 without one")              \
-    X(plaintext_files, "files of an encrypted node that still hold unencrypted data")              \
     X(old_key_files, "files that still need a master key other than the current one")              \
     X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
     X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")                   \

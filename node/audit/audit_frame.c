@@ -34,10 +34,8 @@ void audit_frame_encode(const struct shard_options *options, const struct cipher
     kho_store32(to + 12, frame->length);
     kho_store64(to + 16, frame->sequence);
     kho_store32(to + 24, frame->flags);
-    if (key != NULL) {
-        struct cipher_text text = frame_text(key, frame, to + AUDIT_FRAME_HEADER);
-        options->cipher->encrypt(options->cipher, &text, to + TAG_OFFSET);
-    }
+    struct cipher_text text = frame_text(key, frame, to + AUDIT_FRAME_HEADER);
+    options->cipher->encrypt(options->cipher, &text, to + TAG_OFFSET);
     kho_store64(to, frame_checksum(options, frame));
 }
 
@@ -63,9 +61,7 @@ int audit_frame_open(const struct shard_options *options, const struct cipher_ke
 {
     struct cipher_text text = frame_text(key, frame, ret_block);
     struct audit_header header;
-    if (key == NULL)
-        memcpy(ret_block, text.from, text.len);
-    else if (options->cipher->decrypt(options->cipher, &text, frame->bytes + TAG_OFFSET) != 0)
+    if (options->cipher->decrypt(options->cipher, &text, frame->bytes + TAG_OFFSET) != 0)
         return KHO_ECHECKSUM;
     return audit_header_decode(ret_block, frame->length, &header) == 0 &&
                    header.length == frame->length && header.sequence == frame->sequence

@@ -11,11 +11,11 @@
  *    16   8 sequence     of the block
  *    24   4 flags        AUDIT_FRAME_FIRST
  *    28   4 reserved
- *    32  16 tag          zero unless the file is encrypted
+ *    32  16 tag
  *    48   … the block
  *   -32  32 its hash     so that recovery need not compute it
  *
- * In an encrypted file, the block and its hash are encrypted with the file's data key. Bytes 8 to
+ * The block and its hash are encrypted with the file's data key. Bytes 8 to
  * 31 are the associated data, and the nonce is the sequence. A data key is never used for writing
  * after a restart, so no nonce repeats even if a crash has lost a block. */
 #ifndef KHO_NODE_AUDIT_AUDIT_FRAME_H
@@ -53,7 +53,7 @@ static inline uint32_t audit_frame_span(uint32_t length)
     return (uint32_t)kho_round_up(AUDIT_FRAME_OVERHEAD + length, AUDIT_FRAME_ALIGNMENT);
 }
 
-/* Completes a frame whose block and hash are in place. `key` is NULL in an unencrypted file. */
+/* Completes a frame whose block and hash are in place. */
 void audit_frame_encode(const struct shard_options *options, const struct cipher_key *key,
                         const struct audit_frame *frame);
 /* Decodes AUDIT_FRAME_HEADER bytes. Returns false if they cannot start a frame. */

@@ -77,8 +77,7 @@ static void retry_failed(struct audit_log *log, struct audit_retry *retry, const
 
 static bool key_is_current(const struct audit_log *log)
 {
-    const struct keyring *keyring = &log->options->keyring;
-    return keyring->count == 0 || kho_id_equal(&log->saved.key_id, &keyring->keys[0].id);
+    return kho_id_equal(&log->saved.key_id, &log->options->keyring.keys[0].id);
 }
 
 /* Returns true if the durable state file lists the last file, and shows that this process runs. */
@@ -100,7 +99,7 @@ static bool state_is_due(const struct audit_log *log)
 static void state_save(struct audit_log *log)
 {
     const struct shard_options *options = log->options;
-    uint8_t *to = atomic_file_prepare(&log->state_file, audit_state_size(&log->state, options));
+    uint8_t *to = atomic_file_prepare(&log->state_file, audit_state_size(&log->state));
     KHO_ASSERT(to != NULL); /* audit_log_create() has prepared the largest size */
     audit_state_encode(&log->state, options, to);
     log->saving =
@@ -120,10 +119,6 @@ static void state_completed(struct audit_log *log, struct op *op, struct kho_now
     if (status == 0) {
         log->saved = log->saving;
         log->state_retry = (struct audit_retry){0};
-        if (log->phase == AUDIT_ENCRYPTING)
-            log->phase = AUDIT_IDLE;
-    } else if (status < 0 && log->phase == AUDIT_ENCRYPTING) {
-        audit_recovery_fail(log, "the file 'audit-state' cannot be encrypted", status);
     } else if (status < 0) {
         log->state_dirty = true;
         retry_failed(log, &log->state_retry, "replacing the file 'audit-state'", status, now);
@@ -167,7 +162,7 @@ static void file_created(struct audit_log *log, uint64_t id)
     struct audit_file file = {.id = id, .first = state->next, .next = state->next};
     if (log->signed_bytes > 0 || (KHO_MUTATION(audit_key_reused) && state->file_count > 0))
         file.key = last_file(log)->key;
-    else if (log->options->keyring.count > 0)
+    else
         log->options->cipher->random(log->options->cipher, file.key.bytes, CIPHER_KEY_SIZE);
     state->files[state->file_count++] = file;
     log->file_open = log->state_dirty = log->free_due = true;
@@ -199,7 +194,7 @@ static int batch_sign(struct audit_log *log)
                                           .length = header.length,
                                           .flags = log->signed_bytes == 0 ? AUDIT_FRAME_FIRST : 0,
                                           .sequence = log->signed_next++};
-        audit_frame_encode(options, audit_file_key(last_file(log)), &frame);
+        audit_frame_encode(options, &last_file(log)->key, &frame);
         log->signed_bytes += audit_frame_span(header.length);
     }
     return 0;
@@ -591,14 +586,6 @@ void audit_log_start(struct audit_log *log, const struct file_found *files, size
     audit_recovery_start(log, files, count);
 }
 
-void audit_log_encrypt_state(struct audit_log *log)
-{
-    if (log->phase != AUDIT_PLAINTEXT)
-        return;
-    log->phase = AUDIT_ENCRYPTING;
-    state_save(log);
-}
-
 void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now)
 {
     if (op == &log->write_op) {
@@ -658,7 +645,7 @@ uint64_t audit_log_deadline(const struct audit_log *log)
 
 void audit_log_stop(struct audit_log *log, struct kho_now now)
 {
-    if (log->phase == AUDIT_IDLE || log->phase == AUDIT_PLAINTEXT)
+    if (log->phase == AUDIT_IDLE)
         log->phase = AUDIT_STOPPED;
     if (log->phase != AUDIT_RUNNING)
         return;
@@ -671,10 +658,8 @@ void audit_log_stop(struct audit_log *log, struct kho_now now)
 static void encryption_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_saved *saved = &log->saved;
-    if (log->options->keyring.count == 0 || log->phase < AUDIT_IDLE || log->phase == AUDIT_UNUSABLE)
+    if (log->phase < AUDIT_IDLE || log->phase == AUDIT_UNUSABLE)
         return;
-    for (uint32_t i = 0; i < log->state.file_count; i++)
-        stats[STAT_plaintext_files] += audit_file_key(&log->state.files[i]) == NULL;
     if (saved->key_in_doubt || (!key_is_current(log) && !kho_id_is_zero(&saved->key_id)))
         stats[STAT_old_key_files]++;
 }

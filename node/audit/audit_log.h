@@ -2,8 +2,8 @@
  * them until the auditors have them, and reads them back. It knows nothing about connections;
  * rpc/auditing.h decides what is logged.
  *
- * The log queues its ops with the owner OP_OWNER_AUDIT. Except in audit_log_encrypt_state(), it
- * writes nothing until it is given a signed map. */
+ * The log queues its ops with the owner OP_OWNER_AUDIT. It writes nothing until it is given a
+ * signed map. */
 #ifndef KHO_NODE_AUDIT_AUDIT_LOG_H
 #define KHO_NODE_AUDIT_AUDIT_LOG_H
 
@@ -15,11 +15,9 @@
 #include <proto/map.h>
 
 enum audit_phase {
-    AUDIT_LOADING,    /* the state file is being read */
-    AUDIT_SCANNING,   /* the blocks that it does not cover are being read */
-    AUDIT_PLAINTEXT,  /* the node has a master key, but the state file is not encrypted */
-    AUDIT_ENCRYPTING, /* an encrypted state file is being written */
-    AUDIT_IDLE,       /* it has had no signed map yet */
+    AUDIT_LOADING,  /* the state file is being read */
+    AUDIT_SCANNING, /* the blocks that it does not cover are being read */
+    AUDIT_IDLE,     /* it has had no signed map yet */
     AUDIT_RUNNING,
     AUDIT_STOPPING,
     AUDIT_STOPPED,
@@ -101,13 +99,8 @@ int audit_log_create(const struct shard_options *options, struct shard_env *env,
                      struct audit_log **ret_log);
 /* NULL is allowed. */
 void audit_log_destroy(struct audit_log *log);
-/* Starts recovery; see shard_start(). It ends in AUDIT_IDLE, AUDIT_PLAINTEXT or AUDIT_UNUSABLE. */
+/* Starts recovery; see shard_start(). It ends in AUDIT_IDLE or AUDIT_UNUSABLE. */
 void audit_log_start(struct audit_log *log, const struct file_found *files, size_t count);
-/* Replaces the state file with an encrypted one, so that later starts do not need encrypt_existing.
- * It ends in AUDIT_IDLE or AUDIT_UNUSABLE, and has no effect unless the phase is AUDIT_PLAINTEXT.
- * The store must be ready, because its recovery checks the master key and removes temporary
- * files. */
-void audit_log_encrypt_state(struct audit_log *log);
 void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now);
 /* Starts the writes that are due, and frees files. */
 void audit_log_step(struct audit_log *log, struct kho_now now);

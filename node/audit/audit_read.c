@@ -96,8 +96,7 @@ int audit_log_read(struct audit_log *log, uint64_t sequence, struct crypto_bytes
     if (status == -EAGAIN)
         return status;
     log->search_sequence = 0;
-    if (status == 1 &&
-        audit_frame_open(log->options, audit_file_key(file), &frame, log->block) == 0) {
+    if (status == 1 && audit_frame_open(log->options, &file->key, &frame, log->block) == 0) {
         *ret_block = (struct crypto_bytes){log->block, frame.length};
         return 1;
     }

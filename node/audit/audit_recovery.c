@@ -82,20 +82,13 @@ static void state_loaded(struct audit_log *log)
         audit_recovery_fail(log, "the file 'audit-state' cannot be read", status);
         return;
     }
-    int encrypted = audit_state_key_id(reader->window, (size_t)status, &log->saved.key_id);
+    (void)audit_state_key_id(reader->window, (size_t)status, &log->saved.key_id);
     status = audit_state_decode(&log->state, options, reader->window, (size_t)status);
     env_wipe(reader->window, (size_t)reader->result);
-    if (status != 0) {
+    if (status != 0)
         audit_recovery_fail(log, "the file 'audit-state' cannot be used", status);
-    } else if (encrypted == 0 && options->keyring.count > 0 && !options->encrypt_existing) {
-        env_log(log->env, EVENT_ERROR,
-                "cannot start: the file 'audit-state' is not encrypted, but the node has a master "
-                "key; start it with --encrypt-existing");
-        log->phase = AUDIT_UNUSABLE;
-    } else {
-        log->state_dirty = encrypted == 0 && options->keyring.count > 0;
+    else
         files_match(log);
-    }
 }
 
 /* Extends the last file by a frame, if that continues the chain. A frame that began a write may
@@ -106,7 +99,7 @@ static void frame_adopt(struct audit_log *log, const struct audit_frame *frame)
     struct audit_file *file = &state->files[state->file_count - 1];
     bool follows = frame->sequence == state->next ||
                    (frame->sequence > state->next && (frame->flags & AUDIT_FRAME_FIRST) != 0);
-    if (!follows || audit_frame_open(log->options, audit_file_key(file), frame, log->block) != 0)
+    if (!follows || audit_frame_open(log->options, &file->key, frame, log->block) != 0)
         return;
     if (frame->sequence > state->next)
         env_log(log->env, EVENT_WARNING,
@@ -130,7 +123,7 @@ static void scan(struct audit_log *log)
     }
     if (status == 0) {
         log->reader.sync_first = false;
-        log->phase = log->state_dirty ? AUDIT_PLAINTEXT : AUDIT_IDLE;
+        log->phase = AUDIT_IDLE;
     } else if (status != -EAGAIN) {
         audit_recovery_fail(log, "the last audit file cannot be read", status);
     }

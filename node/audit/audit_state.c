@@ -3,11 +3,11 @@
 
 #include <proto/map_security.h>
 
-#define STATE_MAGIC     0x556F686Bu /* "khoU" */
-#define STATE_ENCRYPTED 1u
-#define FILE_BYTES_MAX  (UINT64_C(1) << 50)
+#define STATE_MAGIC    0x556F686Bu /* "khoU" */
+#define FILE_BYTES_MAX (UINT64_C(1) << 50)
 
 enum { STATE_FORMAT = 2, CHECKSUM_SIZE = 8 };
+enum { BODY_OFFSET = AUDIT_STATE_HEADER + ENVELOPE_HEADER };
 
 static size_t body_size(uint32_t auditors, uint32_t files)
 {
@@ -15,20 +15,14 @@ static size_t body_size(uint32_t auditors, uint32_t files)
            (size_t)files * AUDIT_STATE_FILE;
 }
 
-static size_t body_offset(bool encrypted)
-{
-    return AUDIT_STATE_HEADER + (encrypted ? ENVELOPE_HEADER : 0);
-}
-
 static struct crypto_bytes associated_data(const uint8_t *bytes)
 {
     return (struct crypto_bytes){bytes + CHECKSUM_SIZE, AUDIT_STATE_HEADER - CHECKSUM_SIZE};
 }
 
-size_t audit_state_size(const struct audit_state *state, const struct shard_options *options)
+size_t audit_state_size(const struct audit_state *state)
 {
-    return body_offset(options->keyring.count > 0) +
-           body_size(state->auditor_count, state->file_count);
+    return BODY_OFFSET + body_size(state->auditor_count, state->file_count);
 }
 
 static void body_encode(const struct audit_state *state, uint8_t *to)
@@ -60,19 +54,16 @@ static void body_encode(const struct audit_state *state, uint8_t *to)
 void audit_state_encode(const struct audit_state *state, const struct shard_options *options,
                         uint8_t *to)
 {
-    bool encrypted = options->keyring.count > 0;
-    size_t length = audit_state_size(state, options), offset = body_offset(encrypted);
+    size_t length = audit_state_size(state);
     memset(to, 0, length);
     kho_store32(to + 8, STATE_MAGIC);
     kho_store16(to + 12, STATE_FORMAT);
-    kho_store16(to + 14, encrypted ? STATE_ENCRYPTED : 0);
     kho_store32(to + 16, (uint32_t)length);
     kho_store32(to + 20, options->shard);
     memcpy(to + 24, options->incarnation.bytes, 16);
-    body_encode(state, to + offset);
-    if (encrypted)
-        envelope_close(options->cipher, &options->keyring, associated_data(to),
-                       to + AUDIT_STATE_HEADER, length - offset);
+    body_encode(state, to + BODY_OFFSET);
+    envelope_close(options->cipher, &options->keyring, associated_data(to), to + AUDIT_STATE_HEADER,
+                   length - BODY_OFFSET);
     kho_store64(to, XXH3_64bits(to + CHECKSUM_SIZE, length - CHECKSUM_SIZE));
 }
 
@@ -80,19 +71,17 @@ int audit_state_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id)
 {
     if (len < AUDIT_STATE_HEADER || kho_load32(bytes + 8) != STATE_MAGIC)
         return KHO_EMALFORMED;
-    uint16_t flags = kho_load16(bytes + 14);
     uint32_t length = kho_load32(bytes + 16);
     if (length < AUDIT_STATE_HEADER || length > len)
         return KHO_EMALFORMED;
     if (kho_load64(bytes) != XXH3_64bits(bytes + CHECKSUM_SIZE, length - CHECKSUM_SIZE))
         return KHO_ECHECKSUM;
-    if (kho_load16(bytes + 12) != STATE_FORMAT || (flags & ~STATE_ENCRYPTED) != 0)
+    if (kho_load16(bytes + 12) != STATE_FORMAT)
         return KHO_EVERSION;
-    if (length < body_offset(flags != 0) + AUDIT_STATE_BODY)
+    if (length < BODY_OFFSET + AUDIT_STATE_BODY)
         return KHO_EMALFORMED;
-    if (flags != 0)
-        *ret_id = envelope_key_id(bytes + AUDIT_STATE_HEADER);
-    return flags != 0;
+    *ret_id = envelope_key_id(bytes + AUDIT_STATE_HEADER);
+    return 1;
 }
 
 static bool auditors_decode(struct audit_state *state, const uint8_t *from)
@@ -111,7 +100,7 @@ static bool auditors_decode(struct audit_state *state, const uint8_t *from)
     return listed <= KHO_AUDITORS_MAX;
 }
 
-static bool files_decode(struct audit_state *state, const uint8_t *from, bool encrypted)
+static bool files_decode(struct audit_state *state, const uint8_t *from)
 {
     struct audit_file previous = {.next = 1};
     for (uint32_t i = 0; i < state->file_count; i++, from += AUDIT_STATE_FILE) {
@@ -122,15 +111,14 @@ static bool files_decode(struct audit_state *state, const uint8_t *from, bool en
                                     .bytes = kho_load64(from + 24)};
         memcpy(file->key.bytes, from + 32, CIPHER_KEY_SIZE);
         if (file->id <= previous.id || file->first < previous.next || file->next < file->first ||
-            file->bytes > FILE_BYTES_MAX || file->bytes % AUDIT_FRAME_ALIGNMENT != 0 ||
-            (!encrypted && audit_file_key(file) != NULL))
+            file->bytes > FILE_BYTES_MAX || file->bytes % AUDIT_FRAME_ALIGNMENT != 0)
             return false;
         previous = *file;
     }
     return previous.id < state->next_file && previous.next == state->next;
 }
 
-static bool body_decode(struct audit_state *state, const uint8_t *from, size_t len, bool encrypted)
+static bool body_decode(struct audit_state *state, const uint8_t *from, size_t len)
 {
     state->next = kho_load64(from);
     memcpy(state->hash, from + 8, CRYPTO_DIGEST_SIZE);
@@ -142,26 +130,24 @@ static bool body_decode(struct audit_state *state, const uint8_t *from, size_t l
            state->auditor_count <= AUDIT_AUDITORS_MAX && state->file_count <= AUDIT_FILES_MAX &&
            len == body_size(state->auditor_count, state->file_count) &&
            auditors_decode(state, from + AUDIT_STATE_BODY) &&
-           files_decode(state, from + body_size(state->auditor_count, 0), encrypted);
+           files_decode(state, from + body_size(state->auditor_count, 0));
 }
 
 int audit_state_decode(struct audit_state *state, const struct shard_options *options,
                        uint8_t *bytes, size_t len)
 {
     struct kho_id key_id;
-    int encrypted = audit_state_key_id(bytes, len, &key_id);
-    if (encrypted < 0)
-        return encrypted;
+    int status = audit_state_key_id(bytes, len, &key_id);
+    if (status < 0)
+        return status;
     if (kho_load32(bytes + 20) != options->shard ||
         memcmp(bytes + 24, options->incarnation.bytes, 16) != 0)
         return KHO_EINCARNATION;
-    uint8_t *body = bytes + body_offset(encrypted);
-    size_t body_len = kho_load32(bytes + 16) - body_offset(encrypted);
-    int status = 0;
-    if (encrypted)
-        status = envelope_open(options->cipher, &options->keyring, associated_data(bytes),
-                               bytes + AUDIT_STATE_HEADER, body_len, body);
+    uint8_t *body = bytes + BODY_OFFSET;
+    size_t body_len = kho_load32(bytes + 16) - BODY_OFFSET;
+    status = envelope_open(options->cipher, &options->keyring, associated_data(bytes),
+                           bytes + AUDIT_STATE_HEADER, body_len, body);
     if (status != 0)
         return status;
-    return body_decode(state, body, body_len, encrypted) ? 0 : KHO_EMALFORMED;
+    return body_decode(state, body, body_len) ? 0 : KHO_EMALFORMED;
 }

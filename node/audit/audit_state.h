@@ -5,12 +5,11 @@
  *     0   8 checksum     XXH3-64 of the rest, up to `length`
  *     8   4 magic "khoU"
  *    12   2 format       2
- *    14   2 flags        bit 0: the body is in an envelope (cipher.h), whose associated data is
- *                        bytes 8 to 39
+ *    14   2 reserved
  *    16   4 length       without the zeros that pad the file
  *    20   4 shard
  *    24  16 incarnation
- *    40   … the body, or the envelope with the body
+ *    40   … an envelope (cipher.h) with the body; bytes 8 to 39 are its associated data
  *
  * Body
  *     0   8 next         the sequence after that of the last block
@@ -32,7 +31,7 @@
  *     8   8 first        the sequence of its first block
  *    16   8 next         the sequence after its last block
  *    24   8 bytes        the end of its last frame; whatever follows is ignored
- *    32  32 data key     zero if the file is not encrypted */
+ *    32  32 data key */
 #ifndef KHO_NODE_AUDIT_AUDIT_STATE_H
 #define KHO_NODE_AUDIT_AUDIT_STATE_H
 
@@ -68,19 +67,12 @@ struct audit_state {
     struct audit_file files[AUDIT_FILES_MAX];
 };
 
-/* Returns the file's data key, or NULL if it is not encrypted. */
-static inline const struct cipher_key *audit_file_key(const struct audit_file *file)
-{
-    static const struct cipher_key none;
-    return memcmp(&file->key, &none, sizeof none) != 0 ? &file->key : NULL;
-}
-
-/* Returns the length of the encoded state. It has an envelope if `options` has a master key. */
-size_t audit_state_size(const struct audit_state *state, const struct shard_options *options);
+/* Returns the length of the encoded state. */
+size_t audit_state_size(const struct audit_state *state);
 void audit_state_encode(const struct audit_state *state, const struct shard_options *options,
                         uint8_t *to);
 /* Checks a whole file as far as that is possible without a key. Returns 1 and stores the id of its
- * master key, 0 if it is not encrypted, or KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+ * master key, or returns KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
 int audit_state_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Decodes a whole file, and decrypts it in place. Returns 0, an error of audit_state_key_id(),
  * KHO_EWRONGKEY, or KHO_EINCARNATION if it belongs to another shard or data directory. After an

@@ -39,7 +39,7 @@ bool shard_options_valid(const struct shard_options *o)
         return false;
     if (o->compact_dead_percent < 10 || o->compact_dead_percent > 90)
         return false;
-    if (o->crypto != NULL && kho_id_is_zero(&o->secret))
+    if ((o->crypto != NULL) != (o->keyring.count > 0))
         return false;
     if (o->audit_bytes_max < mib || (o->keyring.count > 0 && o->cipher == NULL))
         return false;

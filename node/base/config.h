@@ -16,9 +16,6 @@ struct shard_options {
     struct kho_id incarnation;
     struct kho_id boot;
     uint64_t seed;
-    /* Unpredictable bytes, which become the shard's secret if it has a certificate and no secret
-     * yet (manifest.h). They must not be zero if `crypto` is set. */
-    struct kho_id secret;
     /* 32 MiB to 256 MiB, a multiple of 1 MiB. Tests may use as little as 1 MiB if each of their
      * records fits. */
     uint64_t segment_bytes;
@@ -60,15 +57,10 @@ struct shard_options {
     /* The node's credentials, or NULL if it has no certificate. They are borrowed until
      * shard_set_crypto() replaces them. */
     const struct crypto *crypto;
-    /* Until it has a map, a node with a certificate acts as in an enforcing cluster. With this
-     * option it serves everybody instead, so that it can join a cluster that is not secured yet. */
-    bool insecure;
-    /* The master keys, and a cipher that only this shard uses and that outlives it. If the keyring
-     * is empty, nothing is encrypted, and the cipher may be NULL. */
+    /* The master keys, and a cipher that only this shard uses and that outlives it. The keyring is
+     * empty exactly if `crypto` is NULL, and the cipher may then be NULL. */
     struct keyring keyring;
     struct cipher *cipher;
-    /* Allows a shard with a keyring to start from unencrypted files, and to encrypt them. */
-    bool encrypt_existing;
     /* The limit on the size of the shard's audit log on disk (R13); at least 1 MiB. */
     uint64_t audit_bytes_max;
     /* The shortest time between the starts of two rewrites for erasures (R14). */

@@ -218,9 +218,6 @@ static void limits_compare(struct changes *changes, const struct map_security *s
 static void security_compare(struct changes *changes)
 {
     const struct map_security *old = &changes->before->security, *s = &changes->after->security;
-    if (s->level != old->level)
-        add(changes, "security is now %s",
-            s->level == KHO_SECURITY_ENFORCED ? "enforced" : "permissive");
     for (uint32_t i = 0; i < s->revocation_count; i++) {
         const uint8_t *key = s->revocations + (size_t)i * MAP_REVOCATION;
         if (entry_find(old->revocations, old->revocation_count, MAP_REVOCATION, key,

@@ -591,8 +591,7 @@ bool check_run(const struct options *options, const char *file_error)
         engine_check(&check);
         directory_check(&check, status, error);
         ownership_check(&check);
-        if ((options->certs[0] != '\0' || options_encrypted(options)) && check.initialised &&
-            has_keys)
+        if (options_encrypted(options) && check.initialised && has_keys)
             node_key_check(&check);
         volumes_check(&check);
         memory_check(&check);

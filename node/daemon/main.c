@@ -36,7 +36,7 @@ struct settings {
     uint32_t shards;
     struct datadir datadir;
     struct keyring keyring;   /* the first master keys, until the shards start */
-    struct node_key node_key; /* zero without --certs and without master keys */
+    struct node_key node_key; /* zero without --certs */
     struct certs certs;       /* zero without --certs */
 };
 
@@ -107,11 +107,10 @@ static const char help_run[] =
     "  --certs DIR          Serve mutual TLS 1.3 with the files cert.pem, key.pem and\n"
     "                       ca.pem in DIR. The certificate must have the role node.\n"
     "                       The files are reloaded when they change and on SIGHUP.\n"
-    "                       An address other than loopback needs this option or\n"
-    "                       --insecure.\n"
-    "  --insecure           Accept plaintext from other machines, unless the cluster\n"
-    "                       enforces security. Anyone who can connect can then read,\n"
-    "                       change and delete all records.\n"
+    "                       The node is then secured, and also needs a master key.\n"
+    "  --insecure           Without --certs, allow an address other than loopback.\n"
+    "                       Anyone who can connect can then read, change and delete\n"
+    "                       all records.\n"
     "  --key-file FILE      Encrypt all data with the master keys in FILE, which\n"
     "                       'kho key add' creates. Each line is a key of 64 hex\n"
     "                       digits. The first is current, and the others only open\n"
@@ -120,8 +119,6 @@ static const char help_run[] =
     "                       Read the master keys from this systemd credential.\n"
     "  --key-command CMD    Read the master keys from the output of this shell\n"
     "                       command, which must succeed within 30 s.\n"
-    "  --encrypt-existing   Accept unencrypted data in DIR, and encrypt it while\n"
-    "                       serving. Only the first start with a key needs this.\n"
     "  --shards N           Refuse to start unless DIR has N shards.\n";
 static const char help_tuning[] =
     "  --memory SIZE        Memory limit for index, cache and buffers, divided among\n"
@@ -218,7 +215,7 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
     struct options *options = &settings->options, wanted;
     char error[OPTIONS_ERROR_MAX], applied[OPTIONS_ERROR_MAX], deferred[OPTIONS_ERROR_MAX];
     if (options->config[0] == '\0') {
-        if (options->certs[0] == '\0' && !options_encrypted(options))
+        if (options->certs[0] == '\0')
             logger_write(EVENT_WARNING, "SIGHUP ignored: the node was started without --config, so "
                                         "it has no file to reload");
         return false;
@@ -307,8 +304,6 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
         return EXIT_DONE;
     case LOOP_NO_URING:
         return EXIT_NO_URING;
-    case LOOP_NO_CERTIFICATE:
-        return EXIT_USAGE;
     case LOOP_FAILED:
         break;
     }
@@ -403,14 +398,12 @@ static int credentials_open(struct settings *settings)
 {
     const struct options *options = &settings->options;
     char error[DATADIR_ERROR_MAX];
-    if (options->certs[0] == '\0' && !options_encrypted(options))
+    if (options->certs[0] == '\0')
         return EXIT_DONE;
     int status = node_key_open(options->data, &settings->datadir, &settings->keyring,
                                &settings->node_key, error);
     if (status != 0)
         return datadir_failure(status, error);
-    if (options->certs[0] == '\0')
-        return EXIT_DONE;
     return certs_exit_code(certs_init(&settings->certs, options->certs, &settings->node_key));
 }
 

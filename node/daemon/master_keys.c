@@ -26,7 +26,6 @@ struct survey {
     const struct options *options;
     const struct keyring *keyring;
     uint32_t needed; /* bit i is set if a file needs key i */
-    bool plain;      /* a file has yet to get an envelope */
     bool incomplete; /* a file is damaged or unreadable */
     char *error;
 };
@@ -98,13 +97,11 @@ static bool survey_add(struct survey *survey, const char *file, int found, const
     if (found < 0 || (found == 0 && keyring->count == 0))
         return true;
     if (found == 0) {
-        survey->plain = true;
-        if (survey->options->encrypt_existing)
-            return true;
-        snprintf(survey->error, MASTER_KEYS_TEXT_MAX,
-                 "%.600s/%s is not encrypted, but a master key was supplied; to encrypt this "
-                 "node's data, start it once with --encrypt-existing",
-                 data, file);
+        snprintf(
+            survey->error, MASTER_KEYS_TEXT_MAX,
+            "%.600s/%s is not encrypted, but a master key was supplied; a secured "
+            "node needs a new data directory; move the records with 'kho backup' or 'kho mirror'",
+            data, file);
         return false;
     }
     const struct master_key *master = keyring_find(keyring, id);
@@ -147,13 +144,12 @@ int master_keys_check(const struct options *options, const struct datadir *datad
             return KHO_EWRONGKEY;
     if (!survey_add(&survey, NODE_KEY_NAME, node_key_master_id(datadir, &id), &id))
         return KHO_EWRONGKEY;
-    snprintf(ret_text, MASTER_KEYS_TEXT_MAX, "the current master key is %s, and %s%s%s",
+    snprintf(ret_text, MASTER_KEYS_TEXT_MAX, "the current master key is %s, and %s%s",
              ids_text(keyring, 1, &current),
              survey.needed > 1   ? "files still need "
              : survey.incomplete ? "a file that cannot be read may need another one"
                                  : "no file needs another one",
-             ids_text(keyring, survey.needed & ~1u, &old),
-             survey.plain ? "; the existing data has yet to be encrypted" : "");
+             ids_text(keyring, survey.needed & ~1u, &old));
     return 0;
 }
 

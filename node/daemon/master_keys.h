@@ -11,7 +11,7 @@ enum { MASTER_KEYS_TEXT_MAX = 1024 }; /* the size of every `error` and `ret_text
  * Returns the result of key_source_load(). */
 int master_keys_load(const struct options *options, struct keyring *ret_keyring, char *error);
 /* Checks that the keyring has the key of every envelope in the data directory, and that it meets no
- * unencrypted data without --encrypt-existing. It changes nothing, and a node may be running.
+ * unencrypted data. It changes nothing, and a node may be running.
  * Returns 0 and says which keys are in use, or KHO_EWRONGKEY and gives the cause and the remedy. */
 int master_keys_check(const struct options *options, const struct datadir *datadir,
                       const struct keyring *keyring, char *ret_text);

@@ -1,16 +1,10 @@
 /* node_key.c: the file DIR/node-key.
  *
- * The first start with a certificate or a master key creates the key. It writes a temporary file
+ * The first start with a master key creates the key. It writes a temporary file
  * with mode 0600, syncs and renames it, and syncs the directory. Only then can a client learn the
  * key's id, so a crash cannot lose a key that a map names.
  *
- * The plain format
  *   off len field
- *     0   8 magic "khoKEY01"
- *     8  32 an Ed25519 private key
- *    40   8 the XXH3-64 of the preceding bytes
- *
- * The format on an encrypted node
  *     0   8 magic "khoKEY02"
  *     8  96 an envelope (cipher.h) with the private key; its associated data is the magic
  *   104   8 the XXH3-64 of the preceding bytes
@@ -29,15 +23,13 @@
 
 #include "node/io/logger.h"
 
-#define KEY_TEMPORARY   NODE_KEY_NAME ".new"
-#define MAGIC_PLAIN     "khoKEY01"
-#define MAGIC_ENCRYPTED "khoKEY02"
+#define KEY_TEMPORARY NODE_KEY_NAME ".new"
+#define KEY_MAGIC     "khoKEY02"
 
-enum { MAGIC_SIZE = 8, CHECKSUM_SIZE = 8, PLAIN_SIZE = 48, ENCRYPTED_SIZE = 112 };
+enum { MAGIC_SIZE = 8, AT_CHECKSUM = 104, FILE_SIZE = 112 };
 
 struct key_file {
-    uint8_t bytes[ENCRYPTED_SIZE + 1]; /* the extra byte reveals a file that is too long */
-    size_t len;
+    uint8_t bytes[FILE_SIZE + 1]; /* the extra byte reveals a file that is too long */
     mode_t mode;
 };
 
@@ -55,14 +47,11 @@ static int file_read(int dir_fd, struct key_file *file)
     close(fd);
     if (len < 0)
         return -error;
-    if (len != PLAIN_SIZE && len != ENCRYPTED_SIZE)
+    if (len != FILE_SIZE)
         return -EBADMSG;
-    file->len = (size_t)len;
     file->mode = info.st_mode;
-    size_t covered = file->len - CHECKSUM_SIZE;
-    bool intact =
-        memcmp(file->bytes, len == PLAIN_SIZE ? MAGIC_PLAIN : MAGIC_ENCRYPTED, MAGIC_SIZE) == 0 &&
-        kho_load64(file->bytes + covered) == XXH3_64bits(file->bytes, covered);
+    bool intact = memcmp(file->bytes, KEY_MAGIC, MAGIC_SIZE) == 0 &&
+                  kho_load64(file->bytes + AT_CHECKSUM) == XXH3_64bits(file->bytes, AT_CHECKSUM);
     return intact ? 0 : -EBADMSG;
 }
 
@@ -70,10 +59,6 @@ static int file_decode(const struct key_file *file, const struct keyring *keyrin
                        struct node_key *ret_key)
 {
     struct cipher *cipher;
-    if (file->len == PLAIN_SIZE) {
-        memcpy(ret_key->secret, file->bytes + MAGIC_SIZE, sizeof ret_key->secret);
-        return 0;
-    }
     int status = openssl_cipher_create(&cipher);
     if (status != 0)
         return status;
@@ -85,9 +70,9 @@ static int file_decode(const struct key_file *file, const struct keyring *keyrin
 
 int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id)
 {
-    struct key_file file = {.len = 0};
+    struct key_file file = {.mode = 0};
     int status = file_read(datadir->fd, &file);
-    if (status == 0 && file.len == ENCRYPTED_SIZE) {
+    if (status == 0) {
         *ret_id = envelope_key_id(file.bytes + MAGIC_SIZE);
         status = 1;
     }
@@ -98,7 +83,7 @@ int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id)
 int node_key_read(const char *path, const struct datadir *datadir, const struct keyring *keyring,
                   struct node_key *ret_key, char *error)
 {
-    struct key_file file = {.len = 0};
+    struct key_file file = {.mode = 0};
     int status = file_read(datadir->fd, &file);
     if (status == 0)
         status = file_decode(&file, keyring, ret_key);
@@ -129,21 +114,16 @@ int node_key_read(const char *path, const struct datadir *datadir, const struct 
 static int file_encode(const struct node_key *key, const struct keyring *keyring,
                        struct key_file *file)
 {
-    bool plain = keyring->count == 0;
-    file->len = plain ? PLAIN_SIZE : ENCRYPTED_SIZE;
-    size_t covered = file->len - CHECKSUM_SIZE;
-    memcpy(file->bytes, plain ? MAGIC_PLAIN : MAGIC_ENCRYPTED, MAGIC_SIZE);
-    memcpy(file->bytes + covered - sizeof key->secret, key->secret, sizeof key->secret);
-    if (!plain) {
-        struct cipher *cipher;
-        int status = openssl_cipher_create(&cipher);
-        if (status != 0)
-            return status;
-        envelope_close(cipher, keyring, (struct crypto_bytes){file->bytes, MAGIC_SIZE},
-                       file->bytes + MAGIC_SIZE, sizeof key->secret);
-        openssl_cipher_destroy(cipher);
-    }
-    kho_store64(file->bytes + covered, XXH3_64bits(file->bytes, covered));
+    struct cipher *cipher;
+    int status = openssl_cipher_create(&cipher);
+    if (status != 0)
+        return status;
+    memcpy(file->bytes, KEY_MAGIC, MAGIC_SIZE);
+    memcpy(file->bytes + MAGIC_SIZE + ENVELOPE_HEADER, key->secret, sizeof key->secret);
+    envelope_close(cipher, keyring, (struct crypto_bytes){file->bytes, MAGIC_SIZE},
+                   file->bytes + MAGIC_SIZE, sizeof key->secret);
+    openssl_cipher_destroy(cipher);
+    kho_store64(file->bytes + AT_CHECKSUM, XXH3_64bits(file->bytes, AT_CHECKSUM));
     return 0;
 }
 
@@ -154,8 +134,8 @@ static int file_write(int dir_fd, const struct key_file *file)
     if (fd < 0)
         return -errno;
     int status = 0;
-    ssize_t written = write(fd, file->bytes, file->len);
-    if (written != (ssize_t)file->len)
+    ssize_t written = write(fd, file->bytes, FILE_SIZE);
+    if (written != FILE_SIZE)
         status = written < 0 ? -errno : -ENOSPC;
     else if (fsync(fd) != 0 || renameat(dir_fd, KEY_TEMPORARY, dir_fd, NODE_KEY_NAME) != 0 ||
              fsync(dir_fd) != 0)
@@ -197,8 +177,7 @@ int node_key_open(const char *path, const struct datadir *datadir, const struct 
     }
     if (status != 0)
         return status;
-    if (keyring->count > 0 &&
-        (node_key_master_id(datadir, &id) != 1 || !kho_id_equal(&id, &keyring->keys[0].id)))
+    if (node_key_master_id(datadir, &id) != 1 || !kho_id_equal(&id, &keyring->keys[0].id))
         return node_key_store(path, datadir, keyring, ret_key, error);
     /* The previous start may have ended before it had synced the directory. */
     return fsync(datadir->fd) == 0 ? 0 : store_error(path, -errno, error);

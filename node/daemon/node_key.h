@@ -1,7 +1,7 @@
 /* node_key.h: the node key, with which a node signs attestations, audit blocks and erasure
  * statements.
  *
- * `path` is that of the data directory, and `keyring` is empty unless the node is encrypted. The
+ * `path` is that of the data directory, and `keyring` must not be empty. The
  * functions with `error`, which has DATADIR_ERROR_MAX bytes, return 0, or a negative number with
  * the cause and the remedy. */
 #ifndef KHO_NODE_DAEMON_NODE_KEY_H
@@ -18,7 +18,7 @@ struct node_key {
     uint8_t secret[CREDENTIALS_NODE_SECRET_SIZE];
 };
 
-/* Returns 1 and the id of the master key if the file is encrypted, 0 if it is plain, or -errno. */
+/* Returns 1 and the id of the file's master key, or -errno. */
 int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id);
 /* Reads the key. -ENOENT means that there is none yet, -EBADMSG that the file is damaged, and
  * KHO_EWRONGKEY that the keyring lacks its master key. */

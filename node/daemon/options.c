@@ -81,7 +81,6 @@ static const struct spec run_specs[] = {
     {"key-file", KIND_TEXT, FILE_AT_START, FIELD(key_file), 1, OPTIONS_PATH_MAX},
     {"key-credential", KIND_TEXT, FILE_AT_START, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
     {"key-command", KIND_TEXT, FILE_AT_START, FIELD(key_command), 1, OPTIONS_PATH_MAX},
-    {"encrypt-existing", KIND_SWITCH, FILE_AT_START, FIELD(encrypt_existing), 0, 1},
     {"shards", KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {"memory", KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
     {"connections", KIND_NUMBER, FILE_AT_START, FIELD(connections), 1, 16384},
@@ -418,11 +417,29 @@ bool options_encrypted(const struct options *options)
 
 static bool keys_valid(const struct options *options, char *error)
 {
-    bool several = key_sources(options) > 1;
-    if (!several && (options_encrypted(options) || !options->encrypt_existing))
+    if (key_sources(options) <= 1)
         return true;
-    snprintf(error, OPTIONS_ERROR_MAX, "%s one of --key-file, --key-credential and --key-command",
-             several ? "give only" : "--encrypt-existing needs");
+    snprintf(error, OPTIONS_ERROR_MAX,
+             "give only one of --key-file, --key-credential and --key-command");
+    return false;
+}
+
+/* A node is either secured, with a certificate and a master key, or has neither. */
+static bool security_valid(const struct options *options, char *error)
+{
+    bool certs = options->certs[0] != '\0';
+    if (certs && !options_encrypted(options))
+        snprintf(error, OPTIONS_ERROR_MAX,
+                 "a node with --certs needs a master key; create one with 'kho key add FILE', and "
+                 "give it with --key-file, --key-credential or --key-command");
+    else if (!certs && options_encrypted(options))
+        snprintf(error, OPTIONS_ERROR_MAX,
+                 "a node with a master key needs a certificate; give it with --certs DIR");
+    else if (certs && options->insecure)
+        snprintf(error, OPTIONS_ERROR_MAX,
+                 "a node with --certs never accepts plaintext; remove --insecure");
+    else
+        return keys_valid(options, error);
     return false;
 }
 
@@ -451,8 +468,6 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
                                              memory - kho_min(memory, CORE_BYTES_MIN));
     if (options->certs[0] != '\0')
         ret_shard->memory_max = kho_max(ret_shard->memory_max, CORE_BYTES_MIN + SHARD_AUDIT_MEMORY);
-    ret_shard->insecure = options->insecure != 0;
-    ret_shard->encrypt_existing = options->encrypt_existing != 0;
     ret_shard->commits_max = (uint32_t)options->commits;
     ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
     ret_shard->reserve_bytes = tuning.reserve_bytes;
@@ -562,7 +577,7 @@ int options_read_run(int argc, char **argv, struct options *ret_options, char *e
     if (!options.help) {
         if (options.config[0] != '\0' && !file_read(&reader))
             return -1;
-        if (!data_given(&options, "run", error) || !keys_valid(&options, error) ||
+        if (!data_given(&options, "run", error) || !security_valid(&options, error) ||
             options_shards_check(&options, (uint32_t)kho_max(options.shards, 1), error) != 0)
             return -1;
     }
@@ -583,7 +598,7 @@ int options_read_check(int argc, char **argv, struct options *ret_options, char 
         !data_given(&options, "check", error))
         return -1;
     if (error[0] == '\0')
-        keys_valid(&options, error);
+        security_valid(&options, error);
     *ret_options = options;
     return 0;
 }

@@ -20,7 +20,6 @@ struct options {
     char listen[KHO_ADDRESS_SIZE];
     char certs[OPTIONS_PATH_MAX]; /* empty if not given */
     uint64_t insecure;
-    uint64_t encrypt_existing;
     uint64_t recluster_rate;
     uint64_t memory_bytes;
     uint64_t init;        /* create the data directory if it does not exist */

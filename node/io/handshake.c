@@ -227,8 +227,6 @@ static void hello_finish(struct handshake *handshake)
         close(arrival.fd);
         return;
     }
-    if (acceptor->options.refuse_remote_plaintext && !listen_is_loopback(&handshake->peer))
-        arrival.refusal = KHO_EPLAINTEXT;
     /* An index that is out of range goes to this shard, whose core then refuses it. */
     if (arrival.refusal == 0 && arrival.hello.shard != acceptor->shard &&
         arrival.hello.shard < mailbox_shards(acceptor->mailboxes)) {

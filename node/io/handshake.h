@@ -13,7 +13,6 @@ struct acceptor_options {
     /* The bound socket; the main thread calls listen() before it sends the accept command. */
     int listen_fd;
     struct tls_handshaker *handshaker; /* NULL if the node has no certificate */
-    bool refuse_remote_plaintext;
 };
 
 /* Returns NULL if there is no memory. All arguments are borrowed until handshake_destroy(). */

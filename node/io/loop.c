@@ -206,19 +206,6 @@ static void serving_begin(struct driver *driver)
                          shard_stat(driver->shard, STAT_records), 0);
 }
 
-/* Returns true, and logs why, if the recovered shard cannot serve without a certificate. */
-static bool certificate_missing(const struct driver *driver)
-{
-    const struct map *map = shard_map(driver->shard);
-    if (driver->credentials != NULL || map == NULL || map->security.level == KHO_SECURITY_OFF)
-        return false;
-    logger_write(EVENT_ERROR,
-                 "shard %u belongs to a secured cluster, but the node has no certificate; start it "
-                 "with --certs DIR, or set \"certs = DIR\" in the configuration file",
-                 driver->options->shard.shard);
-    return true;
-}
-
 static void progress_log(struct driver *driver)
 {
     uint64_t done, total;
@@ -244,12 +231,8 @@ static bool phase_handle(struct driver *driver, enum loop_exit *ret_exit)
         *ret_exit = LOOP_DONE;
         return !driver->stop_requested;
     }
-    if (phase == SHARD_SERVING && !driver->serving) {
-        *ret_exit = LOOP_NO_CERTIFICATE;
-        if (certificate_missing(driver))
-            return false;
+    if (phase == SHARD_SERVING && !driver->serving)
         serving_begin(driver);
-    }
     *ret_exit = LOOP_DONE;
     return phase != SHARD_STOPPED || !sockets_idle(driver->sockets) ||
            !handshake_idle(driver->acceptor) || !queue_empty(&driver->done);

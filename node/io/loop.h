@@ -18,7 +18,7 @@ struct loop_options {
     _Atomic uint64_t *due_ns;
 };
 
-enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING, LOOP_NO_CERTIFICATE };
+enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING };
 
 /* Returns the number of requests in flight for which a shard's engine is created. */
 uint32_t loop_tasks_max(const struct shard_options *shard);

@@ -227,8 +227,7 @@ static void arrival_refuse(struct sockets *sockets, const struct arrival *arriva
     struct wire_hello_node hello = {.shard_count = 1};
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
     /* The core has not checked this client, so it learns nothing about a secured cluster. */
-    const struct map *map = shard_map(sockets->shard);
-    if (status != KHO_EPLAINTEXT && (map == NULL || map->security.level == KHO_SECURITY_OFF))
+    if (!shard_secured(sockets->shard))
         shard_hello(sockets->shard, sockets->now, &hello);
     hello.protocol = KHO_PROTOCOL;
     hello.status = status;

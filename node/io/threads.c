@@ -94,9 +94,7 @@ static bool worker_start(struct node *node, uint32_t number)
     struct worker *worker = &node->workers[number];
     const struct shard_dir *dir = &options->datadir->shards[number];
     struct acceptor_options acceptor = {.listen_fd = options->listen_fd,
-                                        .handshaker = node->handshaker,
-                                        .refuse_remote_plaintext =
-                                            node->handshaker != NULL && !options->shard.insecure};
+                                        .handshaker = node->handshaker};
     worker->loop_options = (struct loop_options){.shard = options->shard,
                                                  .dir = dir,
                                                  .mailboxes = node->mailboxes,
@@ -108,8 +106,7 @@ static bool worker_start(struct node *node, uint32_t number)
     shard->shard_count = node->shard_count;
     shard->alignment = dir->alignment;
     int code = 0;
-    if (getrandom(&shard->seed, sizeof shard->seed, 0) != (ssize_t)sizeof shard->seed ||
-        getrandom(&shard->secret, sizeof shard->secret, 0) != (ssize_t)sizeof shard->secret)
+    if (getrandom(&shard->seed, sizeof shard->seed, 0) != (ssize_t)sizeof shard->seed)
         code = EIO;
     if (code == 0)
         code = pthread_create(&worker->thread, NULL, worker_run, worker);

@@ -160,29 +160,17 @@ static void denial_record(struct conn *conn, uint32_t collection, enum access_ki
     int index = map != NULL ? map_collection_by_id(map, collection) : -1;
     if (index >= 0)
         map_collection(map, (uint32_t)index, &named);
-    bool enforced = access_level(server) == KHO_SECURITY_ENFORCED || kind == ACCESS_AUDIT;
     char what[224];
-    snprintf(what, sizeof what, "%s %s%s%s; see 'kho grant ls'",
-             enforced ? "may not" : "will no longer be allowed to", KINDS[kind].action,
+    snprintf(what, sizeof what, "may not %s%s%s; see 'kho grant ls'", KINDS[kind].action,
              index >= 0 ? " in collection " : "", named.name);
     denial_log(server, conn->account, &conn->peer, named.id, what);
 }
 
 /* --- Connections ------------------------------------------------------------------------------ */
 
-enum kho_security access_level(const struct server *server)
-{
-    const struct map *map = store_map(server->store);
-    if (map != NULL)
-        return (enum kho_security)map->security.level;
-    bool secured = server->options->crypto != NULL && !server->options->insecure;
-    return secured ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
-}
-
 bool access_restricted(const struct conn *conn)
 {
-    return conn->peer.role != KHO_ROLE_ADMIN &&
-           access_level(server_of(conn)) == KHO_SECURITY_ENFORCED;
+    return conn->peer.role != KHO_ROLE_ADMIN && access_secured(server_of(conn));
 }
 
 static bool certificate_current(const struct server *server, const struct principal *peer)
@@ -196,9 +184,7 @@ int access_check_peer(const struct server *server, const struct principal *peer)
 {
     const struct map *map = store_map(server->store);
     if (peer->role == KHO_ROLE_NONE)
-        return access_level(server) == KHO_SECURITY_ENFORCED && !KHO_MUTATION(plaintext_served)
-                   ? KHO_EPLAINTEXT
-                   : 0;
+        return access_secured(server) && !KHO_MUTATION(plaintext_served) ? KHO_EPLAINTEXT : 0;
     if (peer->role == KHO_ROLE_NODE && !KHO_MUTATION(node_as_client))
         return KHO_ECERTNAME;
     if (map != NULL && map_is_revoked(&map->security, peer) && !KHO_MUTATION(revoked_served))
@@ -278,7 +264,7 @@ static uint32_t rights_on(struct conn *conn, uint32_t collection)
     return cache->rights[slot];
 }
 
-/* Returns true if an enforcing cluster would allow the access. */
+/* Returns true if a secured node allows the access. */
 static bool entitled(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
     if (conn->peer.role == KHO_ROLE_ADMIN)
@@ -312,13 +298,12 @@ bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kin
 bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
     struct server *server = server_of(conn);
-    enum kho_security level = access_level(server);
-    if (level == KHO_SECURITY_OFF || entitled(conn, collection, kind))
+    if (!access_secured(server) || entitled(conn, collection, kind))
         return true;
     if (!server->frame_denied)
         denial_record(conn, collection, kind);
     server->frame_denied = true;
-    return level == KHO_SECURITY_PERMISSIVE && kind != ACCESS_AUDIT;
+    return false;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -327,7 +312,7 @@ int access_check_request(struct conn *conn, const struct wire_header *header, co
                          uint32_t len)
 {
     struct server *server = server_of(conn);
-    if (access_level(server) == KHO_SECURITY_OFF)
+    if (!access_secured(server))
         return 0;
     server->frame_denied = false;
     /* A DATA frame has no response, and is ignored unless it continues an allowed WRITE_LARGE. */

@@ -3,7 +3,7 @@
  *
  * The dispatcher checks every frame with access_check_request(). A frame of keys may mix
  * collections, so each of its entries is checked by access_policy(), without which a handler cannot
- * locate the key. A permissive cluster counts and logs what it would deny, and allows it. */
+ * locate the key. */
 #ifndef KHO_NODE_RPC_ACCESS_H
 #define KHO_NODE_RPC_ACCESS_H
 
@@ -33,10 +33,12 @@ enum access_kind {
 
 /* --- Connections ------------------------------------------------------------------------------ */
 
-/* Returns the level that the shard applies: that of its map, if it has one. */
-enum kho_security access_level(const struct server *server);
-/* Returns true if the cluster enforces its grants and the client is not an admin. A client counts
- * itself as restricted earlier, as soon as the map is signed. */
+/* Returns true if the node has a certificate. Nothing on its disk can turn the checks off. */
+static inline bool access_secured(const struct server *server)
+{
+    return server->options->crypto != NULL;
+}
+/* Returns true if the node is secured and the client is not an admin. */
 bool access_restricted(const struct conn *conn);
 /* Returns 0 if the peer may be connected now. Otherwise it returns KHO_EPLAINTEXT, KHO_ECERTNAME,
  * KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
@@ -66,8 +68,7 @@ bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collectio
 /* Returns true if the shard lets the client do this in `collection`, which is KHO_ALL for the whole
  * cluster. It counts and logs nothing. */
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind);
-/* Like access_permits(), but it also records a denial, at most once per frame. A permissive shard
- * records it and returns true. */
+/* Like access_permits(), but it also records a denial, at most once per frame. */
 bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
 /* Checks again a request that was allowed when it began, because its grant may have ended since. It
  * records a denial if it returns false. */

@@ -127,9 +127,3 @@ struct account *accounts_get(struct accounts *accounts, const struct principal *
     account_set_limit(account, map);
     return account;
 }
-
-uint32_t accounts_plaintext_connections(const struct accounts *accounts)
-{
-    const struct account *account = accounts_find(accounts, &(struct principal){0});
-    return account != NULL ? account->connections : 0;
-}

@@ -54,7 +54,6 @@ void accounts_fini(struct accounts *accounts, struct shard_env *env);
 /* Returns the principal's account, and creates it if necessary. `map` may be NULL. */
 struct account *accounts_get(struct accounts *accounts, const struct principal *principal,
                              const struct map *map, uint64_t now_ns);
-uint32_t accounts_plaintext_connections(const struct accounts *accounts);
 /* Applies the limits of a new map. */
 void accounts_set_limits(struct accounts *accounts, const struct map *map);
 

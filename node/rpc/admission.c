@@ -6,7 +6,7 @@
  * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
  * evicts other connections until the reserve is free again.
  *
- * In an enforcing cluster, the principal that uses most of a scarce resource loses it first. Even a
+ * In a secured cluster, the principal that uses most of a scarce resource loses it first. Even a
  * busy connection of it is evicted for a principal that has fewer. No principal evicts a connection
  * of one that has fewer. If a principal lacks memory, another that holds far more loses its largest
  * connections.
@@ -122,7 +122,7 @@ static bool evict_from_largest(struct server *server, uint32_t claimed)
 
 static bool evict_one(struct server *server, const struct account *claimant)
 {
-    if (access_level(server) != KHO_SECURITY_ENFORCED || KHO_MUTATION(connections_unfair))
+    if (!access_secured(server) || KHO_MUTATION(connections_unfair))
         return evict_idle(server, NULL);
     return evict_from_largest(server, claimant != NULL ? claimant->connections : 0) ||
            evict_idle(server, claimant);
@@ -181,7 +181,7 @@ static const struct account *largest_memory_user(struct conn_shared *shared)
 
 bool admission_reclaim_memory(struct server *server, const struct account *claimant)
 {
-    if (access_level(server) != KHO_SECURITY_ENFORCED || KHO_MUTATION(memory_unfair))
+    if (!access_secured(server) || KHO_MUTATION(memory_unfair))
         return false;
     const struct account *largest = largest_memory_user(&server->shared);
     if (largest == NULL || largest->memory_bytes / 2 < claimant->memory_bytes + RECLAIM_MIN_BYTES)
@@ -217,7 +217,7 @@ static bool lacks_memory(const struct conn *conn)
 void admission_relieve_waiters(struct server *server)
 {
     const struct account *smallest = NULL;
-    if (access_level(server) != KHO_SECURITY_ENFORCED)
+    if (!access_secured(server))
         return;
     largest_memory_user(&server->shared);
     QUEUE_FOREACH (link, &server->shared.lru) {

@@ -12,7 +12,7 @@ int admission_check(struct server *server, const struct account *account, bool a
  * reserved for admins become free again. Returns true if there are still too many. */
 bool admission_restore_reserve(struct server *server);
 /* Closes connections of the principal that holds most memory, if it holds far more than `claimant`
- * and the cluster is enforcing. Returns true if it closed any. They are never the claimant's. */
+ * and the cluster is secured. Returns true if it closed any. They are never the claimant's. */
 bool admission_reclaim_memory(struct server *server, const struct account *claimant);
 /* Calls admission_reclaim_memory() for a principal whose connection has waited for memory too long,
  * if there is one. */

@@ -108,7 +108,7 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
 }
 
 /* Write-backs, repairs, listings, streams and admin requests may use the eighth of the buffer
- * budget that user requests must leave free. An enforcing cluster keeps it for admins, because any
+ * budget that user requests must leave free. A secured cluster keeps it for admins, because any
  * client can choose a type and a flag. The check includes the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {

@@ -15,8 +15,8 @@ enum frame_result {
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
 /* Returns true if the store can accept `records` records of `bytes` in total now. Otherwise the
  * connection waits. `is_repair` is set for the writes of read repair and of repair
- * (KHO_FRAME_COPY), which may use the store capacity that user writes must leave free. In an
- * enforcing cluster, only those of an admin may. */
+ * (KHO_FRAME_COPY), which may use the store capacity that user writes must leave free. In a
+ * secured cluster, only those of an admin may. */
 bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair);
 /* Returns true if this step has time for an attested request or a relayed map. Otherwise the
  * connection waits for its turn in a later step. */

@@ -162,7 +162,7 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
     peer = peer != NULL ? peer : &plaintext;
     struct account *account =
         accounts_get(&shared->accounts, peer, store_map(server->store), shared->now.mono_ns);
-    bool admin = access_level(server) == KHO_SECURITY_ENFORCED && !KHO_MUTATION(reserve_by_flag)
+    bool admin = access_secured(server) && !KHO_MUTATION(reserve_by_flag)
                      ? peer->role == KHO_ROLE_ADMIN
                      : (hello->flags & KHO_CLIENT_ADMIN) != 0;
     /* A peer that may not connect learns nothing about the node. */

@@ -145,23 +145,10 @@ void store_progress(const struct store *store, uint64_t *ret_done, uint64_t *ret
 
 /* --- The end of recovery ---------------------------------------------------------------------- */
 
-/* Returns true if the segment has the alignment, the protection and the encryption that a new one
- * would have. */
-static bool segment_up_to_date(const struct store_state *shared, const struct segment *s)
-{
-    const struct manifest *manifest = &shared->manifest;
-    if (s->alignment != shared->options.alignment)
-        return false;
-    if (manifest_encrypts(manifest))
-        return manifest_is_encrypted(manifest, s->id) || KHO_MUTATION(plaintext_continued);
-    return manifest->protected_from == 0 || manifest_is_protected(manifest, s->id) ||
-           KHO_MUTATION(unprotected_continued);
-}
-
 /* Seals the segments that the log cannot use, and returns the slot of the segment in which it
  * continues, or LOG_NO_SEGMENT. The log can continue only in the last segment that was written to,
  * because sequences must increase from one segment to the next. Earlier segments are sealed, and so
- * are those that are not up to date. The log holds only a current and a next segment, so if more
+ * are those with another alignment. The log holds only a current and a next segment, so if more
  * than two usable ones remain, the oldest are sealed too. There can be three if writes failed while
  * the log was switching segments. */
 static uint32_t segments_seal_unusable(struct store *store)
@@ -175,12 +162,12 @@ static uint32_t segments_seal_unusable(struct store *store)
             last_written = i;
             usable_count = 0;
         }
-        usable_count += !s->sealed && segment_up_to_date(&store->shared, s);
+        usable_count += !s->sealed && s->alignment == store->shared.options.alignment;
     }
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         struct segment *s = manifest_segment(manifest, i);
         bool before = last_written != LOG_NO_SEGMENT && i < last_written;
-        bool fits = !before && segment_up_to_date(&store->shared, s);
+        bool fits = !before && s->alignment == store->shared.options.alignment;
         if (s->sealed || (fits && usable_count <= 2))
             continue;
         usable_count -= fits;
@@ -310,8 +297,6 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
     }
     store->recovered = true;
     store_promises_restore(store, now);
-    if (shared->options.crypto != NULL && !KHO_MUTATION(headers_without_secret))
-        manifest_protect(&shared->manifest, shared->options.secret);
     store_encryption_start(store);
     if (shared->map.bytes != NULL) {
         store_purge_after_recovery(store);

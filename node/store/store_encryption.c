@@ -1,9 +1,4 @@
-/* store_encryption.c: turns encryption on, rotates the master key, and reports the progress of both
- * (store.h).
- *
- * Recovery has refused to start without the right master key. Once it is complete, all new segments
- * are encrypted. The log leaves the older ones, and a rewrite (rewrite.h) replaces them. The
- * manifest records where the encrypted segments begin, so that work continues after a crash.
+/* store_encryption.c: rotates the master key, and reports the progress of that (store.h).
  *
  * A master key is rotated by writing the manifest again. If that fails, the statistic old_key_files
  * stays above 0, so that the admin keeps the old key. */
@@ -26,10 +21,7 @@ void store_encryption_start(struct store *store)
     struct store_state *shared = &store->shared;
     if (shared->options.keyring.count == 0)
         return;
-    manifest_encrypt(&shared->manifest);
-    /* In a new directory, there is no segment below the first. */
-    if (shared->manifest.encrypted_from > 1 && !KHO_MUTATION(plaintext_kept))
-        rewrite_extend(&store->rewrite, shared->manifest.encrypted_from);
+    manifest_keys_start(&shared->manifest);
     if (!kho_id_equal(&shared->manifest.key_id, &shared->options.keyring.keys[0].id))
         manifest_replace(store);
 }
@@ -49,23 +41,6 @@ int store_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_i
     return manifest_key_id(bytes, len, ret_id);
 }
 
-/* Counts the files of segments that are not encrypted, including those that are being removed.
- * Unless the shard was always encrypted, stray files count too. */
-static uint32_t plaintext_files(const struct store_state *shared)
-{
-    const struct manifest *manifest = &shared->manifest;
-    const uint64_t *reclaimed = manifest->reclaimed.items;
-    const struct segment *s;
-    uint32_t count = manifest->encrypted_from > 1 ? shared->stray_files : 0;
-    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(manifest, i);
-        count += !manifest_is_encrypted(manifest, s->id);
-    }
-    for (uint32_t i = 0; i < manifest->reclaimed.count; i++)
-        count += !manifest_is_encrypted(manifest, reclaimed[i]);
-    return count;
-}
-
 void store_encryption_stats(const struct store *store, uint64_t *stats)
 {
     const struct store_state *shared = &store->shared;
@@ -75,6 +50,5 @@ void store_encryption_stats(const struct store *store, uint64_t *stats)
     /* Clients add up the values of all shards. */
     if (shared->options.shard == 0)
         stats[STAT_key_id] += key_id_short(&shared->options.keyring.keys[0].id);
-    stats[STAT_plaintext_files] += plaintext_files(shared);
     stats[STAT_old_key_files] += shared->durable_generation < store->current_key_generation;
 }

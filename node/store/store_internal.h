@@ -85,7 +85,7 @@ void store_share_index(struct store *store);
 /* Recovery loads tombstones from the log even if they were purged before the restart. This function
  * removes them from the index again. The index must be complete. */
 void store_purge_after_recovery(struct store *store);
-/* Turns encryption on if there is a master key. Recovery must be complete. */
+/* Prepares an encrypted shard for writing. Recovery must be complete. */
 void store_encryption_start(struct store *store);
 /* Adds the statistics of encryption to `stats`. */
 void store_encryption_stats(const struct store *store, uint64_t *stats);

@@ -40,8 +40,6 @@ void auditor_step(struct auditor *auditor, const struct map *map, struct kho_now
     struct audit_log *log = auditor->log;
     if (log == NULL)
         return;
-    if (map != NULL)
-        audit_log_encrypt_state(log);
     if (map != NULL && !auditor_starting(auditor) && map->epoch != log->map.epoch) {
         struct map listing = *map;
         listing.security.auditor_count = 1;

@@ -467,10 +467,10 @@ static void round_run(struct hunt *hunt, hunt_story_fn *body)
     runner_options(&hunt->options, hunt->at.round % 2 == 0 ? 512 : 4096,
                    hunt->at.round / 2 % 2 == 0 ? 3 : 1);
     bool encrypted = hunt->encrypted || hunt->at.round % 3 == 2;
-    if (encrypted)
+    if (encrypted) {
         fake_keyring_add(&hunt->options.keyring, 1);
-    if (encrypted || hunt->at.round % 6 == 1)
         hunt->options.audit_bytes_max = AUDIT_BYTES;
+    }
     memset(&hunt->trail, 0, sizeof hunt->trail);
     kho_random_init(&rng, seed);
     runner_start(&runner, &hunt->options, &nothing, false, seed);

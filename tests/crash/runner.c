@@ -131,8 +131,7 @@ bool runner_step(struct runner *runner)
     pump(runner);
     /* An op that completed at once may have left the audit log with more to do. */
     if (!runner->over && runner->in_flight_count == 0 && runner->auditor.log != NULL &&
-        (runner->auditor.log->phase == AUDIT_STOPPING ||
-         runner->auditor.log->phase == AUDIT_PLAINTEXT))
+        runner->auditor.log->phase == AUDIT_STOPPING)
         pump(runner);
     if (runner->over || runner->in_flight_count == 0)
         return false;

@@ -1,5 +1,5 @@
 /* stories.c: the workloads during which the power is cut. They are named "create", "append",
- * "seal", "checkpoint", "compact", "recycle", "protect" and "encrypt".
+ * "seal", "checkpoint", "compact", "recycle" and "rotate".
  *
  * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
  * the operation under test did happen. */
@@ -212,39 +212,16 @@ static void recycle(struct hunt *hunt, struct runner *runner, struct kho_random 
     runner_run(runner);
 }
 
-/* --- The first start with a certificate ------------------------------------------------------- */
-
-static void protect(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
-{
-    static const struct crypto certificate; /* the store calls none of its functions */
-    begin(runner);
-    for (uint32_t i = 0; i < 4; i++)
-        burst(hunt, runner, rng);
-    runner_run(runner);
-    /* Recovery is offered another secret, and must prefer one that is already on the disk. */
-    runner->options.crypto = hunt->options.crypto = &certificate;
-    runner->options.secret = kho_random_id(rng);
-    hunt->options.secret = kho_random_id(rng);
-    hunt->open = true;
-    runner_restart(runner);
-    for (uint32_t i = 0; i < 6 && !runner->over; i++)
-        burst(hunt, runner, rng);
-    runner_run(runner);
-    if (runner->over)
-        return;
-    const struct manifest *manifest = &runner->store->shared.manifest;
-    uint64_t current = manifest_segment(manifest, runner->store->log.current)->id;
-    KHO_ASSERT(manifest_is_protected(manifest, current) ||
-               manifest_is_encrypted(manifest, current));
-}
-
 /* --- A new master key ------------------------------------------------------------------------- */
 
-/* Encrypts the existing data, unless the store is encrypted already, and rotates the master key
- * meanwhile. */
+/* Rotates the master key during writes. The store is encrypted in every round. */
 static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
     struct keyring rotated = {0};
+    if (runner->options.keyring.count == 0) {
+        fake_keyring_add(&runner->options.keyring, 1);
+        runner_restart(runner);
+    }
     begin(runner);
     for (uint32_t i = 0; i < 8; i++)
         burst(hunt, runner, rng);
@@ -252,10 +229,7 @@ static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random 
     compaction_on(runner);
     fake_keyring_add(&rotated, 2);
     fake_keyring_add(&rotated, 1);
-    if (runner->options.keyring.count == 0)
-        fake_keyring_add(&runner->options.keyring, 1);
     hunt->options.keyring = rotated;
-    runner->options.encrypt_existing = hunt->options.encrypt_existing = true;
     hunt->open = true;
     runner_restart(runner);
     for (uint32_t i = 0; i < 100 && !runner->over; i++) {
@@ -265,15 +239,14 @@ static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random 
             runner->auditor.options.keyring = rotated;
         }
         runner_advance(runner, 200);
-        if (i >= 1 && stat_of(runner, STAT_plaintext_files) == 0)
+        if (i >= 1 && stat_of(runner, STAT_old_key_files) == 0)
             break;
     }
-    KHO_ASSERT(runner->over ||
-               stat_of(runner, STAT_plaintext_files) + stat_of(runner, STAT_old_key_files) == 0);
+    KHO_ASSERT(runner->over || stat_of(runner, STAT_old_key_files) == 0);
 }
 
 const struct story stories[] = {
-    {"create", create},   {"append", append},   {"seal", seal},       {"checkpoint", checkpoint},
-    {"compact", compact}, {"recycle", recycle}, {"protect", protect}, {"encrypt", new_key},
+    {"create", create},   {"append", append},   {"seal", seal},      {"checkpoint", checkpoint},
+    {"compact", compact}, {"recycle", recycle}, {"rotate", new_key},
 };
 static_assert(KHO_COUNT_OF(stories) == STORIES, "STORIES must match the table");

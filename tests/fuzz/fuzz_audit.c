@@ -1,15 +1,15 @@
 /* fuzz_audit.c: the node's audit files, and the blocks in them.
  *
- * The first byte selects the mode. If it is below 4, the rest is a state file (0 and 1) or a block
- * (2 and 3). Otherwise the rest is a series of steps of 4 bytes, which use a log, crash it, make
- * its disk fail, and damage or forge its files. Bit 0 of the first byte selects encryption.
+ * The first byte selects the mode. If it is below 3, the rest is a state file (0), one whose
+ * envelope has yet to be closed (1), or a block (2). Otherwise the rest is a series of steps of 4
+ * bytes, which use a log, crash it, make its disk fail, and damage or forge its files.
  *
  * Unless a file was forged, a sequence must always name the same block, that block must be signed,
  * and only a damaged state file may prevent a start. */
 #include "tests/fuzz/lib/fuzz.h"
 #include "tests/lib/node/audit_rig.h"
 
-enum { MODE_STATE = 0, MODE_BLOCK = 2, MODE_STEPS = 4, STEPS_MAX = 20, SEQUENCES_MAX = 64 };
+enum { MODE_STATE, MODE_OPEN_STATE, MODE_BLOCK, MODE_STEPS, STEPS_MAX = 20, SEQUENCES_MAX = 64 };
 enum { ADD, SLEEP, COLLECT, MAP, RESTART, FAIL, DAMAGE, FORGE, STEP_KINDS };
 
 struct run {
@@ -26,11 +26,15 @@ static void state_fix(uint8_t *bytes, size_t len)
         kho_store64(bytes, XXH3_64bits(bytes + 8, length - 8));
 }
 
-static void fuzz_state(const struct shard_options *options, struct fuzz_input in)
+static void fuzz_state(const struct shard_options *options, struct fuzz_input in, bool open)
 {
     static struct audit_state state;
     static uint8_t again[AUDIT_STATE_MAX];
     uint8_t *bytes = fuzz_copy(in.bytes, in.len);
+    if (open && in.len >= AUDIT_STATE_HEADER + ENVELOPE_HEADER)
+        envelope_close(options->cipher, &options->keyring,
+                       (struct crypto_bytes){bytes + 8, AUDIT_STATE_HEADER - 8},
+                       bytes + AUDIT_STATE_HEADER, in.len - AUDIT_STATE_HEADER - ENVELOPE_HEADER);
     state_fix(bytes, in.len);
     if (audit_state_decode(&state, options, bytes, in.len) == 0) {
         audit_state_encode(&state, options, again);
@@ -106,7 +110,9 @@ static void change(struct run *run, uint8_t which, uint16_t where, bool forge)
     else if (forge && page + AUDIT_FRAME_HEADER <= file->used &&
              audit_frame_decode(file->data + page, &frame) &&
              page + AUDIT_FRAME_OVERHEAD + frame.length <= file->used)
-        audit_frame_encode(&rig->options, NULL, &frame);
+        kho_store64(frame.bytes,
+                    XXH3_64bits_withSeed(frame.bytes + 8, AUDIT_FRAME_OVERHEAD - 8 + frame.length,
+                                         audit_frame_seed(&rig->options)));
     memcpy(file->stable + page, file->data + page, 8);
 }
 
@@ -167,9 +173,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input in = {bytes, len};
     uint64_t mode = fuzz_take(&in, 1);
-    struct run run = {.rig = audit_rig_create("a", (mode & 1) != 0)};
+    struct run run = {.rig = audit_rig_create("a")};
     if (mode < MODE_BLOCK) {
-        fuzz_state(&run.rig->options, in);
+        fuzz_state(&run.rig->options, in, mode == MODE_OPEN_STATE);
     } else if (mode < MODE_STEPS) {
         fuzz_block(in);
     } else {
@@ -191,9 +197,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                                        {COLLECT, 1, 3, 1}, {ADD, 1, 50, 0},     {FORGE, 0, 200, 0},
                                        {RESTART, 0, 0, 0}};
     struct crypto_bytes seed = {steps[0], sizeof steps};
-    if (n >= MODE_STEPS + 2)
+    if (n > MODE_STEPS)
         return 0;
-    struct audit_rig *rig = audit_rig_create("ab", (n & 1) != 0);
+    struct audit_rig *rig = audit_rig_create("ab");
     KHO_ASSERT(audit_rig_start(rig) && audit_rig_publish(rig) == 2);
     const uint8_t *state = memory_disk_file(&rig->disk, FILE_AUDIT_STATE, 0)->data;
     if (n < MODE_BLOCK)
@@ -203,6 +209,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     KHO_ASSERT(1 + seed.len <= max);
     to[0] = (uint8_t)n;
     memcpy(to + 1, seed.data, seed.len);
+    if (n == MODE_OPEN_STATE)
+        KHO_ASSERT(audit_state_decode(&rig->log->state, &rig->options, to + 1, seed.len) == 0);
     audit_rig_destroy(rig);
     return 1 + seed.len;
 }

@@ -130,8 +130,6 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     if (n > 0) {
         manifest.identity.cluster.bytes[0] = 1;
         manifest.next_segment = 9;
-        if (n == 2)
-            manifest_protect(&manifest, (struct kho_id){{3}});
         KHO_ASSERT(manifest_set_partitions(&manifest, 16) == 0);
         for (uint32_t i = 1; i < 8; i++) {
             struct segment segment = {

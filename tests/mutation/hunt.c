@@ -88,8 +88,6 @@ static bool seed_run(struct hunt_state *state, uint64_t seed, const struct limit
     state->mode = plan.mode;
     state->security =
         limits->security != RUN_SECURITY_OF_SEED ? limits->security : security_of_seed(&sim);
-    state->encryption = limits->encryption != RUN_ENCRYPTION_OF_SEED ? limits->encryption
-                                                                     : encryption_of_seed(&sim);
     workload_run_limited(workload, &sim, limits);
     if (sim.failed) {
         snprintf(state->message, sizeof state->message, "%s", sim.failure);

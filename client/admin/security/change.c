@@ -2,11 +2,7 @@
  *
  * The call waits for a map, then commits the edited map and pushes it to all nodes. signing.c signs
  * it, as it does for every other change. The call can fail like any map update (map_update.c), and
- * admin.h lists its own errors.
- *
- * An unsigned map can only become a permissive one. Any node can forge an unsigned map, so an
- * admin can be deceived into signing one. The nodes of an enforcing cluster refuse the result,
- * because the level never decreases. */
+ * admin.h lists its own errors. */
 #include "client/admin/security/change.h"
 
 #include "client/admin/admin_call.h"
@@ -60,24 +56,17 @@ static int entries_delete(uint8_t *entries, uint16_t *count, const uint8_t *key,
     return -EALREADY;
 }
 
-/* Records the keys of the connected nodes. The first signature needs all nodes, because one that
- * cannot hold a signed map would drop out of the cluster. */
+/* Records the keys of the connected nodes. */
 static int security_record_keys(struct client *client, struct map_update_parts *parts,
                                 struct kho_now now)
 {
-    bool first = !map_is_signed(&client->map);
     for (uint32_t i = 0; i < client->map.node_count; i++) {
         const struct session *session = routing_session(client, i, 0, now);
         if (session == NULL)
             return -ENOMEM;
-        int status =
-            session_serving(session) ? signing_check_node(&session->hello) : KHO_EUNAVAILABLE;
-        if (status == 0 && strcmp(session->connect_op.peer.name, parts->nodes[i].name) != 0)
-            status = KHO_ENODENAME;
-        if (status == 0)
+        if (session_serving(session) && signing_check_node(&session->hello) == 0 &&
+            strcmp(session->connect_op.peer.name, parts->nodes[i].name) == 0)
             parts->nodes[i].key_id = session->hello.key_id;
-        else if (first)
-            return status;
     }
     return 0;
 }
@@ -155,12 +144,10 @@ static int security_edit(struct client *client, struct map_update *change,
 {
     const struct kho_security_change *wanted = &security_of(change->owner)->wanted;
     struct map_security *s = &parts->parts.security;
-    if (s->level == KHO_SECURITY_OFF &&
-        (wanted->action != KHO_SECURITY_SIGN || wanted->level != KHO_SECURITY_PERMISSIVE))
+    if (s->level == KHO_SECURITY_OFF)
         return KHO_EUNSIGNED;
     switch (wanted->action) {
     case KHO_SECURITY_SIGN:
-        s->level = (uint8_t)kho_max(s->level, wanted->level);
         return security_record_keys(client, parts, change->now);
     case KHO_SECURITY_RENEW:
         return 0;
@@ -200,7 +187,6 @@ static void security_start(struct client *client, struct admin_call *base, struc
         return;
     }
     admin_call_prepare_change(base, &security->change, security_edit, security_update_ended);
-    security->change.secures = true;
     security->change.unconfirmed = security->wanted.force != 0;
     int rc = map_update_start(client, &security->change, now);
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
@@ -226,8 +212,6 @@ static bool security_change_valid(const struct kho_security_change *change)
     if (change->reserved != 0 || (change->force != 0 && change->action != KHO_SECURITY_SIGN))
         return false;
     switch (change->action) {
-    case KHO_SECURITY_SIGN:
-        return change->level == KHO_SECURITY_PERMISSIVE || change->level == KHO_SECURITY_ENFORCED;
     case KHO_SECURITY_GRANT:
         return kho_principal_name_valid(grant->service) && kho_purpose_valid(grant->purpose) &&
                grant->rights != 0 && (grant->rights & ~KHO_RIGHTS_ALL) == 0 && grant->until_s != 0;
@@ -241,6 +225,7 @@ static bool security_change_valid(const struct kho_security_change *change)
     case KHO_SECURITY_ADD_AUDITOR:
     case KHO_SECURITY_REMOVE_AUDITOR:
         return kho_principal_name_valid(change->auditor);
+    case KHO_SECURITY_SIGN:
     case KHO_SECURITY_RENEW:
     case KHO_SECURITY_DESTROYED:
         return true;

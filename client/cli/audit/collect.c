@@ -133,7 +133,7 @@ static int cluster_identify(struct session *session)
     if (kho_map_export(session->connection->client, &bytes, &len) != 0 ||
         map_decode(bytes, len, &map) != 0 || !map_is_signed(&map))
         return report_error(KHO_EUNSIGNED, "the cluster is not secured, so it has no audit log; "
-                                           "see 'kho help cluster secure'");
+                                           "see 'kho help cluster init'");
     session->cluster = map.cluster;
     return EXIT_OK;
 }

@@ -198,14 +198,12 @@ static void free_closed_connections(void)
 
 bool certs_options(const struct args *args, struct kho_options *options)
 {
-    static const struct {
-        const char *argument, *option;
-    } names[] = {{"certs", "certs"}, {"purpose", "purpose"}, {"unsigned-map", "unsigned_map"}};
+    static const char *const names[] = {"certs", "purpose"};
     for (size_t i = 0; args != NULL && i < KHO_COUNT_OF(names); i++) {
-        int rc = kho_options_set(options, names[i].option, args_text(args, names[i].argument));
+        int rc = kho_options_set(options, names[i], args_text(args, names[i]));
         if (rc != 0) {
-            report_error(rc == -EINVAL ? CLI_EUSAGE : rc, "%s: %s",
-                         args_source(args, names[i].argument), kho_options_error(options));
+            report_error(rc == -EINVAL ? CLI_EUSAGE : rc, "%s: %s", args_source(args, names[i]),
+                         kho_options_error(options));
             return false;
         }
     }

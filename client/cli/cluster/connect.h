@@ -50,8 +50,8 @@ struct connection *connection_open_at(const struct args *args, const char *addre
  * certificate and the purpose from `args`. */
 struct connection *connection_open_briefly(const struct args *args, const char *addresses,
                                            const char *dir, uint32_t deadline_ms, int *ret_status);
-/* Sets the options for --certs and --purpose; `args` may be NULL. A command that must accept an
- * unsigned map adds the default "unsigned-map" to `args`. Returns false after printing an error. */
+/* Sets the options for --certs and --purpose; `args` may be NULL. Returns false after printing an
+ * error. */
 bool certs_options(const struct args *args, struct kho_options *options);
 /* The roles that may read the nodes' statistics, and the one that may change the map. */
 #define ROLES_OBSERVING (1u << KHO_ROLE_MONITOR | 1u << KHO_ROLE_AUDITOR | 1u << KHO_ROLE_ADMIN)

@@ -182,7 +182,6 @@ static int create_directory(const struct args *args, struct local *local)
         return EXIT_OTHER;
     local->shards = (unsigned)shards;
     local->secure = args_flag(args, "secure");
-    local->encrypt = args_flag(args, "encrypt");
     if (memory != NULL)
         snprintf(local->memory, sizeof local->memory, "%s", memory);
     else
@@ -200,11 +199,10 @@ static int check_directory(const struct args *args, const struct local *local)
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
-    bool lacks_secure = args_flag(args, "secure") && !local->secure;
-    if (lacks_secure || (args_flag(args, "encrypt") && !local->encrypt)) {
-        report_message("the cluster in %s was created without --%s; remove it with 'kho local "
+    if (args_flag(args, "secure") && !local->secure) {
+        report_message("the cluster in %s was created without --secure; remove it with 'kho local "
                        "down --destroy', or choose a new directory with --dir",
-                       local_dir_option(args), lacks_secure ? "secure" : "encrypt");
+                       local_dir_option(args));
         return EXIT_USAGE;
     }
     if (nodes != local->count) {
@@ -411,7 +409,7 @@ static int up_run(const struct args *args)
     }
     if (code == 0 && local.secure)
         code = create_certificates(&local);
-    if (code == 0 && local.encrypt)
+    if (code == 0 && local.secure)
         code = create_master_keys(&local);
     /* The monitor starts last, so that it does not report the start as an outage. */
     size_t count = list_processes(&local, all) - (local.monitor.port != 0);
@@ -567,10 +565,8 @@ static const struct option_spec up_options[] = {
     {"segment-size", "SIZE",
      "Size of the log segments in a new cluster, 32M to 256M (default: 32M)."},
     {"secure", NULL,
-     "Make a new cluster enforce TLS and grants, with a CA of its own in DIR/" LOCAL_CA "."},
-    {"encrypt", NULL,
-     "Make the nodes of a new cluster encrypt their data, with the keys in DIR/NODE/" LOCAL_KEY_FILE
-     "."},
+     "Create a secured cluster, with TLS, grants, audit and encryption. Its CA is in DIR/" LOCAL_CA
+     ", and the master keys are in DIR/NODE/" LOCAL_KEY_FILE "."},
     {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
     {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
     {NULL, NULL, NULL},
@@ -592,7 +588,7 @@ const struct command command_local_up = {
                "KHO_CERTS names another one.",
     .examples = "kho local up\n"
                 "kho local up --monitor\n"
-                "kho local up --secure --encrypt\n"
+                "kho local up --secure\n"
                 "kho local up --nodes 5 --dir /tmp/five",
     .options = up_options,
     .run = up_run,

@@ -14,7 +14,6 @@
 #include <base/units.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/mixed_encryption.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/rebalance.h"
@@ -276,16 +275,12 @@ static void report_zones(struct kho *client, const struct kho_node_change *wante
             zones, zones == 1 ? "" : "s", info.replicas);
 }
 
-/* Warns if the change overloads a node, or would do so, and if it has added an unencrypted node to
- * encrypted ones. The JSON result must have been set. */
+/* Warns if the change overloads a node, or would do so. The JSON result must have been set. */
 static void report_warnings(struct connection *connection, const struct kho_node_change *wanted)
 {
     if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY)
         return;
     json_t *warnings = topology_warnings(connection->client, wanted->plan ? wanted : NULL);
-    if (!wanted->plan && (wanted->verb == KHO_NODE_ADD || wanted->verb == KHO_NODE_REPLACE))
-        mixed_encryption_warn(
-            connection, wanted->replacement != NULL ? wanted->replacement : wanted->name, warnings);
     print_flush();
     topology_report_warnings(warnings);
     print_json_member("warnings", warnings);

@@ -140,7 +140,7 @@ static int report_failure(const struct erase *erase, int status, bool has_receip
             name, name);
     case KHO_EUNSIGNED:
         return report_error(status, "nothing was deleted, because only the nodes of a secured "
-                                    "cluster can sign a receipt; see 'kho help cluster secure'");
+                                    "cluster can sign a receipt; see 'kho help cluster init'");
     case KHO_EDENIED:
         return report_error(status, "%s: %s", name, kho_strerror(status));
     default:

@@ -315,7 +315,6 @@ static void warn_endings(json_t *snapshot)
 
 static void warn_security(json_t *snapshot)
 {
-    const json_t *security = json_object_get(snapshot, "security");
     json_t *element;
     size_t i;
     json_array_foreach (json_object_get(snapshot, "nodes"), i, element)
@@ -333,9 +332,6 @@ static void warn_security(json_t *snapshot)
              member_text(element, "collection"), percent);
         describe_warning(snapshot, element, 0);
     }
-    if (member_is(security, "level", "permissive"))
-        warn(snapshot, "security_permissive", NULL,
-             "Security is permissive, so the nodes still allow plaintext and ignore grants.");
     if (member_is(quality_of(snapshot, "live"), "code", "EDENIED"))
         warn(snapshot, "probe_denied", NULL, "The test write was not allowed.");
 }
@@ -357,16 +353,6 @@ static bool audit_lags(const json_t *stats)
 static bool erasure_is_overdue(const json_t *stats)
 {
     return member_count(stats, "erasure_overdue") > 0;
-}
-
-static bool is_unencrypted(const json_t *stats)
-{
-    return member_count(stats, "encrypted") == 0;
-}
-
-static bool has_plaintext(const json_t *stats)
-{
-    return member_count(stats, "plaintext_files") > 0;
 }
 
 static bool needs_old_key(const json_t *stats)
@@ -414,10 +400,6 @@ static void warn_privacy(json_t *snapshot)
              lost_count == 1 ? "It" : "The first", member_text(json_array_get(lost, 0), "node"));
         describe_warning(snapshot, json_array_get(lost, 0), 0);
     }
-    if (member_count(security_of(snapshot, "encryption"), "encrypted_nodes") > 0)
-        warn_nodes(snapshot, "encryption_mixed", is_unencrypted,
-                   "is not encrypted, although other nodes are");
-    warn_nodes(snapshot, "encryption_incomplete", has_plaintext, "still has unencrypted files");
     warn_nodes(snapshot, "key_rotating", needs_old_key, "still needs an old master key");
     if (json_is_object(security_of(snapshot, "audit")) && !has_auditor(snapshot))
         warn(snapshot, "no_auditor", NULL,
@@ -508,10 +490,7 @@ static const struct {
     {"check_erasure",
      "Check the free disk space, the option --compact-rate and the log of node {node}."},
     {"destroy_directory", "Destroy or wipe the old disk, and then declare that you have."},
-    {"encrypt_node", "Restart node {node} with a master key and --encrypt-existing."},
-    {"await_encryption", "Wait until node {node} has encrypted its existing files."},
     {"keep_old_key", "Keep the old master key on node {node} until no file needs it."},
-    {"enforce", "When all clients have certificates and grants, enforce security."},
     {"allow_probe", "Run 'kho status' once as an admin, which creates kho.health. An auditor may "
                     "not write it, and should give --no-probe."},
 };
@@ -648,7 +627,7 @@ static json_t *step_for_refusal(const json_t *snapshot, const json_t *problem)
         if (strncmp(cause, "ECERT", strlen("ECERT")) == 0 || strcmp(cause, "EPLAINTEXT") == 0)
             return step(problem, "check_certificate", json_string("kho cert show DIR"));
         if (strcmp(cause, "EUNSIGNED") == 0)
-            return step(problem, "sign_unsigned", json_string("kho cluster secure --permissive"));
+            return step(problem, "sign_unsigned", json_string("kho cluster sign"));
         json_t *next = step_for_node_certificate(other);
         if (next != NULL)
             return next;
@@ -731,8 +710,6 @@ static json_t *step_for_privacy(const json_t *warning)
         {"audit_backlog", "check_collector", "kho auditor ls"},
         {"no_auditor", "add_auditor", "kho auditor add NAME"},
         {"erasure_overdue", "check_erasure", NULL},
-        {"encryption_mixed", "encrypt_node", NULL},
-        {"encryption_incomplete", "await_encryption", NULL},
         {"key_rotating", "keep_old_key", NULL},
     };
     if (member_is(warning, "code", "directory_lost"))
@@ -747,10 +724,9 @@ static json_t *step_for_privacy(const json_t *warning)
 }
 
 /* Returns NULL if the warning is not about security. */
-static json_t *step_for_security(const json_t *snapshot, const json_t *warning)
+static json_t *step_for_security(const json_t *warning)
 {
     const json_t *subject = json_object_get(warning, "subject");
-    bool permissive = member_is(json_object_get(snapshot, "security"), "level", "permissive");
     if (member_is(warning, "code", "certificate_rejected"))
         return step(warning, "check_node_certificate", NULL);
     if (member_is(warning, "code", "certificate_expiring"))
@@ -758,8 +734,7 @@ static json_t *step_for_security(const json_t *snapshot, const json_t *warning)
                     json_sprintf("kho cert issue %s %s --ca DIR --renew",
                                  member_text(subject, "role"), member_text(subject, "name")));
     if (member_is(warning, "code", "signer_expiring"))
-        return step(warning, "sign_map",
-                    json_sprintf("kho cluster secure%s", permissive ? " --permissive" : ""));
+        return step(warning, "sign_map", json_string("kho cluster sign"));
     if (member_is(warning, "code", "grant_ending"))
         return step(warning, "extend_grant",
                     json_sprintf("kho grant ls %s", member_text(subject, "service")));
@@ -767,8 +742,6 @@ static json_t *step_for_security(const json_t *snapshot, const json_t *warning)
         return step(
             warning, "raise_quota",
             json_sprintf("kho collection set %s --quota SIZE", member_text(subject, "collection")));
-    if (member_is(warning, "code", "security_permissive"))
-        return step(warning, "enforce", json_string("kho cluster secure"));
     if (member_is(warning, "code", "probe_denied"))
         return step(warning, "allow_probe", NULL);
     return step_for_privacy(warning);
@@ -792,7 +765,7 @@ static json_t *step_for_warning(const json_t *snapshot, const json_t *warning)
         return step(warning, "finish_upgrade", NULL);
     if (member_is(warning, "code", "scrub_overdue"))
         return step(warning, "check_scrub", NULL);
-    return step_for_security(snapshot, warning);
+    return step_for_security(warning);
 }
 
 void findings_add_next(json_t *snapshot)

@@ -147,15 +147,6 @@ static json_t *audit_json(const struct kho_map *map, const json_t *snapshot)
 static json_t *encryption_json(const json_t *snapshot)
 {
     json_t *json = exit_if_null(json_object());
-    const json_t *node;
-    size_t i, reachable = 0, encrypted = 0;
-    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
-        reachable += member_flag(node, "reachable");
-        encrypted += member_known(node, "key_id");
-    }
-    member_set_count(json, "encrypted_nodes", encrypted);
-    member_set_count(json, "unencrypted_nodes", reachable - encrypted);
-    set_total(json, "plaintext_files", snapshot, "plaintext_files");
     set_total(json, "old_key_files", snapshot, "old_key_files");
     return json;
 }
@@ -183,7 +174,6 @@ void security_report_add(struct connection *connection, json_t *snapshot, uint32
                                grants_json(&map, member_count(snapshot, "taken_at_ms")), "quotas",
                                quotas_json(connection->client, snapshot)));
     json_object_set_new(security, "limits", limits_json(&map));
-    set_total(security, "plaintext_connections", snapshot, "plaintext_connections");
     set_total(security, "requests_denied", snapshot, "requests_denied");
     json_object_set_new(security, "audit", audit_json(&map, snapshot));
     json_object_set_new(security, "encryption", encryption_json(snapshot));

@@ -470,22 +470,17 @@ static void print_quality(const json_t *snapshot)
 
 /* --- Security --------------------------------------------------------------------------------- */
 
-/* Prints nothing for an unsecured cluster. */
+/* Prints nothing for an insecure cluster. */
 static void print_security(const json_t *security)
 {
-    uint64_t plaintext = member_count(security, "plaintext_connections");
     uint64_t denied = member_count(security, "requests_denied");
-    /* The nodes keep one count, which does not restart when the level changes. */
-    const char *enforced = denied > 0 ? "denied, or served only while permissive" : "denied";
-    struct small_text connections, requests;
+    struct small_text requests;
     if (security == NULL || member_is(security, "level", "off"))
         return;
     printf("%-*s", LABEL_WIDTH, "Security");
     print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH,
-                  "%s; %s plaintext connection%s; %s request%s %s", member_text(security, "level"),
-                  human_count(plaintext, &connections), plural(plaintext),
-                  human_count(denied, &requests), plural(denied),
-                  member_is(security, "level", "enforced") ? enforced : "would have been denied");
+                  "TLS, grants and encryption; %s request%s denied", human_count(denied, &requests),
+                  plural(denied));
 }
 
 /* Prints the services that have a limit, and that the nodes remember having paused. */
@@ -535,7 +530,7 @@ static void print_quotas(const json_t *quotas, bool all)
     }
 }
 
-/* Prints nothing for an unsecured cluster. */
+/* Prints nothing for an insecure cluster. */
 static void print_audit(const json_t *audit)
 {
     size_t auditors = json_array_size(json_object_get(audit, "auditors"));
@@ -558,28 +553,14 @@ static void print_audit(const json_t *audit)
     print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%s%s%s", listed, lost, exempt);
 }
 
-/* Prints nothing unless a node is encrypted. */
-static void print_encryption(const json_t *snapshot, const json_t *encryption)
+/* Prints nothing unless a master key is being rotated. */
+static void print_rotation(const json_t *encryption)
 {
-    uint64_t encrypted = member_count(encryption, "encrypted_nodes");
-    uint64_t plain = member_count(encryption, "plaintext_files");
     uint64_t old = member_count(encryption, "old_key_files");
-    size_t nodes = (size_t)(encrypted + member_count(encryption, "unencrypted_nodes"));
-    bool all = nodes == json_array_size(json_object_get(snapshot, "nodes"));
     struct small_text count;
-    char to_encrypt[96] = "", to_rotate[96] = "";
-    if (encrypted == 0)
-        return;
-    if (plain > 0)
-        snprintf(to_encrypt, sizeof to_encrypt, "; %s file%s left to encrypt",
-                 human_count(plain, &count), plural(plain));
     if (old > 0)
-        snprintf(to_rotate, sizeof to_rotate, "; %s file%s with an old master key",
-                 human_count(old, &count), plural(old));
-    printf("%-*s", LABEL_WIDTH, "Encrypted");
-    print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%llu of %zu %snode%s%s%s",
-                  (unsigned long long)encrypted, nodes, all ? "" : "reachable ", plural(nodes),
-                  to_encrypt, to_rotate);
+        printf("%-*s%s file%s with an old master key\n", LABEL_WIDTH, "Rotation",
+               human_count(old, &count), plural(old));
 }
 
 /* Prints the pending erasures, and the first legal hold or all of them. */
@@ -608,25 +589,20 @@ static void add_privacy_cells(struct table *table, const json_t *node)
     table_add(table, member_text(node, "name"));
     table_add(table, member_known(node, "key_id") ? member_text(node, "key_id") : "-");
     table_add(table, human_count(member_count(stats, "old_key_files"), &text));
-    /* A node without a master key does not count its files. */
-    table_add(table, member_known(node, "key_id")
-                         ? human_count(member_count(stats, "plaintext_files"), &text)
-                         : "all");
     table_add(table, human_bytes(member_count(stats, "audit_bytes"), &text));
     table_add(table, human_bytes(member_count(stats, "audit_backlog_bytes"), &text));
     table_add(table, human_bytes(member_count(stats, "erasure_pending_bytes"), &text));
 }
 
-/* Prints nothing if the cluster is neither secured nor encrypted. */
+/* Prints nothing for an insecure cluster. */
 static void print_privacy_table(const json_t *snapshot, const json_t *security)
 {
-    static const char *const titles[] = {"NODE",       "MASTER KEY", ">OLD KEY",   ">UNENCRYPTED",
+    static const char *const titles[] = {"NODE",       "MASTER KEY", ">OLD KEY",
                                          ">AUDIT LOG", ">BACKLOG",   ">TO REWRITE"};
     const json_t *node;
     struct table table;
     size_t i;
-    if (!member_known(security, "audit") &&
-        member_count(json_object_get(security, "encryption"), "encrypted_nodes") == 0)
+    if (!member_known(security, "audit"))
         return;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
@@ -699,7 +675,7 @@ void snapshot_print(const json_t *snapshot, bool details, bool why)
     print_mirrors(snapshot, details);
     print_security(security);
     print_audit(json_object_get(security, "audit"));
-    print_encryption(snapshot, json_object_get(security, "encryption"));
+    print_rotation(json_object_get(security, "encryption"));
     print_erasure(json_object_get(security, "erasure"), details);
     print_throttled(security);
     print_quotas(json_object_get(security, "quotas"), details);

@@ -117,10 +117,6 @@ static bool parse_line(struct local *local, const char *line)
         local->secure = true;
         return true;
     }
-    if (strcmp(line, "encrypt") == 0) {
-        local->encrypt = true;
-        return true;
-    }
     const char *node = text_after(line, "node");
     if (node != NULL)
         return parse_node(local, node);
@@ -359,8 +355,6 @@ int local_save(const struct local *local)
         fprintf(out, "monitor %u\n", local->monitor.port);
     if (local->secure)
         fputs("secure\n", out);
-    if (local->encrypt)
-        fputs("encrypt\n", out);
     bool good = fflush(out) == 0 && fsync(fileno(out)) == 0;
     if (fclose(out) != 0 || !good)
         goto fail;

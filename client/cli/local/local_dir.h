@@ -6,7 +6,7 @@
  *      DIR/a/data       the data directory of node a
  *      DIR/a/log        its output, appended at each start
  *      DIR/a/pid        its process id, which is checked against /proc before use
- *      DIR/a/master-key its key file, if DIR/cluster has the line "encrypt"
+ *      DIR/a/master-key its key file, if DIR/cluster has the line "secure"
  *      DIR/etcd/        the same files for etcd, which is started and stopped like a node
  *      DIR/monitor/     the log and pid of `kho monitor`, if DIR/cluster has a line "monitor PORT"
  *      DIR/pki/         the CA and all certificates, if DIR/cluster has the line "secure"
@@ -45,8 +45,7 @@ struct local {
     uint16_t etcd_peer;        /* etcd's peer port; required although it is the only member */
     struct local_node monitor; /* its port is 0 if the cluster has no monitor */
     unsigned shards;           /* shards per node */
-    bool secure;               /* the cluster enforces TLS and grants */
-    bool encrypt;              /* the nodes encrypt their data */
+    bool secure;               /* the nodes have certificates and master keys */
     char memory[24];
     char segment_size[24];
     int lock; /* file descriptor that locks the directory, or -1 */

@@ -331,9 +331,8 @@ static int start_process(uv_loop_t *loop, struct start *start, char *program)
     char *init[10] = {program, word_init, data, flag_size, size, flag_shards, shards};
     char flag_certs[] = "--certs", certs[PATH_MAX];
     char *run[12] = {program, word_run, data, flag_listen, address, flag_memory, memory};
-    if (start->local->secure)
+    if (start->local->secure) {
         append_option(run, flag_certs, certs);
-    if (start->local->encrypt) {
         append_option(init, flag_key, key);
         append_option(run, flag_key, key);
     }

@@ -167,7 +167,7 @@ static const struct metric stat_metrics[] = {
     {"disk_low", "disk_low_shards", 1, "Shards whose free disk space is below the reserve."},
     {"memory_full", "memory_full_shards", 1, "Shards that refuse new keys for lack of memory."},
     {"audit_full", "audit_full_shards", 1, "Shards that refuse audited requests."},
-    {"encrypted", "encrypted_shards", 1, "Shards that encrypt new data."},
+    {"encrypted", "encrypted_shards", 1, "Shards that encrypt their data."},
     {"erasure_overdue", "erasure_overdue_shards", 1,
      "Shards that have not completed an erasure within 72 hours."},
 };
@@ -533,7 +533,7 @@ static void write_privacy(FILE *out, const json_t *security)
 
 static void write_security(FILE *out, const json_t *security)
 {
-    static const char *const levels[] = {"off", "permissive", "enforced", NULL};
+    static const char *const levels[] = {"off", "enforced", NULL};
     const json_t *principals = json_object_get(security, "principals");
     write_states(family_of(out, "kho_cluster_security", "1 for the cluster's security level."),
                  levels, member_text(security, "level"));

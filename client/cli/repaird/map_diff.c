@@ -206,8 +206,6 @@ char *map_diff(const struct kho_map *before, const struct kho_map *after)
     diff_nodes(line, before, after);
     diff_collections(line, before, after);
     diff_authority(line, before, after);
-    if (rules_counts(after).level != rules_counts(before).level)
-        add(line, "security is now %s", rules_level_name(rules_counts(after).level));
     diff_revocations(line, before, after);
     diff_grants(line, after, before, "added", true);
     diff_grants(line, before, after, "removed", false);

@@ -138,8 +138,7 @@ static void print_rotation_steps(const struct ca *ca, bool begun)
         printf("%s now has the old and the new root. Next:\n"
                "  1. Copy it into the certificate directory of every node and client.\n"
                "  2. Renew each certificate with 'kho cert issue --renew', and install it.\n"
-               "  3. Sign the map with a renewed admin certificate: 'kho cluster secure'.\n"
-               "     Add --permissive if the cluster is not to enforce security yet.\n"
+               "  3. Sign the map with a renewed admin certificate: 'kho cluster sign'.\n"
                "  4. Run 'kho cert ca %s --drop-old'.\n",
                roots, ca->directory);
     else
@@ -266,8 +265,7 @@ const struct command command_cert_ca = {
         "the cluster, so keep it off the nodes, and keep a backup.\n\n"
         "To replace the CA without downtime, run --rotate, and copy the new ca.pem into every "
         "certificate directory. Only then renew and install the certificates. Sign the map with a "
-        "renewed admin certificate by running 'kho cluster secure', with --permissive if the "
-        "cluster is not to enforce security yet. Finally run --drop-old, and "
+        "renewed admin certificate by running 'kho cluster sign'. Finally run --drop-old, and "
         "copy ca.pem again. Both options update the certificate directories within DIR.",
     .examples = "kho cert ca pki --admin lan --nodes a,b,c\n"
                 "kho cert ca pki --rotate\n"

@@ -253,8 +253,6 @@ static int list_run(const struct args *args, bool grants)
     struct kho_map map = policy_map(connection);
     if (rules_counts(&map).level == KHO_SECURITY_OFF)
         report_message("%s", POLICY_NOT_SECURED);
-    else if (rules_counts(&map).level != KHO_SECURITY_ENFORCED)
-        report_message("this cluster enforces no grants; see 'kho help cluster secure'");
     if (args_flag(args, "json"))
         print_json_result(grants ? json_pack("{s:o}", "grants", policy_grants_json(&map, service))
                                  : json_pack("{s:o}", "limits", policy_limits_json(&map, service)),

@@ -45,21 +45,12 @@ static const char *policy_strerror(const struct connection *connection,
     bool is_signed = rules_counts(&map).level != KHO_SECURITY_OFF;
     switch (status) {
     case KHO_EDENIED:
-        if (!is_signed &&
-            (change->action == KHO_SECURITY_GRANT || change->action == KHO_SECURITY_REMOVE_GRANT ||
-             change->action == KHO_SECURITY_LIMIT))
-            return POLICY_NOT_SECURED;
         return "only an admin may do that; name an admin's certificate directory with --certs";
     case KHO_EUNSIGNED:
         return is_signed ? "the signer of the map has expired, and too few nodes confirm the map; "
                            "start the nodes, or inspect it with 'kho cluster map' and then run "
-                           "'kho cluster secure --permissive --force'"
-                         : "the map is not signed, or too few nodes hold it; start with 'kho "
-                           "cluster secure --permissive'";
-    case KHO_EUNAVAILABLE:
-        return is_signed ? kho_strerror(status)
-                         : "the first signature needs every node; start all of them with --certs, "
-                           "and check them with 'kho status'";
+                           "'kho cluster sign --force'"
+                         : POLICY_NOT_SECURED;
     case KHO_ETOOLARGE:
         if (change->action == KHO_SECURITY_ADD_AUDITOR &&
             kho_map_auditor_count(&map) == KHO_AUDITORS_MAX)

@@ -9,7 +9,7 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/rules.h"
 
-extern const struct command command_cluster_secure;
+extern const struct command command_cluster_sign;
 extern const struct command command_cert_revoke;
 extern const struct command command_grant_add;
 extern const struct command command_grant_rm;
@@ -33,8 +33,7 @@ void policy_json_result(const struct connection *connection, json_t *members, bo
 
 /* The cause and the remedy if a command needs a signed map. */
 #define POLICY_NOT_SECURED                                                                         \
-    "the cluster is not secured; restart the nodes with --certs, and run 'kho cluster secure "     \
-    "--permissive' with an admin's certificate"
+    "the cluster is not secured; only 'kho cluster init' with --certs creates a secured cluster"
 
 /* Parses a list such as "read,write". Returns false after printing an error. */
 bool policy_parse_rights(const char *text, uint32_t *ret_rights);

@@ -243,10 +243,6 @@ static int revoke_all(struct revoker *revoker)
     int code = EXIT_OK;
     for (size_t i = 0; code != EXIT_UNAVAILABLE && i < args->word_count; i++)
         code = more_serious_exit_code(code, revoke_file(revoker, args->words[i]));
-    struct kho_map map = policy_map(revoker->connection);
-    if (rules_counts(&map).level == KHO_SECURITY_PERMISSIVE)
-        report_message("the cluster is permissive, so it still serves anybody in plaintext; "
-                       "enforce with 'kho cluster secure'");
     /* After an error, the suggested command would fail in the same way. */
     json_t *remaining = code == EXIT_OK ? report_remaining(revoker) : NULL;
     if (args_flag(args, "json"))

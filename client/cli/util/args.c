@@ -151,16 +151,6 @@ void args_copy_defaults(struct args *args, const struct args *from, const char *
             args_add_default(args, *names, args_text(from, *names), args_source(from, *names));
 }
 
-struct args args_with_default(const struct args *args, const char *name, char *text)
-{
-    struct args copy = *args;
-    KHO_ASSERT(copy.default_count < ARGS_DEFAULTS_MAX);
-    copy.defaults[copy.default_count].name = name;
-    copy.defaults[copy.default_count].text = text;
-    copy.defaults[copy.default_count++].source = text;
-    return copy;
-}
-
 bool args_given(const struct args *args, const char *name)
 {
     for (size_t i = 0; i < args->given_count; i++)

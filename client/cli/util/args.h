@@ -52,9 +52,6 @@ void args_fini(struct args *args);
 void args_add_default(struct args *args, const char *name, const char *text, const char *source);
 /* Adds the values that `from` has for some options as defaults. `names` ends with NULL. */
 void args_copy_defaults(struct args *args, const struct args *from, const char *const *names);
-/* Returns a copy of `args` with one more default. The copy borrows everything, including the two
- * strings, and must not be passed to args_fini(). */
-struct args args_with_default(const struct args *args, const char *name, char *text);
 /* Returns true if the option is on the command line. */
 bool args_given(const struct args *args, const char *name);
 /* Returns how a message names the option: the source of its default, or else "--NAME", which is

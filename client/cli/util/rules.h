@@ -19,9 +19,7 @@ static inline struct kho_map_security rules_counts(const struct kho_map *map)
 
 static inline const char *rules_level_name(enum kho_security level)
 {
-    return level == KHO_SECURITY_ENFORCED     ? "enforced"
-           : level == KHO_SECURITY_PERMISSIVE ? "permissive"
-                                              : "off";
+    return level == KHO_SECURITY_ENFORCED ? "enforced" : "off";
 }
 
 /* Returns the name of a collection, which lies in `storage`, or "?" if the map lacks the id. */

@@ -37,7 +37,6 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_promises_refused] = server->promises_refused;
     stats[STAT_writes_outbid] = server->writes_outbid;
     stats[STAT_attestations] = server->attestations;
-    stats[STAT_plaintext_connections] = accounts_plaintext_connections(&server->shared.accounts);
     stats[STAT_requests_denied] = server->requests_denied;
     stats[STAT_throttled_ms] = server->shared.accounts.throttled_ns / 1000000u;
     stats[STAT_writes_over_quota] = server->writes_over_quota;
@@ -168,15 +167,8 @@ static int map_admit(struct server *server, const struct map *next, enum map_tru
 /* Checks the first map of a node that has a certificate. Such a node may have lost its files. The
  * old map in which it became a replica would make it vote as if it had lost nothing (R2), and it
  * cannot tell that a map is old. It therefore trusts only an admin to send the right one. */
-static int map_check_first(const struct conn *conn, const struct map *next, const char **ret_reason)
+static int map_check_first(const struct conn *conn, const char **ret_reason)
 {
-    if (!map_is_signed(next)) {
-        if (server_of(conn)->options->insecure || KHO_MUTATION(map_unsigned_first))
-            return 0;
-        *ret_reason = "it is not signed; a node with a certificate joins an unsecured cluster only "
-                      "with --insecure";
-        return KHO_EUNSIGNED;
-    }
     if (conn->peer.role == KHO_ROLE_ADMIN || KHO_MUTATION(map_first_from_anyone))
         return 0;
     *ret_reason = "only an admin may give this node its first map; run 'kho repair'";
@@ -199,13 +191,13 @@ static int map_authenticate(struct conn *conn, const struct map *next)
     if (map_is_signed(next) && server->options->shard != 0 && !KHO_MUTATION(map_any_shard))
         return KHO_ESHARD;
     if (crypto == NULL) {
-        if (!map_is_signed(next) && (map == NULL || !map_is_signed(map)))
+        if (!map_is_signed(next))
             return 0;
         access_map_refused(conn, next->epoch, "a signed map needs a node that runs with --certs");
         return KHO_ENOTLS;
     }
     if (map == NULL)
-        status = map_check_first(conn, next, &judgement.reason);
+        status = map_check_first(conn, &judgement.reason);
     if (status == 0)
         status = map_may_follow(crypto, map, next, server->shared.now.wall_ms / 1000, &judgement);
     if (judgement.reason != NULL)

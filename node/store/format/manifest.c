@@ -17,8 +17,6 @@ enum {
     AT_CHECKSUMMED = 32,
     AT_BASE_CHECKSUM = 144,
     AT_PROMISE_MARK = 160,
-    AT_SECRET = 168,
-    AT_PROTECTED_FROM = 184,
     AT_REWRITE_BELOW = 192,
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
@@ -119,15 +117,6 @@ void manifest_unset_partitions(struct manifest *manifest)
 }
 
 /* --- Segments --------------------------------------------------------------------------------- */
-
-void manifest_protect(struct manifest *manifest, struct kho_id secret)
-{
-    KHO_ASSERT(!kho_id_is_zero(&secret));
-    if (manifest->protected_from != 0)
-        return;
-    manifest->secret = secret;
-    manifest->protected_from = manifest->next_segment;
-}
 
 int manifest_reserve_slot(struct manifest *manifest, uint32_t *ret_slot)
 {
@@ -624,9 +613,6 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
     kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
-    if (!manifest_encrypts(m))
-        memcpy(to + AT_SECRET, m->secret.bytes, 16);
-    kho_store64(to + AT_PROTECTED_FROM, m->protected_from);
     encode_erasure(m, to);
     to[AT_ENCRYPTED] = manifest_encrypts(m);
     uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
@@ -802,8 +788,6 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
     m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
-    memcpy(m->secret.bytes, from + AT_SECRET, 16);
-    m->protected_from = kho_load64(from + AT_PROTECTED_FROM);
     if (!decode_erasure(m, from))
         return KHO_EMALFORMED;
     uint64_t expected_length =
@@ -811,8 +795,7 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
         (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
         (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
     if (partitions > KHO_PARTITIONS_MAX || expected_length != length || m->shard_count == 0 ||
-        markers > MANIFEST_MARKERS_MAX || damages > MANIFEST_DAMAGES_MAX ||
-        m->protected_from > m->next_segment || m->next_segment == 0 ||
+        markers > MANIFEST_MARKERS_MAX || damages > MANIFEST_DAMAGES_MAX || m->next_segment == 0 ||
         m->generation > MONOTONIC_MAX || m->durable > MONOTONIC_MAX || m->base > MONOTONIC_MAX ||
         m->next_segment > MONOTONIC_MAX || m->next_marker > MONOTONIC_MAX ||
         m->readmitted > MONOTONIC_MAX || m->promise_mark > KHO_COUNTER_MAX ||
@@ -833,6 +816,9 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     int envelope = file_check(from, available);
     if (envelope < 0)
         return envelope;
+    /* Otherwise somebody could replace an encrypted directory with files of their own. */
+    if (envelope == 0 && manifest_encrypts(m) && !KHO_MUTATION(plaintext_accepted))
+        return KHO_EWRONGKEY;
     uint64_t length = kho_load64(from + 8);
     int error = decode_plain_part(m, from, envelope > 0 ? (uint64_t)envelope : length);
     if (error == 0 && envelope > 0)
@@ -843,5 +829,5 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     m->checkpoint_damaged =
         at + MANIFEST_CHECKPOINT > available || !manifest_checkpoint_decode(m, from + at);
     m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
-    return (m->protected_from == 0) == kho_id_is_zero(&m->secret) ? 0 : KHO_EMALFORMED;
+    return 0;
 }

@@ -36,10 +36,7 @@
  *                         predecessor of the first listed commit
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8). It is 0
  *                         until a map has a cas collection, and never again afterwards
- *    168  16 secret       random; zero until the shard has run with a certificate, and then never
- *                         changed. If there is an envelope, it is there instead
- *    184   8 protected_from  the id of the first protected segment, at most `next_segment`; 0 if
- *                         there is no secret
+ *    168  24 reserved
  *    192   8 rewrite_below  all segments below this id are being replaced, or have been
  *                         (rewrite.h); at most `next_segment`
  *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
@@ -53,14 +50,9 @@
  *    248   1 encrypted    1 if there is an envelope, else 0
  *    249   7 reserved
  *
- * The headers in a protected segment hold the secret in place of the incarnation. Readers search
- * for headers after damage, and a stream starts at an offset that the client chooses. They then
- * look at bytes that clients wrote, and a client knows every other field of a header. Without the
- * secret, it could imitate a commit with records of any collection. Neither the secret nor a header
- * may therefore be sent or logged. The secret is durable before a segment uses it, because the log
- * writes only to segments that a durable manifest lists. It cannot be lost or damaged unnoticed,
- * because a shard does not start without an intact manifest. An encrypted segment needs no secret,
- * because clients cannot choose its bytes. Its headers hold the incarnation.
+ * Readers search for headers after damage, and a stream starts at an offset that the client
+ * chooses. They then look at bytes that clients wrote. In a secured cluster, those bytes are
+ * encrypted and headers are authenticated, so a client cannot imitate a commit.
  *
  * Segment (88 bytes), sorted by id
  *      0   8 id
@@ -287,9 +279,9 @@ struct manifest {
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
-    struct kho_id secret;
-    uint64_t protected_from;
-    uint64_t encrypted_from; /* 0 if the shard is not encrypted (manifest_keys.h) */
+    /* These authenticate the file "map" of an encrypted shard (manifest_keys.h). */
+    struct cipher_key map_key, map_tag;
+    uint64_t map_epoch;
     uint64_t rewrite_below;
     struct manifest_erasure erasure;
     uint32_t partitions;
@@ -321,32 +313,20 @@ int manifest_set_partitions(struct manifest *manifest, uint32_t partitions);
 /* Undoes manifest_set_partitions(), and removes all watermarks and markers. */
 void manifest_unset_partitions(struct manifest *manifest);
 
-/* Protects all future segments with `secret`, unless the manifest already has a secret. */
-void manifest_protect(struct manifest *manifest, struct kho_id secret);
-static inline bool manifest_is_protected(const struct manifest *manifest, uint64_t segment)
-{
-    return manifest->protected_from != 0 && segment >= manifest->protected_from;
-}
-/* Returns true if all new segments are encrypted. */
+/* Returns true if the shard is encrypted. */
 static inline bool manifest_encrypts(const struct manifest *manifest)
 {
-    return manifest->encrypted_from != 0;
-}
-static inline bool manifest_is_encrypted(const struct manifest *manifest, uint64_t segment)
-{
-    return manifest_encrypts(manifest) && segment >= manifest->encrypted_from;
+    return manifest->keyring != NULL;
 }
 /* Returns the identity in the headers of a segment, together with its data key. */
 static inline struct identity manifest_segment_identity(const struct manifest *manifest,
                                                         const struct segment *segment)
 {
     struct identity identity = manifest->identity;
-    if (manifest_is_encrypted(manifest, segment->id))
+    if (manifest_encrypts(manifest))
         identity.encryption = (struct encryption){.cipher = manifest->cipher,
                                                   .key = segment->key,
                                                   .nonce_prefix = manifest->nonce_prefix};
-    else if (manifest_is_protected(manifest, segment->id))
-        identity.incarnation = manifest->secret;
     return identity;
 }
 

@@ -1,12 +1,18 @@
 /* manifest_keys.h: the envelope (proto/cipher.h) that ends the manifest of an encrypted shard. It
  * holds the shard's secrets, and authenticates the manifest from byte 32 up to the envelope.
  *
- * Contents (24 bytes, and 32 per listed segment)
+ * Contents (72 bytes, and 32 per listed segment)
  *    off len field
- *      0  16 secret       see manifest.h; the field in the header is then zero
- *     16   8 encrypted_from  the id of the first encrypted segment: 1 to `next_segment`
- *     24   … the data keys, in the order of the list of segments; zeros for a segment that is
- *            not encrypted
+ *      0  32 map_key      random, and never changed
+ *     32  32 map_tag      the tag of the shard's map: its HMAC-SHA-256 under `map_key`
+ *     64   8 map_epoch    the epoch of that map; 0 until the shard has one
+ *     72   … the data keys, in the order of the list of segments
+ *
+ * The map decides who may read the records, so the shard must not trust the file "map". It stores a
+ * new map with its tag appended, then records the tag here, and only then uses the map. A start
+ * accepts the recorded map, even if it was copied from another node. It also accepts a map with the
+ * right tag appended that is not older, because a crash may fall between the two writes. No
+ * certificate is involved, so an expired signer cannot prevent a start.
  *
  * A data key is durable before it is used, because the log writes only to segments that a durable
  * manifest lists. It is removed from the manifest together with its segment. To rotate the master
@@ -17,11 +23,21 @@
 #ifndef KHO_NODE_STORE_FORMAT_MANIFEST_KEYS_H
 #define KHO_NODE_STORE_FORMAT_MANIFEST_KEYS_H
 
+#include <proto/map.h>
+
 #include "node/store/format/manifest.h"
 
-/* Marks all future segments as encrypted, unless they already are, and draws the nonce prefix.
- * Call it in each start with a master key, before anything is written. */
-void manifest_encrypt(struct manifest *manifest);
+enum { MAP_TAG_SIZE = CIPHER_KEY_SIZE };
+
+/* Draws the nonce prefix, and the map key of a new shard. Call it in each start with a master key,
+ * before anything is written. */
+void manifest_keys_start(struct manifest *manifest);
+struct cipher_key manifest_map_tag(const struct manifest *manifest, const struct map *map);
+/* Records a map whose file is durable. Returns true if that has changed the manifest. */
+bool manifest_record_map(struct manifest *manifest, const struct map *map);
+/* Returns true if the shard may start with this map. `rest` is what follows the map in its file. */
+bool manifest_accepts_map(const struct manifest *manifest, const struct map *map,
+                          struct crypto_bytes rest);
 /* Gives a new segment its data key, if it is encrypted. */
 void manifest_draw_key(const struct manifest *manifest, struct segment *segment);
 
@@ -33,7 +49,7 @@ uint64_t manifest_keys_length(uint32_t segments);
 void manifest_keys_encode(const struct manifest *manifest, struct crypto_bytes rest,
                           uint8_t *envelope);
 /* Opens the envelope, and completes a manifest whose segments have been decoded. Returns 0,
- * KHO_EWRONGKEY, KHO_ECHECKSUM, KHO_EMALFORMED or -ENOMEM. */
+ * KHO_EWRONGKEY, KHO_ECHECKSUM or -ENOMEM. */
 int manifest_keys_decode(struct manifest *manifest, struct crypto_bytes rest,
                          const uint8_t *envelope);
 

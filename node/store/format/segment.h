@@ -11,7 +11,7 @@
  *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 segment      id, never reused within a data directory
  *     16  16 cluster
- *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
+ *     32  16 incarnation
  *     48   4 shard
  *     52   4 alignment    of its commits: a power of two, 512 to 65,536
  *     56   8 size         of the file: a multiple of 1 MiB, at most 256 MiB
@@ -30,7 +30,7 @@
  *      8   8 sequence     increases by one per commit, across all segments; lost and dropped
  *                         commits leave a gap that the manifest records
  *     16  16 cluster
- *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
+ *     32  16 incarnation
  *     48   4 shard
  *     52   4 blocks
  *     56   8 segment

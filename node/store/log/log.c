@@ -171,7 +171,7 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
                                    .records = records,
                                    .codec = codec};
     /* Hash the body while it is cached. An encrypted body must wait until its offset is known. */
-    if (!manifest_encrypts(&log->shared->manifest) || KHO_MUTATION(plaintext_continued))
+    if (!manifest_encrypts(&log->shared->manifest))
         block->hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len);
     memset(c->buffer + body_end, 0, end - body_end);
     c->used = end;
@@ -550,8 +550,7 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
                                    .records = c->entry_count,
                                    .predecessor = log->predecessor};
     struct identity identity = manifest_segment_identity(&log->shared->manifest, segment);
-    KHO_ASSERT(identity_encrypts(&identity) == manifest_encrypts(&log->shared->manifest) ||
-               KHO_MUTATION(plaintext_continued));
+    KHO_ASSERT(identity_encrypts(&identity) == manifest_encrypts(&log->shared->manifest));
     header.headers_hash = encode_blocks(c, &identity, segment->id);
     /* The first sector holds the header, so it is never zero. */
     header.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);

@@ -20,6 +20,8 @@
  * manifest. No file has been changed at that point. */
 #include "node/store/recovery/recovery.h"
 
+#include "node/store/format/manifest_keys.h"
+
 enum {
     PHASE_MANIFEST,
     PHASE_TEMPORARY,
@@ -37,7 +39,6 @@ enum {
 enum { STEP_OPEN, STEP_READ, STEP_CLOSE, STEP_UNLINK, STEP_SYNC, STEP_YIELD };
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
-#define MAP_REMEDY  "copy the newest 'map' file from another node of this cluster"
 
 int recovery_init(struct recovery *recovery, struct store_state *shared)
 {
@@ -70,6 +71,14 @@ static int fail_start(const struct recovery *recovery, const char *what, int err
     env_log(recovery->shared->env, EVENT_ERROR, "cannot start: %s: %s; %s", what,
             state_error_text(error, text, sizeof text), remedy);
     return error;
+}
+
+static const char *map_remedy(const struct recovery *recovery)
+{
+    if (!manifest_encrypts(&recovery->shared->manifest))
+        return "copy the newest 'map' file from another node of this cluster";
+    return "copy it from another node if the map has not changed since, or else reinitialise the "
+           "data directory and run 'kho node readmit'";
 }
 
 #define RESOURCE_REMEDY                                                                            \
@@ -153,7 +162,7 @@ static int fail_start_key(const struct store_state *shared)
     if (kho_id_is_zero(&shared->manifest.key_id))
         env_log(shared->env, EVENT_ERROR,
                 "cannot start: the node has a master key, but its data directory is not "
-                "encrypted; start it once with --encrypt-existing, or without a key");
+                "encrypted; a secured node needs a new data directory");
     else
         env_log(shared->env, EVENT_ERROR,
                 "cannot start: the data directory is encrypted with the master key %08x, which was "
@@ -169,10 +178,7 @@ static int load_manifest(struct recovery *recovery)
     struct manifest *m = &shared->manifest;
     const struct shard_options *options = &shared->options;
     int error = manifest_decode(m, recovery->buffer, recovery->buffer_bytes);
-    /* Otherwise somebody could replace an encrypted directory with files of their own. */
-    bool plaintext_refused = error == 0 && m->keyring != NULL && !manifest_encrypts(m) &&
-                             !options->encrypt_existing && !KHO_MUTATION(plaintext_accepted);
-    if (error == KHO_EWRONGKEY || plaintext_refused)
+    if (error == KHO_EWRONGKEY)
         return fail_start_key(shared);
     if (error != 0)
         return fail_start_file(recovery, "manifest", error,
@@ -207,11 +213,18 @@ static int load_map(struct recovery *recovery)
             state_map_release(shared, &map);
     }
     if (error != 0)
-        return fail_start_file(recovery, "map", error, MAP_REMEDY);
+        return fail_start_file(recovery, "map", error, map_remedy(recovery));
     if (!kho_id_equal(&shared->map.cluster, &cluster) ||
         shared->map.partitions != shared->manifest.partitions) {
         return fail_start(recovery, "the file 'map' belongs to another cluster", KHO_ECLUSTER,
-                          MAP_REMEDY);
+                          map_remedy(recovery));
+    }
+    if (manifest_encrypts(&shared->manifest)) {
+        struct crypto_bytes rest = {bytes + length, recovery->buffer_bytes - length};
+        if (!manifest_accepts_map(&shared->manifest, &shared->map, rest))
+            return fail_start(recovery, "the file 'map' is not the one that this node stored last",
+                              KHO_ECHECKSUM, map_remedy(recovery));
+        shared->manifest_dirty |= manifest_record_map(&shared->manifest, &shared->map);
     }
     if (shared->self < 0)
         env_log(shared->env, EVENT_WARNING,
@@ -278,15 +291,16 @@ static int phase_map(struct recovery *recovery, bool completed)
 {
     const struct file_found *found = file_find(recovery, FILE_MAP);
     if (found == NULL) {
-        if (recovery->shared->manifest.segments.count > 0)
-            return fail_start(recovery, "the file 'map' is missing", -ENOENT, MAP_REMEDY);
+        if (recovery->shared->manifest.segments.count > 0 ||
+            recovery->shared->manifest.map_epoch > 0)
+            return fail_start(recovery, "the file 'map' is missing", -ENOENT, map_remedy(recovery));
         return phase_begin(recovery, PHASE_SEGMENTS);
     }
     int state = read_small_file(recovery, found, STORE_FILE_MAP, completed);
     if (state > 0)
         return state;
     if (state < 0)
-        return fail_start_file(recovery, "map", state, MAP_REMEDY);
+        return fail_start_file(recovery, "map", state, map_remedy(recovery));
     int error = load_map(recovery);
     return error != 0 ? error : phase_begin(recovery, PHASE_SEGMENTS);
 }
@@ -494,7 +508,7 @@ static int phase_replay(struct recovery *recovery, struct kho_now now)
      * has served an epoch must never return to an earlier one (R5). */
     if (state == 0 && recovery->replay.index_load.epoch > recovery->shared->epoch)
         return fail_start(recovery, "the file 'map' is older than records in this data directory",
-                          KHO_EEPOCHOLD, MAP_REMEDY);
+                          KHO_EEPOCHOLD, map_remedy(recovery));
     return state != 0 ? state : phase_begin(recovery, PHASE_INDEX);
 }
 

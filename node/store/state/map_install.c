@@ -1,10 +1,11 @@
 /* map_install.c: validates and persists a new cluster map (map_install.h).
  *
  * The map is copied and checked against this data directory and the current map. It is then
- * persisted in two steps: the manifest, if that has to change, and then the file "map". After a
- * failure, the old map stays current. A restart may then find either map, which is safe because
- * both were committed. */
+ * persisted in the steps that map_install.h lists. After a failure, the old map stays current. A
+ * restart may then find either map, which is safe because both were committed. */
 #include "node/store/state/map_install.h"
+
+#include "node/store/format/manifest_keys.h"
 
 void map_install_init(struct map_install *map_install, struct store_state *shared)
 {
@@ -69,11 +70,15 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
     if (shared->map.bytes == NULL && !manifest_has_segments(&shared->manifest))
         state_undo_first_map(shared);
     error = map_check(shared, &map_install->map, ret_done);
+    bool tagged = manifest_encrypts(&shared->manifest);
     uint8_t *copy = NULL;
     if (error == 0 && !*ret_done) {
         if (shared->metadata_failed)
             error = KHO_EREADONLY;
-        else if ((copy = atomic_file_prepare(&map_install->file, length)) == NULL)
+        else if (map_install->map.epoch < shared->manifest.map_epoch)
+            error = KHO_EBUSY; /* a newer map is stored, but its installation has to be repeated */
+        else if ((copy = atomic_file_prepare(&map_install->file,
+                                             length + (tagged ? MAP_TAG_SIZE : 0))) == NULL)
             error = -ENOMEM;
     }
     bool first = shared->index == NULL;
@@ -97,6 +102,11 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
     state_handle_new_partitions(shared, &map_install->map);
     shared->manifest_dirty |= !state_erasure_generation_durable(shared);
     memcpy(copy, bytes, length);
+    if (tagged) {
+        struct cipher_key tag = manifest_map_tag(&shared->manifest, &map_install->map);
+        memcpy(copy + length, &tag, MAP_TAG_SIZE);
+    }
+    map_install->stored = false;
     map_install->busy = true;
     map_install->awaiting_manifest = shared->manifest_dirty;
     map_install->generation = shared->manifest.generation + 1;
@@ -122,7 +132,7 @@ bool map_install_manifest_written(struct map_install *map_install, uint64_t gene
         generation < map_install->generation)
         return false;
     map_install->awaiting_manifest = false;
-    if (status != 0)
+    if (status != 0 || map_install->stored)
         return finish_install(map_install, status, ret_status);
     atomic_file_start(&map_install->file);
     return false;
@@ -130,7 +140,15 @@ bool map_install_manifest_written(struct map_install *map_install, uint64_t gene
 
 bool map_install_completed(struct map_install *map_install, struct op *op, int *ret_status)
 {
+    struct store_state *shared = map_install->shared;
     int state = atomic_file_completed(&map_install->file, op);
     KHO_ASSERT(map_install->busy);
-    return state > 0 ? false : finish_install(map_install, state, ret_status);
+    if (state > 0)
+        return false;
+    if (state < 0 || !manifest_encrypts(&shared->manifest))
+        return finish_install(map_install, state, ret_status);
+    manifest_record_map(&shared->manifest, &map_install->map);
+    shared->manifest_dirty = map_install->awaiting_manifest = map_install->stored = true;
+    map_install->generation = shared->manifest.generation + 1;
+    return false;
 }

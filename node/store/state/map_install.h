@@ -1,6 +1,7 @@
 /* map_install.h: makes a committed cluster map the current one (R5). First the map's effects on the
  * manifest are persisted (the cluster id, and the damage marker of a readmission), then the map
- * itself. Only then does the map take effect. */
+ * itself. An encrypted shard then records the map in its manifest (manifest_keys.h). Only then does
+ * the map take effect. */
 #ifndef KHO_NODE_STORE_STATE_MAP_INSTALL_H
 #define KHO_NODE_STORE_STATE_MAP_INSTALL_H
 
@@ -11,6 +12,7 @@ struct map_install {
     struct atomic_file file;
     bool busy;
     bool awaiting_manifest; /* waiting for manifest `generation` to be durable */
+    bool stored;            /* the file "map" is durable */
     uint64_t generation;
     struct map map; /* a copy of the new map */
 };
@@ -21,7 +23,7 @@ void map_install_fini(struct map_install *map_install);
 int map_install_start(struct map_install *map_install, const uint8_t *bytes, size_t length,
                       struct kho_now now, bool *ret_done);
 /* Reports that a manifest was written (status 0) or could not be. Returns true if that ends the
- * installation; *ret_status is then its result. */
+ * installation; *ret_status is then as for map_install_completed(). */
 bool map_install_manifest_written(struct map_install *map_install, uint64_t generation, int status,
                                   int *ret_status);
 /* Handles a completed op of `file`. Returns true if the installation has ended. If *ret_status is

@@ -84,7 +84,7 @@ void story_cluster_attested(void)
     static struct fake_crypto service;
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[1] = options.certificates = true;
+    options.cas[1] = true;
     options.level = KHO_SECURITY_ENFORCED;
     struct cluster_rig *t = cluster_rig_begin(&options);
     for (uint32_t collection = 1; collection <= CLUSTER_COLLECTIONS; collection++)

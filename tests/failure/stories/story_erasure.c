@@ -29,7 +29,7 @@ void story_cluster_erasure(void)
     struct call_result a = {0};
     struct cluster_options options;
     cluster_options_init(&options);
-    options.certificates = options.has_separator = true;
+    options.has_separator = true;
     options.level = KHO_SECURITY_ENFORCED;
     struct cluster_rig *t = cluster_rig_begin(&options);
     cluster_rig_put(t, "key", 100);

@@ -9,7 +9,7 @@
 #include <proto/audit.h>
 
 static const struct kho_security_change changes[] = {
-    {.action = KHO_SECURITY_SIGN, .level = KHO_SECURITY_ENFORCED},
+    {.action = KHO_SECURITY_SIGN},
     {.action = KHO_SECURITY_GRANT, .grant = {"tax", "audit", 1, KHO_RIGHT_READ, FAKE_FOREVER_S}},
     {.action = KHO_SECURITY_REVOKE, .revocation = {{1}, FAKE_FOREVER_S}},
 };
@@ -30,8 +30,7 @@ void story_cluster_security(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.certificates = true;
-    options.level = KHO_SECURITY_PERMISSIVE;
+    options.level = KHO_SECURITY_ENFORCED;
     struct cluster_rig *t = cluster_rig_begin(&options);
     cluster_rig_put(t, "key", 100);
     failure_begin();
@@ -43,7 +42,7 @@ void story_cluster_security(void)
     if (rc != 0)
         failure_violation("cannot change the map after the failure ended: %d", rc);
     const struct map_security *s = &client_map(t->client->client)->security;
-    if (s->level != KHO_SECURITY_ENFORCED || s->grant_count != 1 || s->revocation_count != 1)
+    if (s->grant_count != 1 || s->revocation_count != 1)
         failure_violation("the map does not have each change exactly once");
     cluster_rig_end(t);
 }
@@ -83,7 +82,6 @@ void story_cluster_audit(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.certificates = true;
     options.level = KHO_SECURITY_ENFORCED;
     struct cluster_rig *t = cluster_rig_begin(&options);
     uint32_t key = cluster_rig_put(t, "key", 100);

@@ -115,7 +115,7 @@ static void files_parse(struct image *image)
     env_init(&env, 64u << 20, 1);
     manifest_init(&manifest, &env);
     manifest.cipher = image->options.cipher;
-    manifest.keyring = &image->options.keyring;
+    manifest.keyring = image->options.keyring.count > 0 ? &image->options.keyring : NULL;
     int error = manifest_decode(&manifest, file->was, file->was_size);
     KHO_ASSERT(error == 0);
     image->durable = kho_max(manifest.durable, manifest.base);

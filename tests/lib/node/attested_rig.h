@@ -1,4 +1,4 @@
-/* attested_rig.h: the shard of server_rig.h in an enforcing cluster, with a service that may only
+/* attested_rig.h: the shard of server_rig.h in a secured cluster, with a service that may only
  * read. The rig has the keys of all nodes, so it can make the attestations of the other replicas.
  */
 #ifndef KHO_TESTS_LIB_NODE_ATTESTED_RIG_H

@@ -93,8 +93,8 @@ static inline void audit_rig_set_auditors(struct audit_rig *rig, const char *let
     }
 }
 
-/* The log's limit is 1 MiB. It is encrypted with the master key 1 if `encrypted` is set. */
-static inline struct audit_rig *audit_rig_create(const char *auditors, bool encrypted)
+/* The log's limit is 1 MiB. It is encrypted with the master key 1. */
+static inline struct audit_rig *audit_rig_create(const char *auditors)
 {
     struct audit_rig *rig = calloc(1, sizeof *rig);
     KHO_ASSERT(rig != NULL);
@@ -107,8 +107,7 @@ static inline struct audit_rig *audit_rig_create(const char *auditors, bool encr
     rig->options.crypto = &rig->node.crypto;
     rig->options.cipher = &rig->cipher.cipher;
     rig->options.audit_bytes_max = 1 << 20;
-    if (encrypted)
-        fake_keyring_add(&rig->options.keyring, 1);
+    fake_keyring_add(&rig->options.keyring, 1);
     rig->now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
     audit_rig_set_auditors(rig, auditors);
     return rig;
@@ -151,8 +150,6 @@ static inline bool audit_rig_recover(struct audit_rig *rig)
     env_init(&rig->env, 64 << 20, 1);
     KHO_ASSERT(audit_log_create(&rig->options, &rig->env, &rig->log) == 0);
     audit_log_start(rig->log, files, memory_disk_list(&rig->disk, files, MEMORY_FILES));
-    audit_rig_step(rig);
-    audit_log_encrypt_state(rig->log);
     audit_rig_step(rig);
     if (rig->log->phase != AUDIT_IDLE) {
         audit_rig_kill(rig);

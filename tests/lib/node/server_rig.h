@@ -3,6 +3,7 @@
 #ifndef KHO_TESTS_LIB_NODE_SERVER_RIG_H
 #define KHO_TESTS_LIB_NODE_SERVER_RIG_H
 
+#include "tests/lib/fake_cipher.h"
 #include "tests/lib/node/fake_store.h"
 #include "tests/lib/unit.h"
 
@@ -23,6 +24,7 @@ struct serving_conn {
 
 struct serving {
     struct shard *shard;
+    struct fake_cipher cipher;
     struct kho_now now;
     struct serving_conn conns[SERVING_CONNS];
     uint8_t *map_bytes;
@@ -242,7 +244,10 @@ static inline struct serving *serving_create_with(uint32_t shard_count, const st
     shard_options_init(&options);
     options.shard_count = shard_count;
     options.crypto = crypto;
-    options.secret = (struct kho_id){{1}};
+    fake_cipher_init(&s->cipher, 1);
+    options.cipher = &s->cipher.cipher;
+    if (crypto != NULL)
+        fake_keyring_add(&options.keyring, 1);
     options.memory_max = 128u << 20;
     options.connections_max = SERVING_CONNS;
     options.incarnation = fake_incarnation();

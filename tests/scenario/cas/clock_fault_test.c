@@ -27,7 +27,6 @@ static void begin(void)
     options.clients = 3;
     options.shards = 2;
     options.cas[0] = options.cas[1] = true;
-    options.certificates = true;
     options.level = KHO_SECURITY_ENFORCED;
     options.tombstone_ms = options.scrub_ms = 60000;
     options.keep_deletes_s = 3600;

@@ -56,7 +56,6 @@ static void begin_at(bool cas, enum kho_security level)
     options.shards = 1;
     options.cas[0] = cas;
     options.cas[1] = true;
-    options.certificates = true;
     options.level = level;
     fake_crypto_init(&reader, KHO_ROLE_SERVICE, "reader", 0);
     fake_crypto_init(&writer, KHO_ROLE_SERVICE, "writer", 0);
@@ -76,7 +75,8 @@ static void begin_at(bool cas, enum kho_security level)
     story_put(s, "k", "old");
     story_flush(s);
     story_run_ms(s, 1000);
-    act_as(&reader);
+    if (level != KHO_SECURITY_OFF)
+        act_as(&reader);
 }
 
 static void begin(bool cas)

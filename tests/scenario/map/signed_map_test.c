@@ -13,7 +13,6 @@ static struct fake_crypto other, service;
 static struct story *begin_with(struct cluster_options options, uint64_t seed)
 {
     options.clients = 2;
-    options.certificates = true;
     fake_crypto_init(&other, KHO_ROLE_ADMIN, "other", 0);
     fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
     struct story *s = story_begin(&options, seed);
@@ -73,10 +72,9 @@ static int change_node(struct sim_client *client, struct kho_node_change change)
     return wait_status(client, &r, submit_node_change(&r, client, &change, 10000));
 }
 
-static int sign(struct sim_client *client, enum kho_security level)
+static int sign(struct sim_client *client)
 {
-    return story_security_change(
-        client, (struct kho_security_change){.action = KHO_SECURITY_SIGN, .level = level});
+    return story_security_change(client, (struct kho_security_change){.action = KHO_SECURITY_SIGN});
 }
 
 static struct kho_revocation revocation_of(const struct fake_crypto *fake)
@@ -105,7 +103,7 @@ struct forgery {
     const struct fake_crypto *signer; /* NULL for an unsigned map */
     int epochs;
     int64_t later_ms;
-    bool permissive, drops_revocations, altered;
+    bool drops_revocations, altered;
     const struct fake_crypto *revokes; /* becomes the only revocation */
 };
 
@@ -121,7 +119,7 @@ static const struct map *forge(const struct map *base, struct forgery how)
     uint16_t flags = kho_load16(base->bytes + 70) & ~KHO_MAP_FLAG_SIGNED;
     memset(bytes, 0, sizeof bytes);
     memcpy(bytes, base->bytes, offset);
-    section->level = how.permissive ? KHO_SECURITY_PERMISSIVE : KHO_SECURITY_ENFORCED;
+    section->level = KHO_SECURITY_ENFORCED;
     if (how.drops_revocations)
         section->revocation_count = 0;
     if (how.revokes != NULL) {
@@ -240,7 +238,6 @@ static void test_node_checks_succession(void **state)
     const struct fake_crypto *admin = &s->cluster->admin;
     assert_int_equal(revoke_key(s->client, &other), 0);
     expect_refused(s, (struct forgery){.signer = admin, .drops_revocations = true}, KHO_EMAPLIMIT);
-    expect_refused(s, (struct forgery){.signer = admin, .permissive = true}, KHO_EMAPLIMIT);
     expect_refused(s, (struct forgery){.signer = admin, .later_ms = -1}, KHO_EMAPLIMIT);
     expect_refused(s, (struct forgery){.signer = admin, .later_ms = 2 * DAY_MS}, KHO_EMAPLIMIT);
     const struct map *genuine =
@@ -256,7 +253,6 @@ static void test_first_map(void **state)
     (void)state;
     struct cluster_options options = enforcing();
     struct map first;
-    options.certificates = true;
     options.push_first_map = false;
     struct story *s = story_begin(&options, 3);
     assert_int_equal(map_decode(s->cluster->map, s->cluster->map_len, &first), 0);
@@ -269,6 +265,7 @@ static void test_first_map(void **state)
     assert_int_equal(push(&s->nodes[0], 0, 0, &first), 0);
     node_kill(&s->nodes[1]);
     s->nodes[1].crypto = s->cluster->raw_crypto = NULL;
+    s->nodes[1].keyring.count = 0;
     story_start(s, 1);
     assert_int_equal(push(&s->nodes[1], 0, 0, &first), KHO_ENOTLS);
     story_end(s);
@@ -420,10 +417,10 @@ static void test_revocation_expires(void **state)
     fake_crypto_set_period(&other, 0, now_s(s) + DAY_S / 2);
     assert_int_equal(revoke_key(s->client, &other), 0);
     skip_days(s, 1);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(sign(s->client), 0);
     assert_int_equal(node_map(s, 0)->security.revocation_count, 1);
     skip_days(s, 1);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(sign(s->client), 0);
     assert_int_equal(node_map(s, 0)->security.revocation_count, 0);
     const struct map *rival =
         forge(node_map(s, 0), (struct forgery){.signer = &other, .later_ms = -2 * DAY_MS});
@@ -446,28 +443,28 @@ static void test_backdated_map_is_not_signed(void **state)
     compromise(s, 0, forge(node_map(s, 1), (struct forgery){.signer = &other, .epochs = 1}));
     uint64_t began_ms = node_now(&s->nodes[0]).wall_ms;
     assert_int_equal(create(s->client, "new"), KHO_EUNSIGNED);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), KHO_EUNSIGNED);
+    assert_int_equal(sign(s->client), KHO_EUNSIGNED);
     assert_in_range(node_now(&s->nodes[0]).wall_ms - began_ms, 0, 500); /* simulated time */
     assert_int_equal(node_map(s, 1)->epoch, epoch);
-    struct kho_security_change forced = {
-        .action = KHO_SECURITY_SIGN, .level = KHO_SECURITY_ENFORCED, .force = 1};
+    struct kho_security_change forced = {.action = KHO_SECURITY_SIGN, .force = 1};
     assert_int_equal(story_security_change(s->client, forced), 0);
     story_end(s);
 }
 
-/* All nodes hold a map that the admin has learned from the authority alone. Its idle sessions to
- * the other nodes still show the previous epoch, which must not prevent it from signing. */
+/* All nodes hold a map that the admin has learned from the authority alone, and whose signer has
+ * expired. Its idle sessions to the other nodes still show the previous epoch, which must not
+ * prevent it from signing. */
 static void test_outdated_epoch_report(void **state)
 {
     (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
-    struct story *s = begin_with(options, 55);
+    struct story *s = begin_with(enforcing(), 55);
     assert_int_equal(create(s->client, "first"), 0);
+    fake_crypto_set_period(&other, 0, now_s(s));
     assert_int_equal(create(second_client(s, &other), "second"), 0);
     story_run_ms(s, 1400);
-    assert_int_equal(sign(s->client, KHO_SECURITY_PERMISSIVE), 0);
-    assert_int_equal(node_map(s, 2)->security.level, KHO_SECURITY_PERMISSIVE);
+    uint64_t epoch = node_map(s, 2)->epoch;
+    assert_int_equal(sign(s->client), 0);
+    assert_int_equal(node_map(s, 2)->epoch, epoch + 1);
     story_end(s);
 }
 
@@ -478,7 +475,7 @@ static void test_signer_expires(void **state)
     (void)state;
     struct story *s = begin_with(enforcing(), 51);
     fake_crypto_set_period(&other, 0, now_s(s) + 60);
-    assert_int_equal(sign(second_client(s, &other), KHO_SECURITY_PERMISSIVE), 0);
+    assert_int_equal(sign(second_client(s, &other)), 0);
     assert_int_equal(node_map(s, 0)->security.level, KHO_SECURITY_ENFORCED);
     node_kill(&s->nodes[1]);
     node_kill(&s->nodes[2]);
@@ -486,7 +483,7 @@ static void test_signer_expires(void **state)
     story_start(s, 1);
     expect_put(s, second_client(s, &service));
     assert_int_equal(revoke_key(s->client, &service), 0);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(sign(s->client), 0);
     story_start(s, 2);
     story_put(s, "key", "value");
     story_run_ms(s, 5000);
@@ -508,7 +505,7 @@ static void test_renewal(void **state)
     struct story *s = begin_with(enforcing(), 53);
     struct fake_crypto rotated;
     fake_crypto_set_period(&other, now_s(s), now_s(s) + 9 * DAY_S);
-    assert_int_equal(sign(second_client(s, &other), KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(sign(second_client(s, &other)), 0);
     uint64_t epoch = node_map(s, 0)->epoch;
     skip_days(s, 5);
     assert_int_equal(renew(s->client), -EALREADY);
@@ -578,29 +575,16 @@ static void expect_key_recorded(const struct story *s, unsigned index)
     assert_true(kho_id_equal(&node.key_id, &id));
 }
 
-/* A running cluster is secured in two steps, and the first needs every node and its key. */
-static void test_securing(void **state)
+/* An insecure cluster cannot be secured, with or without an admin's certificate. */
+static void test_insecure_stays_insecure(void **state)
 {
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
     struct story *s = begin_with(options, 60);
-    struct sim_client *plain = second_client(s, NULL);
-    assert_int_equal(sign(plain, KHO_SECURITY_PERMISSIVE), KHO_EDENIED);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), KHO_EUNSIGNED);
-    assert_int_equal(revoke_key(s->client, &other), KHO_EUNSIGNED);
-    node_kill(&s->nodes[2]);
-    story_run_ms(s, 1000);
-    assert_int_equal(sign(s->client, KHO_SECURITY_PERMISSIVE), KHO_EUNAVAILABLE);
-    story_start(s, 2);
-    assert_int_equal(sign(s->client, KHO_SECURITY_PERMISSIVE), 0);
-    for (unsigned i = 0; i < 3; i++)
-        expect_key_recorded(s, i);
-    expect_put(s, plain);
-    assert_int_equal(create(plain, "new"), KHO_EDENIED);
-    assert_int_equal(create(plain, "records"), KHO_ECOLLECTIONEXISTS);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
-    assert_int_equal(node_map(s, 2)->security.level, KHO_SECURITY_ENFORCED);
+    assert_int_equal(sign(s->client), KHO_EUNSIGNED);
+    assert_int_equal(sign(second_client(s, &other)), KHO_ENOTLS);
+    assert_int_equal(node_map(s, 0)->security.level, KHO_SECURITY_OFF);
     story_end(s);
 }
 
@@ -686,7 +670,7 @@ static void test_reserve_for_revocations(void **state)
     }
     assert_true(node_map(s, 0)->length > KHO_MAP_SIZE_MAX - 4096);
     assert_int_equal(create(s->client, "new"), KHO_ETOOLARGE);
-    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(sign(s->client), 0);
     story_end(s);
 }
 
@@ -840,7 +824,7 @@ int main(void)
         cmocka_unit_test(test_wrong_admin_clock),
         cmocka_unit_test(test_two_wrong_clocks),
         cmocka_unit_test(test_outdated_clock_report),
-        cmocka_unit_test(test_securing),
+        cmocka_unit_test(test_insecure_stays_insecure),
         cmocka_unit_test(test_entries),
         cmocka_unit_test(test_grants_are_bounded),
         cmocka_unit_test(test_reserve_for_revocations),

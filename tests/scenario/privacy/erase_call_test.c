@@ -19,7 +19,7 @@ static void begin(bool cas, uint32_t nodes)
     options.nodes = nodes;
     options.shards = 2;
     options.clients = 2;
-    options.certificates = options.has_separator = true;
+    options.has_separator = true;
     options.level = KHO_SECURITY_ENFORCED;
     options.cas[0] = cas;
     s = story_begin(&options, 1);

@@ -198,9 +198,9 @@ static void an_unreadable_record_is_reported(void **state)
     struct scene scene;
     (void)state;
     scene_begin(&scene, false, KHO_RIGHT_ERASE);
-    story_put(scene.s, "bob/a", "Qw3rTy9zXcV7");
+    story_put(scene.s, "bob/a", "value");
     story_flush(scene.s);
-    assert_true(damage_corrupt_bytes(&scene.s->sim, scene.s->nodes[0].disk, "Qw3rTy9zXcV7", 12));
+    corrupt_record(scene.s, "bob/a");
     struct message m = group_of(scene.s, RECORDS, "ann", 0);
     for (int known = 0; known < 2; known++) {
         struct reply reply = ask(&scene.raw, &m);

@@ -13,7 +13,6 @@ static struct story *begin(uint64_t seed)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.certificates = true;
     options.level = KHO_SECURITY_ENFORCED;
     options.clients = 2;
     struct story *s = story_begin(&options, seed);

@@ -36,7 +36,6 @@ static void run_writes(bool cas, bool secured)
     cluster_options_init(&options);
     options.clients = 2;
     options.cas[0] = cas;
-    options.certificates = secured;
     options.level = secured ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
     fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
     struct story *s = story_begin(&options, 1);

@@ -128,7 +128,6 @@ static void begin(bool is_cas, uint32_t rights)
     options.shards = 1;
     options.cas[0] = cas = is_cas;
     options.has_separator = true;
-    options.certificates = true;
     options.level = KHO_SECURITY_ENFORCED;
     s = story_begin(&options, 1);
     story_grant(s, "service", 1, rights);

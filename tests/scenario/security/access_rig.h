@@ -3,7 +3,9 @@
 #ifndef KHO_TESTS_SCENARIO_SECURITY_ACCESS_RIG_H
 #define KHO_TESTS_SCENARIO_SECURITY_ACCESS_RIG_H
 
+#include "node/store/format/block.h"
 #include "tests/scenario/lib/story.h"
+#include "tests/sim/disk/medium_scan.h"
 
 #include <proto/erasure.h>
 
@@ -27,7 +29,6 @@ static inline struct cluster_options secured(enum kho_security level)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.certificates = true;
     options.level = level;
     options.clients = 2;
     options.cas[1] = true;
@@ -39,6 +40,29 @@ static inline struct story *begin(enum kho_security level, uint64_t seed)
 {
     struct cluster_options options = secured(level);
     return story_begin(&options, seed);
+}
+
+/* Flips a bit in the encrypted body of the block in which the first node stores the oldest version
+ * of a key of RECORDS.
+ */
+static inline void corrupt_record(const struct story *s, const char *key)
+{
+    const struct node *node = &s->nodes[0];
+    const struct medium_owner owner = {
+        .cluster = s->cluster->id, .incarnation = node->incarnation, .keyring = &node->keyring};
+    struct medium_scan scan;
+    uint8_t byte;
+    assert_true(medium_scan_disk(&scan, node->disk, &owner));
+    const struct medium_record *record = medium_scan_newest(&scan, RECORDS, key, strlen(key));
+    assert_non_null(record);
+    while (record > scan.records &&
+           !medium_scan_is_newest(&scan, (size_t)(record - scan.records) - 1))
+        record--;
+    const struct file_name name = {.kind = FILE_SEGMENT, .id = record->segment};
+    assert_int_equal(vdisk_peek(node->disk, name, record->offset + BLOCK_HEADER, &byte, 1), 1);
+    byte ^= 1;
+    assert_true(vdisk_poke(node->disk, name, record->offset + BLOCK_HEADER, &byte, 1));
+    medium_scan_fini(&scan);
 }
 
 static inline const struct map *first_map(const struct cluster *cluster)

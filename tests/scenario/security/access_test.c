@@ -268,10 +268,10 @@ static void check_row(struct story *s, struct raw *raw, const struct row *row, c
         status = 0;
     if (row->type == WIRE_ERASE && level == KHO_SECURITY_OFF && status == KHO_EUNSIGNED)
         status = 0;
-    int expected = allowed || level == KHO_SECURITY_PERMISSIVE ? 0 : KHO_EDENIED;
-    /* An unsecured cluster has no audit log, and a permissive one protects it already. */
-    if (row->type == WIRE_AUDIT)
-        expected = level == KHO_SECURITY_OFF ? KHO_EUNSIGNED : allowed ? 0 : KHO_EDENIED;
+    int expected = allowed ? 0 : KHO_EDENIED;
+    /* An insecure cluster has no audit log. */
+    if (row->type == WIRE_AUDIT && level == KHO_SECURITY_OFF)
+        expected = KHO_EUNSIGNED;
     if (status != expected || counted == allowed)
         fail_msg("type %u, variant %u, sender %c: status %d instead of %d, and %s denial counted",
                  row->type, row->variant, letter, status, expected, counted ? "a" : "no");
@@ -293,7 +293,7 @@ static void check_table(enum kho_security level)
         struct fake_crypto certificate;
         struct raw raw;
         fake_crypto_init(&certificate, senders[i].role, senders[i].name, 0);
-        open_as(s, &raw, &certificate);
+        open_as(s, &raw, level != KHO_SECURITY_OFF ? &certificate : NULL);
         for (size_t k = 0; k < KHO_COUNT_OF(rows); k++)
             check_row(s, &raw, &rows[k], senders[i].letter);
         raw_close(&raw);
@@ -301,22 +301,15 @@ static void check_table(enum kho_security level)
     story_end(s);
 }
 
-/* An enforcing node serves each request to exactly the roles and rights of the table. */
-static void an_enforcing_node_follows_the_table(void **state)
+/* A secured node serves each request to exactly the roles and rights of the table. */
+static void a_secured_node_follows_the_table(void **state)
 {
     (void)state;
     check_table(KHO_SECURITY_ENFORCED);
 }
 
-/* A permissive node serves everything, and counts exactly what the table denies. */
-static void a_permissive_node_counts_and_allows(void **state)
-{
-    (void)state;
-    check_table(KHO_SECURITY_PERMISSIVE);
-}
-
-/* With an unsigned map, a certificate restricts nothing. */
-static void an_unsecured_node_allows_everything(void **state)
+/* An insecure node serves every request in plaintext. */
+static void an_insecure_node_allows_everything(void **state)
 {
     (void)state;
     check_table(KHO_SECURITY_OFF);
@@ -326,7 +319,7 @@ static void an_unsecured_node_allows_everything(void **state)
 
 static struct fake_crypto tax;
 
-/* Returns an enforcing cluster in which "k" has a value, and "tax" has rights on RECORDS. */
+/* Returns a secured cluster in which "k" has a value, and "tax" has rights on RECORDS. */
 static struct story *begin_granted(uint32_t rights, uint64_t seed)
 {
     struct story *s = begin(KHO_SECURITY_ENFORCED, seed);
@@ -609,30 +602,19 @@ static void expect_refused(struct story *s, const struct fake_crypto *as, int st
 /* A node's certificate, which a thief of one machine has, opens no other node. */
 static void a_node_is_no_client(void **state)
 {
-    struct story *s = begin(KHO_SECURITY_PERMISSIVE, 11);
+    struct story *s = begin(KHO_SECURITY_ENFORCED, 11);
     (void)state;
     expect_refused(s, &s->nodes[1].credentials, KHO_ECERTNAME);
     story_end(s);
 }
 
-/* Plaintext is served and counted until the cluster enforces, which also closes idle connections.
- */
-static void enforcing_ends_plaintext(void **state)
+/* A client without a certificate is refused, and counted as a denial. */
+static void plaintext_is_refused(void **state)
 {
-    struct story *s = begin(KHO_SECURITY_PERMISSIVE, 12);
-    struct raw raw;
+    struct story *s = begin(KHO_SECURITY_ENFORCED, 12);
     (void)state;
-    open_as(s, &raw, NULL);
-    assert_int_equal(read_status(&raw, s, RECORDS), 0);
-    assert_int_equal(first_stat(s, STAT_plaintext_connections), 1);
-    assert_int_equal(first_stat(s, STAT_requests_denied), 1);
-    change(s, (struct kho_security_change){.action = KHO_SECURITY_SIGN,
-                                           .level = KHO_SECURITY_ENFORCED});
-    story_run_ms(s, 100);
-    assert_true(is_closed(&raw));
-    assert_int_equal(first_stat(s, STAT_plaintext_connections), 0);
     expect_refused(s, NULL, KHO_EPLAINTEXT);
-    raw_close(&raw);
+    assert_int_equal(first_stat(s, STAT_requests_denied), 1);
     story_end(s);
 }
 
@@ -782,9 +764,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_request_type_has_a_row),
-        cmocka_unit_test(an_enforcing_node_follows_the_table),
-        cmocka_unit_test(a_permissive_node_counts_and_allows),
-        cmocka_unit_test(an_unsecured_node_allows_everything),
+        cmocka_unit_test(a_secured_node_follows_the_table),
+        cmocka_unit_test(an_insecure_node_allows_everything),
         cmocka_unit_test(a_frame_may_mix_collections),
         cmocka_unit_test(a_hash_does_not_reach_another_collection),
         cmocka_unit_test(erase_learns_nothing_about_values),
@@ -796,7 +777,7 @@ int main(void)
         cmocka_unit_test(a_grant_ends_on_an_open_connection),
         cmocka_unit_test(a_request_stops_when_its_grant_ends),
         cmocka_unit_test(a_node_is_no_client),
-        cmocka_unit_test(enforcing_ends_plaintext),
+        cmocka_unit_test(plaintext_is_refused),
         cmocka_unit_test(a_revocation_closes_connections),
         cmocka_unit_test(expiry_closes_connections),
         cmocka_unit_test(expiry_stops_the_next_request),

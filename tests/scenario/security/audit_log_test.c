@@ -10,9 +10,9 @@
 
 enum { PAGE = 4096, FILE_BLOCKS = 8 /* with the rig's limit, and one page per block */ };
 
-static struct audit_rig *begin(const char *auditors, bool encrypted)
+static struct audit_rig *begin(const char *auditors)
 {
-    struct audit_rig *rig = audit_rig_create(auditors, encrypted);
+    struct audit_rig *rig = audit_rig_create(auditors);
     assert_true(audit_rig_start(rig));
     return rig;
 }
@@ -115,7 +115,7 @@ static void expect_new_nonce(void *argument, const struct cipher_text *text)
 /* Returns false if the story has ended before the crash. */
 static bool crash_after(uint64_t ops, bool power_cut)
 {
-    struct audit_rig *rig = audit_rig_create("a", true);
+    struct audit_rig *rig = audit_rig_create("a");
     char text[700] = {0};
     memset(text, 'x', sizeof text - 1);
     used_nonce_count = 0;
@@ -158,7 +158,7 @@ static void the_chain_survives_a_crash_at_every_op(void **state)
 /* A restart reads only what the state file does not cover, and nothing after a clean stop. */
 static void a_restart_does_not_read_the_log(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     (void)state;
     uint64_t last = audit_rig_write(rig, "entry", 10 * FILE_BLOCKS + 1);
     audit_rig_power_cut(rig);
@@ -178,7 +178,7 @@ static void a_restart_does_not_read_the_log(void **state)
  * auditor may have seen it. */
 static void a_served_sequence_is_never_used_again(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     struct crypto_bytes block;
     (void)state;
     uint64_t last = audit_rig_write(rig, "entry", 1);
@@ -197,7 +197,7 @@ static void a_torn_write_is_told_from_damage(void **state)
 {
     (void)state;
     for (uint32_t later = 0; later <= 1; later++) {
-        struct audit_rig *rig = audit_rig_create("a", false);
+        struct audit_rig *rig = audit_rig_create("a");
         struct crypto_bytes block;
         rig->options.audit_bytes_max = 64 << 20;
         assert_true(audit_rig_start(rig));
@@ -217,7 +217,7 @@ static void a_torn_write_is_told_from_damage(void **state)
 /* The log does not start a second chain if its state file is damaged, lost or from elsewhere. */
 static void the_state_file_is_required(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     (void)state;
     audit_rig_stop(rig);
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_AUDIT_STATE, 0);
@@ -248,7 +248,7 @@ static int bad_sector(struct audit_rig *rig, const struct op *op)
 /* An unreadable sector costs only its own block, in recovery and for an auditor. */
 static void a_bad_sector_costs_one_block(void **state)
 {
-    struct audit_rig *rig = begin("a", true);
+    struct audit_rig *rig = begin("a");
     struct crypto_bytes block;
     (void)state;
     uint64_t last = audit_rig_write(rig, "entry", 4);
@@ -269,7 +269,7 @@ static void failed_ops_are_repeated(void **state)
     static const uint8_t kinds[] = {OP_OPEN, OP_WRITE, OP_SYNC, OP_RENAME, OP_SYNC_DIR};
     (void)state;
     for (uint32_t i = 0; i < 4 * KHO_COUNT_OF(kinds); i++) {
-        struct audit_rig *rig = begin("a", true);
+        struct audit_rig *rig = begin("a");
         used_nonce_count = 0;
         rig->cipher.observe = expect_new_nonce;
         audit_rig_write(rig, "entry", FILE_BLOCKS - 2);
@@ -304,7 +304,7 @@ static int no_space(struct audit_rig *rig, const struct op *op)
  * and then declares a gap. */
 static void a_full_disk_can_be_collected(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     (void)state;
     uint64_t last = audit_rig_write(rig, "entry", 2 * FILE_BLOCKS);
     audit_rig_stop(rig);
@@ -331,7 +331,7 @@ static void a_full_disk_can_be_collected(void **state)
 /* A file is freed once every listed auditor has all of it. Other acknowledgements do not count. */
 static void blocks_are_kept_for_every_auditor(void **state)
 {
-    struct audit_rig *rig = begin("ab", false);
+    struct audit_rig *rig = begin("ab");
     (void)state;
     uint64_t last = audit_rig_write(rig, "entry", 3 * FILE_BLOCKS);
     acknowledge(rig, "a", last);
@@ -352,7 +352,7 @@ static void blocks_are_kept_for_every_auditor(void **state)
 /* Without an auditor, the log stays within its limit, and says what it has dropped. */
 static void without_an_auditor_the_oldest_blocks_are_dropped(void **state)
 {
-    struct audit_rig *rig = begin("", false);
+    struct audit_rig *rig = begin("");
     (void)state;
     audit_rig_write(rig, "entry", 300);
     assert_int_equal(audit_log_space(rig->log), UINT64_MAX);
@@ -365,7 +365,7 @@ static void without_an_auditor_the_oldest_blocks_are_dropped(void **state)
 /* An admin who removes the only auditor cannot have any block dropped for 30 days. */
 static void a_removed_auditor_holds_its_blocks(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     (void)state;
     audit_rig_set_auditors(rig, "");
     acknowledge(rig, "a", audit_rig_write(rig, "entry", 260));
@@ -384,7 +384,7 @@ static void a_removed_auditor_holds_its_blocks(void **state)
  * collect them once it is listed again. */
 static void a_replaced_auditor_does_not_fill_the_log(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     struct crypto_bytes block;
     (void)state;
     audit_rig_set_auditors(rig, "b");
@@ -402,7 +402,7 @@ static void a_replaced_auditor_does_not_fill_the_log(void **state)
 /* Adding and removing many auditors does not push a removed one out of the table. */
 static void many_removals_free_nothing(void **state)
 {
-    struct audit_rig *rig = begin("a", false);
+    struct audit_rig *rig = begin("a");
     (void)state;
     for (const char *name = "0123456789bcdefghijklmnopqrstuvwxyz"; *name != '\0'; name++) {
         audit_rig_set_auditors(rig, (char[]){*name, 0});
@@ -420,7 +420,7 @@ static void many_removals_free_nothing(void **state)
 /* A rotation rewrites only the state file. A start with the wrong key, or none, writes nothing. */
 static void the_master_key_rotates(void **state)
 {
-    struct audit_rig *rig = begin("a", true);
+    struct audit_rig *rig = begin("a");
     struct keyring old = rig->options.keyring, new = {0};
     (void)state;
     audit_rig_write(rig, "entry", 2);
@@ -474,7 +474,7 @@ static void use_key(struct audit_rig *rig, uint64_t number)
 /* The first state file needs its master key as soon as its write has begun. */
 static void a_rotation_waits_for_the_first_state_file(void **state)
 {
-    struct audit_rig *rig = audit_rig_create("a", true);
+    struct audit_rig *rig = audit_rig_create("a");
     (void)state;
     rig->filter = hold_directory_sync;
     assert_true(audit_rig_start(rig));
@@ -495,7 +495,7 @@ static void a_rotation_waits_for_the_first_state_file(void **state)
  * true after the write has failed. */
 static void a_reverted_rotation_waits_for_the_state_file(void **state)
 {
-    struct audit_rig *rig = begin("a", true);
+    struct audit_rig *rig = begin("a");
     (void)state;
     rig->filter = hold_directory_sync;
     use_key(rig, 2);
@@ -515,7 +515,7 @@ static void a_reverted_rotation_waits_for_the_state_file(void **state)
 /* A shard that has lost its map does not write the state file, which still needs the old key. */
 static void a_rotation_waits_for_a_log_without_a_map(void **state)
 {
-    struct audit_rig *rig = begin("a", true);
+    struct audit_rig *rig = begin("a");
     (void)state;
     audit_rig_stop(rig);
     use_key(rig, 2);
@@ -524,73 +524,6 @@ static void a_rotation_waits_for_a_log_without_a_map(void **state)
     assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 1);
     audit_rig_set_auditors(rig, "a");
     assert_int_equal(audit_rig_stat(rig, STAT_old_key_files), 0);
-    audit_rig_destroy(rig);
-}
-
-/* An unencrypted log needs the admin's consent to continue with a key. */
-static void an_existing_log_is_encrypted(void **state)
-{
-    struct audit_rig *rig = begin("a", false);
-    (void)state;
-    audit_rig_write(rig, "earlier", 2);
-    audit_rig_power_cut(rig);
-    fake_keyring_add(&rig->options.keyring, 1);
-    assert_false(audit_rig_start(rig));
-    assert_non_null(strstr(last_message(rig), "--encrypt-existing"));
-    rig->options.encrypt_existing = true;
-    assert_true(audit_rig_start(rig));
-    audit_rig_write(rig, "later", 1);
-    assert_int_equal(chain_count(rig, 1, "earlier"), 2);
-    assert_false(disk_contains(rig, "later"));
-    assert_int_equal(audit_rig_stat(rig, STAT_plaintext_files), 1);
-    acknowledge(rig, "a", 3);
-    assert_false(disk_contains(rig, "earlier"));
-    assert_int_equal(audit_rig_stat(rig, STAT_plaintext_files), 0);
-    audit_rig_destroy(rig);
-}
-
-static int fail_renames(struct audit_rig *rig, const struct op *op)
-{
-    (void)rig;
-    return op->kind == OP_RENAME ? -EIO : 0;
-}
-
-/* The admin removes encrypt_existing as soon as the node serves. A start therefore succeeds only
- * once the state file is encrypted, even without a map. The earlier crash is still reported. */
-static void only_the_first_start_needs_encrypt_existing(void **state)
-{
-    struct audit_rig *rig = begin("a", false);
-    (void)state;
-    audit_rig_write(rig, "earlier", 2);
-    audit_rig_power_cut(rig);
-    fake_keyring_add(&rig->options.keyring, 1);
-    rig->options.encrypt_existing = true;
-    rig->filter = fail_renames;
-    assert_false(audit_rig_recover(rig));
-    assert_non_null(strstr(last_message(rig), "'audit-state' cannot be encrypted"));
-    rig->filter = NULL;
-    assert_true(audit_rig_recover(rig));
-    audit_rig_power_cut(rig);
-    rig->options.encrypt_existing = false;
-    assert_true(audit_rig_start(rig));
-    assert_int_equal(chain_count(rig, 1, "earlier"), 2);
-    assert_int_equal(chain_count(rig, 1, "after a crash"), 1);
-    audit_rig_destroy(rig);
-}
-
-/* The state file that a start encrypts still shows the clean stop, so it admits no requests. */
-static void encrypting_the_state_file_admits_no_requests(void **state)
-{
-    struct audit_rig *rig = begin("a", false);
-    (void)state;
-    audit_rig_stop(rig);
-    fake_keyring_add(&rig->options.keyring, 1);
-    rig->options.encrypt_existing = true;
-    assert_true(audit_rig_recover(rig));
-    audit_log_apply_map(rig->log, &rig->map, rig->now);
-    assert_false(audit_log_ready(rig->log, 1, rig->now));
-    audit_rig_step(rig);
-    assert_true(audit_log_ready(rig->log, 1, rig->now));
     audit_rig_destroy(rig);
 }
 
@@ -614,9 +547,6 @@ int main(void)
         cmocka_unit_test(a_rotation_waits_for_the_first_state_file),
         cmocka_unit_test(a_reverted_rotation_waits_for_the_state_file),
         cmocka_unit_test(a_rotation_waits_for_a_log_without_a_map),
-        cmocka_unit_test(an_existing_log_is_encrypted),
-        cmocka_unit_test(only_the_first_start_needs_encrypt_existing),
-        cmocka_unit_test(encrypting_the_state_file_admits_no_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -657,7 +657,7 @@ static void a_tombstone_in_a_damaged_partition_is_logged_as_absent(void **state)
     story_flush(t->s);
     story_run_ms(t->s, 100);
     node_kill(&t->s->nodes[0]);
-    assert_true(damage_corrupt_bytes(t->s->cluster->sim, t->s->nodes[0].disk, "secret", 6));
+    corrupt_record(t->s, "ann/address");
     scene_restart(t, node_kill);
     assert_int_equal(story_probe(t->s, 0, "ann/address").state, WIRE_UNKNOWN);
     add_read(&m, t->s, RECORDS, "ann/address", KHO_READ_RECORD, true);
@@ -665,26 +665,6 @@ static void a_tombstone_in_a_damaged_partition_is_logged_as_absent(void **state)
     assert_int_equal(
         LOGGED(t, READ, .key = "ann/address", .by_fingerprint = true, .outcome = AUDIT_ABSENT), 1);
     scene_end(t);
-}
-
-/* The admin removes encrypt_existing as soon as the node serves, and then the power fails. */
-static void only_the_first_start_with_a_key_needs_encrypt_existing(void **state)
-{
-    struct story *s = begin(KHO_SECURITY_ENFORCED, 1);
-    struct node *node = &s->nodes[0];
-    (void)state;
-    story_run_ms(s, 100);
-    node_kill(node);
-    fake_keyring_add(&node->keys.keyring, 1);
-    node->keys.encrypt_existing = true;
-    vdisk_faults(node->disk)->write_ns = 10 * SIM_MS;
-    node_start(node);
-    assert_true(node_wait_serving(node, 60 * SIM_S));
-    node->keys.encrypt_existing = false;
-    node_power_cut(node);
-    node_start(node);
-    assert_true(node_wait_serving(node, 60 * SIM_S));
-    story_end(s);
 }
 
 int main(void)
@@ -705,7 +685,6 @@ int main(void)
         cmocka_unit_test(a_full_disk_serves_nothing_audited),
         cmocka_unit_test(a_hung_disk_does_not_widen_the_window),
         cmocka_unit_test(a_crash_leaves_a_declared_gap),
-        cmocka_unit_test(only_the_first_start_with_a_key_needs_encrypt_existing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

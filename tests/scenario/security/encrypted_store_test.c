@@ -107,11 +107,8 @@ static unsigned traces(const struct rig *rig, uint64_t version)
 /* Neither records nor secrets are on the disk, after writes, compaction, the scrub and a crash. */
 static void the_disk_reveals_nothing(void **state)
 {
-    static const struct crypto certificate; /* the store calls none of its functions */
     struct rig *rig = *state;
     const struct segment *s;
-    rig->options.crypto = &certificate;
-    rig->options.secret = (struct kho_id){"a shard's secret"};
     rig->options.compact_rate = 1 << 30;
     rig->options.scrub_ms = 2000;
     rig_ready(rig);
@@ -122,20 +119,17 @@ static void the_disk_reveals_nothing(void **state)
     assert_true(rig_stat(rig, STAT_compaction_copied_bytes) > 0);
     assert_true(rig->store->scrub.bytes > 0);
     check_all(rig, 8);
-    rig->options.secret = (struct kho_id){{1}};
     rig_crash(rig);
     check_all(rig, 8);
     assert_int_equal(check(rig, 1, KEYS, 1, 300), 0);
     assert_string_equal(rig->last_event, "");
     assert_int_equal(traces(rig, 8), 0);
-    assert_memory_equal(manifest_of(rig)->secret.bytes, "a shard's secret", 16);
-    assert_false(on_disk(rig, "a shard's secret", 16));
+    assert_false(on_disk(rig, manifest_of(rig)->map_key.bytes, CIPHER_KEY_SIZE));
     for (uint32_t i = manifest_of(rig)->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest_of(rig), i);
         assert_false(on_disk(rig, s->key.bytes, sizeof s->key.bytes));
     }
     assert_int_equal(rig_stat(rig, STAT_encrypted), 1);
-    assert_int_equal(rig_stat(rig, STAT_plaintext_files), 0);
 }
 
 struct nonces {
@@ -220,7 +214,6 @@ static void a_wrong_key_changes_no_file(void **state)
     memory_disk_execute(&rig->disk, &leftover);
     snprintf(message, sizeof message, "master key %08x, which was not supplied",
              key_id_short(&right.keys[0].id));
-    rig->options.encrypt_existing = true;
     expect_refusal(rig, keyring_of(NEW_KEY, 0), message);
     expect_refusal(rig, keyring_of(0, 0), message);
     rig->options.keyring = right;
@@ -271,73 +264,12 @@ static void the_master_key_is_rotated(void **state)
     expect_manifest_key(rig, OLD_KEY);
 }
 
-/* --- Encrypting existing data ----------------------------------------------------------------- */
-
-static void plain_data_needs_the_option(void **state)
+static void plain_data_is_refused(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
     put_all(rig, 1);
-    expect_refusal(rig, keyring_of(OLD_KEY, 0), "--encrypt-existing");
-}
-
-static bool removes_a_file(const struct op *op)
-{
-    return op->kind == OP_UNLINK;
-}
-
-static void an_unused_plain_segment_stays_unused(void **state)
-{
-    struct rig *rig = *state;
-    rig_ready(rig);
-    rig->options.keyring = keyring_of(OLD_KEY, 0);
-    rig->options.encrypt_existing = true;
-    rig->holds = removes_a_file;
-    rig_crash(rig);
-    put_all(rig, 1);
-    assert_int_equal(traces(rig, 1), 0);
-    assert_true(rig_stat(rig, STAT_plaintext_files) > 0);
-}
-
-/* New writes are encrypted at once. The rewrite of the old ones survives a crash, and no longer
- * needs the option then. */
-static void existing_data_is_encrypted(void **state)
-{
-    struct rig *rig = *state;
-    uint8_t *fresh = rig_value(KEYS + 1, 300);
-    rig->options.compact_rate = 1 << 30;
-    rig_ready(rig);
-    for (uint32_t i = 0; i < 25; i++) {
-        put(rig, 2, i, 1, LARGE);
-        rig_run(rig);
-    }
-    put_all(rig, 1);
-    assert_int_equal(traces(rig, 1), TRACE_ALL);
-    assert_int_equal(rig_stat(rig, STAT_encrypted), 0);
-    rig->options.keyring = keyring_of(OLD_KEY, 0);
-    rig->options.encrypt_existing = true;
-    rig->options.compact_rate = 2 << 20;
-    rig_crash(rig);
-    uint64_t before = rig_stat(rig, STAT_plaintext_files);
-    put(rig, 1, KEYS, 1, 300);
-    rig_run(rig);
-    assert_false(on_disk(rig, fresh + 36, 16));
-    for (uint32_t i = 0; i < 1000 && rig_stat(rig, STAT_compaction_copied_bytes) < 1 << 20; i++)
-        rig_pass(rig, 100);
-    assert_in_range(rig_stat(rig, STAT_plaintext_files), 1, before - 1);
-    rig->options.encrypt_existing = false;
-    rig_crash(rig);
-    check_all(rig, 1);
-    for (uint32_t i = 0; i < 1000 && rig_stat(rig, STAT_plaintext_files) > 0; i++)
-        rig_pass(rig, 100);
-    assert_int_equal(rig_stat(rig, STAT_plaintext_files), 0);
-    rig_crash(rig);
-    assert_int_equal(traces(rig, 1), 0);
-    check_all(rig, 1);
-    for (uint32_t i = 0; i < 25; i++)
-        assert_int_equal(check(rig, 2, i, 1, LARGE), 0);
-    assert_int_equal(check(rig, 1, KEYS, 1, 300), 0);
-    free(fresh);
+    expect_refusal(rig, keyring_of(OLD_KEY, 0), "its data directory is not encrypted");
 }
 
 /* --- Changing the disk ------------------------------------------------------------------------ */
@@ -497,20 +429,110 @@ static void a_changed_manifest_is_refused(void **state)
     expect_refusal(rig, rig->options.keyring, "the file 'manifest' is damaged");
 }
 
+/* --- The stored map --------------------------------------------------------------------------- */
+
+#define NOT_STORED "the file 'map' is not the one that this node stored last"
+
+static struct memory_file *map_file(struct rig *rig)
+{
+    return memory_disk_file(&rig->disk, FILE_MAP, 0);
+}
+
+static void install(struct rig *rig, uint64_t epoch)
+{
+    rig_map_build(rig, epoch, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+}
+
+/* A well-formed map is refused if it differs from the stored one, even if its epoch is higher. The
+ * right map needs no tag, so another node's copy repairs the file. */
+static void a_changed_map_is_refused(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_all(rig, 1);
+    for (uint64_t epoch = 1; epoch <= 2; epoch++) {
+        rig_map_build(rig, epoch, 1, 1);
+        memcpy(map_file(rig)->data, rig->map, rig->map_bytes);
+        expect_refusal(rig, rig->options.keyring, NOT_STORED);
+    }
+    rig_map_build(rig, 1, 0, 1);
+    memset(map_file(rig)->data, 0, map_file(rig)->used);
+    memcpy(map_file(rig)->data, rig->map, rig->map_bytes);
+    rig_kill(rig);
+    check_all(rig, 1);
+}
+
+/* The power fails at each step of an installation. The shard always starts again. Once it has used
+ * the new map, it refuses its own older file, although no record has the new epoch. */
+static void an_older_map_is_refused(void **state)
+{
+    struct rig *rig = *state;
+    uint8_t older[4096], newer[sizeof older];
+    bool interrupted = true, done;
+    rig_ready(rig);
+    for (uint64_t epoch = 2; interrupted; epoch++) {
+        assert_int_equal(map_file(rig)->used, sizeof older);
+        memcpy(older, map_file(rig)->data, sizeof older);
+        rig_map_build(rig, epoch, 0, 1);
+        rig->crash_at = rig->disk.executed + epoch - 1;
+        assert_int_equal(
+            store_map_set(rig->store, rig->map, rig->map_bytes, NULL, 0, rig->now, &done), 0);
+        rig_run(rig);
+        interrupted = rig->crashed;
+        rig->crash_at = UINT64_MAX;
+        if (interrupted) {
+            rig_crash(rig);
+            install(rig, epoch);
+        }
+        memcpy(newer, map_file(rig)->data, sizeof newer);
+        memcpy(map_file(rig)->data, older, sizeof older);
+        expect_refusal(rig, rig->options.keyring, NOT_STORED);
+        memcpy(map_file(rig)->data, newer, sizeof newer);
+        rig_kill(rig);
+        assert_int_equal(store_map(rig->store)->epoch, epoch);
+    }
+}
+
+/* A map takes no effect until the manifest records it. No older map may replace its file meanwhile,
+ * because the next start would refuse that. */
+static void a_map_waits_for_the_manifest(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    rig->disk.manifest_error = -ENOSPC;
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), KHO_ENOSPACE);
+    assert_int_equal(store_map(rig->store)->epoch, 1);
+    rig->disk.manifest_error = 0;
+    pass_seconds(rig, 2);
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), KHO_EBUSY);
+    install(rig, 3);
+}
+
 #define PLAIN(test)     cmocka_unit_test_setup_teardown(test, setup_plain, teardown)
 #define ENCRYPTED(test) cmocka_unit_test_setup_teardown(test, setup_with_key, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        ENCRYPTED(the_disk_reveals_nothing),        ENCRYPTED(no_nonce_repeats),
-        ENCRYPTED(a_wrong_key_changes_no_file),     ENCRYPTED(the_master_key_is_rotated),
-        PLAIN(plain_data_needs_the_option),         PLAIN(an_unused_plain_segment_stays_unused),
-        PLAIN(existing_data_is_encrypted),          ENCRYPTED(a_read_finds_a_changed_value),
-        ENCRYPTED(a_read_finds_a_changed_header),   ENCRYPTED(a_read_refuses_a_plain_block),
-        ENCRYPTED(the_scrub_finds_a_changed_value), ENCRYPTED(recovery_finds_a_changed_value),
-        ENCRYPTED(recovery_finds_a_changed_commit), ENCRYPTED(recovery_finds_a_changed_footer),
+        ENCRYPTED(the_disk_reveals_nothing),
+        ENCRYPTED(no_nonce_repeats),
+        ENCRYPTED(a_wrong_key_changes_no_file),
+        ENCRYPTED(the_master_key_is_rotated),
+        PLAIN(plain_data_is_refused),
+        ENCRYPTED(a_read_finds_a_changed_value),
+        ENCRYPTED(a_read_finds_a_changed_header),
+        ENCRYPTED(a_read_refuses_a_plain_block),
+        ENCRYPTED(the_scrub_finds_a_changed_value),
+        ENCRYPTED(recovery_finds_a_changed_value),
+        ENCRYPTED(recovery_finds_a_changed_commit),
+        ENCRYPTED(recovery_finds_a_changed_footer),
         ENCRYPTED(a_changed_manifest_is_refused),
+        ENCRYPTED(a_changed_map_is_refused),
+        ENCRYPTED(an_older_map_is_refused),
+        ENCRYPTED(a_map_waits_for_the_manifest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,7 +5,7 @@ enum { CLIENTS_MAX = 12 };
 
 static struct fake_crypto tax, health;
 
-/* Returns an enforcing cluster in which "tax" and "health" have all rights on RECORDS. */
+/* Returns a secured cluster in which "tax" and "health" have all rights on RECORDS. */
 static struct story *begin_tenants(struct cluster_options options, uint64_t seed)
 {
     options.clients = 1;

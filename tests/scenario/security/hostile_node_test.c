@@ -89,7 +89,6 @@ static void test_backfill_of_foreign_partition(void **state)
     cluster_options_init(&options);
     options.nodes = TARGET + 1;
     options.shards = 1;
-    options.certificates = true;
     options.level = KHO_SECURITY_ENFORCED;
     struct story *s = story_begin(&options, 1);
     struct call_result readmit = {0}, repair = {0};

@@ -33,10 +33,8 @@ static int by_footer_order(const void *a, const void *b)
  * another one. The image that is right claims the next 256 KiB of the segment as its body. */
 static void column_fill(const struct story *s, const struct raw *raw, uint8_t *column)
 {
-    /* The test reads the shard's secret from the disk, because older segments have none. */
-    struct identity identity = {.cluster = raw->hello.cluster};
-    struct file_name first = {.kind = FILE_SEGMENT, .id = 1};
-    assert_int_equal(vdisk_peek(first_disk(s), first, 32, identity.incarnation.bytes, 16), 16);
+    struct identity identity = {.cluster = raw->hello.cluster,
+                                .incarnation = raw->hello.incarnation};
     /* Before it come the runs, the fingerprints, and the counters, which have the width 0. */
     uint32_t start = FOOTER_HEADER + s->cluster->options.partitions * FOOTER_RUN + 9 * ENTRIES +
                      3 * FOOTER_COLUMN_PADDING;
@@ -74,21 +72,19 @@ static void imitate_blocks(const struct story *s, struct raw *raw)
     }
 }
 
-/* A service chooses its versions so that a footer contains the image of a block header. Compaction
- * must not believe the image, or it would skip the records after it and declare them lost. */
+/* A client of an insecure cluster chooses its versions so that a footer contains the image of a
+ * block header. Compaction must not believe the image, or it would skip the records after it and
+ * declare them lost. */
 static void a_footer_cannot_hide_blocks(void **state)
 {
-    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
-    struct fake_crypto tax;
+    struct cluster_options options = secured(KHO_SECURITY_OFF);
     struct raw raw;
     (void)state;
     options.footer_entries = ENTRIES;
     options.segment_bytes = 1 << 20;
     struct story *s = story_begin(&options, 1);
-    fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
-    story_grant(s, "tax", OTHER, KHO_RIGHT_ERASE);
     story_run_ms(s, 1000);
-    open_as(s, &raw, &tax);
+    open_as(s, &raw, NULL);
     imitate_blocks(s, &raw);
     story_put(s, "k", "value");
     for (int i = 0; i < 300; i++) { /* These commits fill the segment with dead space. */
@@ -139,8 +135,8 @@ static void commit_image(const struct story *s, const struct raw *raw, uint64_t 
     commit_header_encode(&commit, &identity, to, &checksum);
 }
 
-/* Writes an incompressible value to OTHER, so that the second sector of the commit at `offset` is
- * the image of another commit. */
+/* Writes an incompressible value to OTHER, so that the second sector of the commit at `offset`
+ * would be the image of another commit if it were not encrypted. */
 static void imitate_commit(const struct story *s, struct raw *raw, struct file_name segment,
                            uint64_t offset)
 {
@@ -159,7 +155,7 @@ static void imitate_commit(const struct story *s, struct raw *raw, struct file_n
     add_record(&m, record);
     assert_int_equal(status_of(ask(raw, &m), 0), 0);
     assert_int_equal(vdisk_peek(first_disk(s), segment, offset + SECTOR, stored, SECTOR), SECTOR);
-    assert_memory_equal(stored, image, SECTOR);
+    assert_memory_not_equal(stored, image, SECTOR);
 }
 
 /* A client hides a commit in a value, and the disk then loses the header of the real commit.
@@ -199,40 +195,11 @@ static void a_value_cannot_hide_a_commit(void **state)
     story_end(s);
 }
 
-/* Restarts the first node with a certificate or without one. It must find no damage. */
-static void restart_with(struct story *s, const struct crypto *crypto)
-{
-    story_flush(s);
-    node_kill(&s->nodes[0]);
-    s->nodes[0].crypto = crypto;
-    story_start(s, 0);
-    story_run_ms(s, 5000);
-    story_expect_verified(s);
-}
-
-/* A directory is protected from its first start with a certificate, and stays so without one. */
-static void an_existing_directory_becomes_protected(void **state)
-{
-    struct cluster_options options = secured(KHO_SECURITY_OFF);
-    (void)state;
-    options.certificates = false;
-    options.alignment = SECTOR;
-    struct story *s = story_begin(&options, 1);
-    story_fill(s, "old", 50);
-    restart_with(s, &s->nodes[0].credentials.crypto);
-    story_fill(s, "new", 50);
-    restart_with(s, &s->nodes[0].credentials.crypto);
-    restart_with(s, NULL);
-    expect_image_ignored(s, NULL);
-    story_end(s);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_footer_cannot_hide_blocks),
         cmocka_unit_test(a_value_cannot_hide_a_commit),
-        cmocka_unit_test(an_existing_directory_becomes_protected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

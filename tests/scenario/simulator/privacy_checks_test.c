@@ -33,7 +33,6 @@ static int run_begin(void **state)
                             .rounds_max = 1,
                             .mode = RUN_MODE_REGISTER,
                             .security = RUN_SECURITY_ON,
-                            .encryption = RUN_ENCRYPTION_ON,
                             .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
@@ -112,8 +111,9 @@ static void test_image(void **state)
     expect_image_reveals(&hash.high, sizeof hash.high, "a fingerprint");
     expect_image_reveals(&w->value_hashes[1], sizeof w->value_hashes[1], "a content hash");
     expect_image_reveals("kho kho kho kho ", 16, "a value");
-    expect_image_reveals(&node->keys.keyring.keys[0].key, CIPHER_KEY_SIZE, "a master key");
-    assert_null(encryption_find_plaintext(w, node, false));
+    expect_image_reveals(&node->keyring.keys[0].key, CIPHER_KEY_SIZE, "a master key");
+    encryption_check_image(w, node);
+    assert_false(w->sim->failed);
 }
 
 /* A node without its master key may read, but must neither write nor serve. */

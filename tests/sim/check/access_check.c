@@ -90,10 +90,8 @@ static struct kept_map *keep(struct workload *w, const struct map *map)
 static void on_map(void *owner, const struct map *map, const struct node *node)
 {
     struct workload *w = owner;
-    bool genuine =
-        map->security.level == KHO_SECURITY_OFF
-            ? w->plan.security == RUN_SECURITY_MIXED
-            : fact_find(&w->access->signatures, signature_of(map->bytes, map->length)) != NULL;
+    bool genuine = map->security.level != KHO_SECURITY_OFF &&
+                   fact_find(&w->access->signatures, signature_of(map->bytes, map->length)) != NULL;
     if (!genuine || fact_find(&w->access->forgeries, map->hash) != NULL)
         sim_fail(w->sim, "%s adopts a map of epoch %llu that no admin has signed",
                  node != NULL ? node->name : "a client", (unsigned long long)map->epoch);
@@ -170,14 +168,11 @@ bool access_is_revoked(const struct map *map, const struct principal *principal)
 void access_rights_add(struct access_rights *rights, const struct map *map,
                        const struct principal *principal, const char *purpose, uint64_t time_s)
 {
-    bool enforced = map == NULL || map->security.level == KHO_SECURITY_ENFORCED;
-    if (principal->role == KHO_ROLE_NONE
-            ? enforced
-            : principal->role == KHO_ROLE_NODE || time_s > principal->not_after_s ||
-                  access_is_revoked(map, principal))
+    if (principal->role == KHO_ROLE_NONE || principal->role == KHO_ROLE_NODE ||
+        time_s > principal->not_after_s || access_is_revoked(map, principal))
         return;
     rights->connect = true;
-    rights->everything |= !enforced || principal->role == KHO_ROLE_ADMIN;
+    rights->everything |= principal->role == KHO_ROLE_ADMIN;
     if (map == NULL || principal->role != KHO_ROLE_SERVICE)
         return;
     for (uint32_t i = 0; i < map->security.grant_count; i++) {

@@ -72,7 +72,7 @@ void medium_view_capture(struct workload *w, struct medium_view *ret_view)
             struct medium_owner owner = {.cluster = w->cluster->id,
                                          .incarnation = node->incarnation,
                                          .shard = s,
-                                         .keyring = &node->keys.keyring};
+                                         .keyring = &node->keyring};
             struct medium_scan *scan = &ret_view->scans[n][s];
             if (!medium_scan_disk(scan, node->shards[s].disk, &owner))
                 sim_fail(w->sim, "the disk of %s.%u has no valid manifest", node->name, s);

@@ -19,7 +19,7 @@ enum run_mode run_mode_by_name(const char *name)
 
 const char *run_security_name(enum run_security security)
 {
-    static const char *const names[RUN_SECURITY_COUNT] = {"any", "off", "on", "mixed"};
+    static const char *const names[RUN_SECURITY_COUNT] = {"any", "off", "on"};
     return names[security];
 }
 
@@ -29,20 +29,6 @@ enum run_security run_security_by_name(const char *name)
         if (strcmp(name, run_security_name(s)) == 0)
             return s;
     return RUN_SECURITY_OF_SEED;
-}
-
-const char *run_encryption_name(enum run_encryption encryption)
-{
-    static const char *const names[RUN_ENCRYPTION_COUNT] = {"any", "off", "on", "mixed"};
-    return names[encryption];
-}
-
-enum run_encryption run_encryption_by_name(const char *name)
-{
-    for (enum run_encryption e = RUN_ENCRYPTION_OFF; e < RUN_ENCRYPTION_COUNT; e++)
-        if (strcmp(name, run_encryption_name(e)) == 0)
-            return e;
-    return RUN_ENCRYPTION_OF_SEED;
 }
 
 uint64_t workload_round_ns(const struct workload *w)

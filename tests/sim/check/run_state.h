@@ -28,17 +28,7 @@ enum run_security {
     RUN_SECURITY_OF_SEED, /* only in `limits` */
     RUN_SECURITY_OFF,
     RUN_SECURITY_ON,
-    RUN_SECURITY_MIXED, /* an admin secures it during the first round */
     RUN_SECURITY_COUNT
-};
-
-/* Whether the nodes of a run encrypt their disks. */
-enum run_encryption {
-    RUN_ENCRYPTION_OF_SEED, /* only in `limits` */
-    RUN_ENCRYPTION_OFF,
-    RUN_ENCRYPTION_ON,
-    RUN_ENCRYPTION_MIXED, /* an admin encrypts the existing data, node by node */
-    RUN_ENCRYPTION_COUNT
 };
 
 /* Restrictions on a run, used to find the shortest run that still fails. A zeroed struct restricts
@@ -49,7 +39,6 @@ struct limits {
     uint32_t rounds_max;
     enum run_mode mode;
     enum run_security security;
-    enum run_encryption encryption;
     /* Skips the final check (map_loss.h), which kills a node and all clients. Set by tests that use
      * the cluster after the run. */
     bool keep_running;
@@ -59,15 +48,13 @@ static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
     return memcmp(a->fault_disabled, b->fault_disabled, sizeof a->fault_disabled) == 0 &&
            a->calls_max == b->calls_max && a->rounds_max == b->rounds_max && a->mode == b->mode &&
-           a->security == b->security && a->encryption == b->encryption &&
-           a->keep_running == b->keep_running;
+           a->security == b->security && a->keep_running == b->keep_running;
 }
 
 /* The parameters of a run, which are derived from its seed. */
 struct plan {
     enum run_mode mode;
     enum run_security security;
-    enum run_encryption encryption;
     uint32_t rounds;
     uint32_t clients, keys;
     uint32_t writers; /* the first clients; the others may only read */
@@ -284,9 +271,6 @@ enum run_mode run_mode_by_name(const char *name);
 /* These do the same for the option --security. */
 const char *run_security_name(enum run_security security);
 enum run_security run_security_by_name(const char *name);
-/* These do the same for the option --encryption. */
-const char *run_encryption_name(enum run_encryption encryption);
-enum run_encryption run_encryption_by_name(const char *name);
 /* Returns `applies`. If it is true, the run counts as having used the exemption. */
 bool workload_exempts(struct workload *workload, enum exemption exemption, bool applies);
 /* Returns roughly how long the calls of a round take if they are fast. */

@@ -495,16 +495,12 @@ void node_start(struct node *node)
 {
     struct cluster *cluster = node->cluster;
     struct shard_options options;
-    struct kho_random rng, secret_rng;
+    struct kho_random rng;
     KHO_ASSERT(!node->up);
     sim_rng(cluster->sim, "boot", (uint64_t)node->index << 32 | node->generation, &rng);
-    sim_rng(cluster->sim, "secret", (uint64_t)node->index << 32 | node->generation, &secret_rng);
     shard_options_init(&options);
     options.shard_count = node->shard_count;
     options.incarnation = node->incarnation;
-    options.crypto = node->crypto;
-    options.secret = kho_random_id(&secret_rng);
-    options.insecure = node->insecure = cluster->options.level == KHO_SECURITY_OFF;
     options.boot = kho_random_id(&rng);
     options.segment_bytes = cluster->options.segment_bytes;
     options.compact_rate = cluster->options.compact_rate;
@@ -519,8 +515,8 @@ void node_start(struct node *node)
     options.footer_entries = cluster->options.footer_entries;
     options.empty_commit_ms = cluster->options.empty_commit_ms;
     options.reserve_bytes = cluster->options.reserve_bytes;
-    options.keyring = node->wrong_keyring != NULL ? *node->wrong_keyring : node->keys.keyring;
-    options.encrypt_existing = node->keys.encrypt_existing;
+    options.keyring = node->wrong_keyring != NULL ? *node->wrong_keyring : node->keyring;
+    options.crypto = options.keyring.count > 0 ? node->crypto : NULL;
     if (cluster->options.audit_bytes_max > 0)
         options.audit_bytes_max = cluster->options.audit_bytes_max;
     if (cluster->options.erasure_period_ms > 0)
@@ -586,7 +582,7 @@ void node_stop(struct node *node)
 void node_reload_keys(struct node *node)
 {
     for (uint32_t i = 0; i < node->shard_count; i++)
-        shard_set_keyring(node->shards[i].shard, &node->keys.keyring);
+        shard_set_keyring(node->shards[i].shard, &node->keyring);
     node_step_soon(node);
 }
 
@@ -726,15 +722,15 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     if (options->etcd)
         cluster->etcd = vetcd_create(sim, sim_client_etcd_reported, cluster);
     fake_crypto_init(&cluster->admin, KHO_ROLE_ADMIN, "admin", 0);
-    cluster->raw_crypto = options->certificates ? &cluster->admin.crypto : NULL;
+    cluster->raw_crypto = options->level != KHO_SECURITY_OFF ? &cluster->admin.crypto : NULL;
     for (uint32_t i = 0; i < options->nodes; i++) {
         struct node *node = &cluster->nodes[i];
         *node = (struct node){.cluster = cluster, .index = i};
         snprintf(node->name, sizeof node->name, "n%u", i);
         fake_crypto_init(&node->credentials, KHO_ROLE_NODE, node->name, 0);
-        node->crypto = options->certificates ? &node->credentials.crypto : NULL;
-        if (options->encrypted)
-            fake_keyring_add(&node->keys.keyring, i);
+        node->crypto = options->level != KHO_SECURITY_OFF ? &node->credentials.crypto : NULL;
+        if (options->level != KHO_SECURITY_OFF)
+            fake_keyring_add(&node->keyring, i);
         sim_rng(sim, "node", i, &node->rng);
         node->incarnation = kho_random_id(&cluster->random);
         node->shard_count = options->shards;

@@ -79,10 +79,9 @@ struct cluster_options {
     uint64_t inflight_bytes_max, retained_bytes_max;
     struct vnet_options net;
     bool push_first_map; /* push a first map to the nodes at creation */
-    /* The nodes have certificates, and clients and raw connections start with the admin's. */
-    bool certificates;
-    enum kho_security level; /* of the first map; a signed one needs `certificates` */
-    bool encrypted;          /* each node has a master key of its own from its first start */
+    /* In a secured cluster, each node has a certificate and a master key of its own. Clients and
+     * raw connections start with the admin's certificate. */
+    enum kho_security level;
     /* As in shard_options; 0 keeps the default. */
     uint64_t audit_bytes_max, erasure_period_ms;
     const struct cluster_observer *observer; /* NULL is allowed */
@@ -116,15 +115,9 @@ struct node_shard {
     uint64_t stray_segment; /* the last one that the shard has named since it started, or 0 */
 };
 
-/* What an admin configures for the encryption of a data directory. */
-struct node_keys {
-    struct keyring keyring; /* empty for no encryption */
-    bool encrypt_existing;
-};
-
 /* What identifies a data directory, and moves with it. */
 struct datadir_identity {
-    struct node_keys keys;
+    struct keyring keyring;
     struct kho_id incarnation;
     uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
 };
@@ -136,11 +129,10 @@ struct node {
     struct kho_id incarnation;
     struct fake_crypto credentials;
     const struct crypto *crypto; /* used from the next start on; NULL for no certificate */
-    struct node_keys keys;       /* likewise */
+    struct keyring keyring;      /* likewise */
     /* If not NULL, the next start uses these master keys instead. It must fail without changing a
      * file, and the node is then started again with its own keys. */
     const struct keyring *wrong_keyring;
-    bool insecure; /* as configured at the last start */
     struct node_shard shards[NODE_SHARDS_MAX];
     uint32_t shard_count;
     struct vdisk *disk;               /* the first shard's disk */
@@ -184,7 +176,6 @@ struct sim_client {
      */
     const struct crypto *crypto;
     const char *purpose;
-    bool accept_unsigned_map;
     uint64_t map_hash; /* of the map that cluster.on_map received last */
     uint64_t generation;
     int64_t skew_ms;

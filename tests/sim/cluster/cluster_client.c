@@ -186,7 +186,6 @@ void sim_client_start(struct sim_client *sim_client)
     options.deadline_ms = cluster->options.deadline_ms;
     options.crypto = sim_client->crypto;
     options.purpose = sim_client->purpose;
-    options.accept_unsigned_map = sim_client->accept_unsigned_map;
     options.unavailable_after_ms = 2000;
     options.hedge_ms = cluster->options.hedge_ms;
     options.inflight_bytes_max = cluster->options.inflight_bytes_max;
@@ -247,8 +246,7 @@ uint32_t cluster_client_add(struct cluster *cluster)
     KHO_ASSERT(index < VNET_CLIENTS_MAX);
     struct sim_client *sim_client = &cluster->clients[index];
     *sim_client = (struct sim_client){.cluster = cluster, .index = index};
-    sim_client->crypto = cluster->options.certificates ? &cluster->admin.crypto : NULL;
-    sim_client->accept_unsigned_map = cluster->options.level == KHO_SECURITY_OFF;
+    sim_client->crypto = cluster->options.level != KHO_SECURITY_OFF ? &cluster->admin.crypto : NULL;
     sim_rng(cluster->sim, "client", index, &sim_client->rng);
     queue_init(&sim_client->completed_ops);
     queue_init(&sim_client->calls);

@@ -16,7 +16,7 @@ void node_wipe(struct node *node)
 
 static struct datadir_identity identity_of(const struct node *node)
 {
-    struct datadir_identity identity = {.keys = node->keys, .incarnation = node->incarnation};
+    struct datadir_identity identity = {.keyring = node->keyring, .incarnation = node->incarnation};
     memcpy(identity.node_key, node->credentials.crypto.node_key, sizeof identity.node_key);
     return identity;
 }
@@ -24,7 +24,7 @@ static struct datadir_identity identity_of(const struct node *node)
 static void datadir_attach(struct node *node, struct vdisk *const *disks,
                            struct datadir_identity identity)
 {
-    node->keys = identity.keys;
+    node->keyring = identity.keyring;
     node->incarnation = identity.incarnation;
     memcpy(node->credentials.crypto.node_key, identity.node_key, sizeof identity.node_key);
     for (uint32_t i = 0; i < node->shard_count; i++) {

@@ -114,6 +114,22 @@ uint8_t *medium_manifest_open(const uint8_t *manifest, const struct keyring *key
     return NULL;
 }
 
+bool medium_manifest_records_map(const struct vdisk *disk, const struct medium_owner *owner,
+                                 struct crypto_bytes map)
+{
+    uint8_t *manifest = medium_read_manifest(disk, owner);
+    uint8_t *contents = manifest != NULL ? medium_manifest_open(manifest, owner->keyring) : NULL;
+    struct cipher_key key, tag;
+    free(manifest);
+    if (contents == NULL)
+        return false;
+    memcpy(&key, contents + E_MAP_KEY, sizeof key);
+    fake_derive(NULL, &key, map, &tag);
+    bool recorded = memcmp(&tag, contents + E_MAP_TAG, sizeof tag) == 0;
+    free(contents);
+    return recorded;
+}
+
 uint64_t medium_manifest_length(const struct vdisk *disk)
 {
     uint8_t length[8] = {0};

@@ -17,8 +17,6 @@ enum {
     M_INCARNATION = 48,
     M_SHARD = 64,
     M_SEGMENTS = 116,
-    M_SECRET = 168,
-    M_PROTECTED_FROM = 184,
     M_HEADER = 256,
     M_SEGMENT_SIZE = 88,
     M_CHECKPOINT_SIZE = 4096,
@@ -27,9 +25,9 @@ enum {
     S_SEALED = 20,
     S_END = 24,
     S_FOOTER = 40,
-    E_SECRET = 0,
-    E_ENCRYPTED_FROM = 16,
-    E_KEYS = 24
+    E_MAP_KEY = 0,
+    E_MAP_TAG = 32,
+    E_KEYS = 72
 };
 
 /* The identity that data must carry to belong to this shard. */
@@ -59,6 +57,9 @@ bool medium_manifest_is_encrypted(const uint8_t *manifest);
 uint8_t *medium_manifest_open(const uint8_t *manifest, const struct keyring *keyring);
 /* Returns the length that the manifest's header states, without checking it; 0 if there is none. */
 uint64_t medium_manifest_length(const struct vdisk *disk);
+/* Returns true if the disk has an encrypted manifest that records exactly this map. */
+bool medium_manifest_records_map(const struct vdisk *disk, const struct medium_owner *owner,
+                                 struct crypto_bytes map);
 /* Returns FILE_MANIFEST or FILE_MAP if that file must prevent a start, because it exists but is
  * corrupt, is unreadable or belongs to another data directory. Otherwise returns 0. */
 uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medium_owner *owner);

@@ -420,17 +420,10 @@ bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
     }
     for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++) {
         const uint8_t *segment = medium_manifest_segment(manifest, i);
-        uint64_t id = kho_load64(segment + S_ID),
-                 protected_from = kho_load64(manifest + M_PROTECTED_FROM);
-        bool encrypted = envelope != NULL && id >= kho_load64(envelope + E_ENCRYPTED_FROM);
-        struct medium_owner in_headers = *owner;
         struct cipher_key key;
-        if (encrypted)
+        if (envelope != NULL)
             memcpy(key.bytes, envelope + E_KEYS + (size_t)i * sizeof key, sizeof key);
-        else if (protected_from != 0 && id >= protected_from)
-            memcpy(in_headers.incarnation.bytes,
-                   envelope != NULL ? envelope + E_SECRET : manifest + M_SECRET, 16);
-        segment_scan(ret_scan, disk, &in_headers, segment, encrypted ? &key : NULL);
+        segment_scan(ret_scan, disk, owner, segment, envelope != NULL ? &key : NULL);
     }
     free(envelope);
     free(manifest);

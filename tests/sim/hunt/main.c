@@ -16,10 +16,7 @@ static const char help[] =
     "  --only FAULT,...         disables all other faults\n"
     "  --rounds N, --calls N    limits the rounds, or the calls per round\n"
     "  --mode register|cas|mixed  sets the collections' mode, instead of the seed\n"
-    "  --security off|on|mixed  sets whether the cluster is secured; mixed secures\n"
-    "                           it during the run\n"
-    "  --encryption off|on|mixed  sets whether the disks are encrypted; mixed\n"
-    "                           encrypts them during the run\n"
+    "  --security off|on        sets whether the cluster is secured\n"
     "with SEED:\n"
     "  --trace                  prints the whole trace\n"
     "with --seeds:\n"
@@ -217,7 +214,6 @@ enum {
     ALL_CLASSES = 1,
     BOUND,
     CALLS,
-    ENCRYPTION,
     HELP,
     JOBS,
     JSON,
@@ -237,7 +233,6 @@ enum {
 static const struct option long_options[] = {{"all-classes", no_argument, NULL, ALL_CLASSES},
                                              {"bound", required_argument, NULL, BOUND},
                                              {"calls", required_argument, NULL, CALLS},
-                                             {"encryption", required_argument, NULL, ENCRYPTION},
                                              {"help", no_argument, NULL, HELP},
                                              {"jobs", required_argument, NULL, JOBS},
                                              {"json", required_argument, NULL, JSON},
@@ -264,9 +259,6 @@ static bool parse_option(int option, const char *value, struct options *o)
         return parse_positive(value, &h->cpu_limit_s);
     case CALLS:
         return parse_count(value, &h->limits.calls_max);
-    case ENCRYPTION:
-        h->limits.encryption = run_encryption_by_name(value);
-        return h->limits.encryption != RUN_ENCRYPTION_OF_SEED;
     case JOBS:
         return parse_count(value, &h->jobs) && h->jobs <= HUNT_JOBS_MAX;
     case JSON:
@@ -327,7 +319,7 @@ static int options_parse(int argc, char **argv, struct options *o)
                : o->print_trace ? usage_error("--seeds cannot be combined with", "--trace")
                : o->replay      ? usage_error("--seeds cannot be combined with", "--replay")
                : o->hunt.state != NULL && has_limits(&o->hunt.limits)
-                   ? usage_error("limits on faults, rounds, calls, mode, security or encryption "
+                   ? usage_error("limits on faults, rounds, calls, mode or security "
                                  "cannot be combined with",
                                  "--state")
                    : 0;

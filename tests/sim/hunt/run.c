@@ -98,9 +98,6 @@ void run_command(uint64_t seed, const struct limits *limits, char *ret_text, siz
     if (limits->security != RUN_SECURITY_OF_SEED && (size_t)at < size)
         at += snprintf(ret_text + at, size - (size_t)at, " --security %s",
                        run_security_name(limits->security));
-    if (limits->encryption != RUN_ENCRYPTION_OF_SEED && (size_t)at < size)
-        at += snprintf(ret_text + at, size - (size_t)at, " --encryption %s",
-                       run_encryption_name(limits->encryption));
     if (limits->rounds_max > 0 && (size_t)at < size)
         at += snprintf(ret_text + at, size - (size_t)at, " --rounds %u", limits->rounds_max);
     if (limits->calls_max > 0 && (size_t)at < size)

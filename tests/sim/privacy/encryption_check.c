@@ -15,7 +15,6 @@ struct encryption_check {
     size_t keys_seen;
     uint64_t values_seen;
     /* The state of a search. */
-    bool skip_audit_files;
     uint32_t found;
 };
 
@@ -75,8 +74,8 @@ static void secrets_update(struct workload *w, const struct node *node)
         free(value);
         word_table_add(&check->secrets, kho_load64(w->value_hashes[id].bytes), SECRET_HASH);
     }
-    for (uint32_t i = 0; i < node->keys.keyring.count; i++)
-        word_table_add(&check->secrets, kho_load64(node->keys.keyring.keys[i].key.bytes),
+    for (uint32_t i = 0; i < node->keyring.count; i++)
+        word_table_add(&check->secrets, kho_load64(node->keyring.keys[i].key.bytes),
                        SECRET_CIPHER_KEY);
 }
 
@@ -85,8 +84,7 @@ static void search(void *arg, struct file_name name, const uint8_t *bytes, size_
 {
     static const uint8_t zeros[PIECE + 7];
     struct encryption_check *check = arg;
-    if (check->skip_audit_files && name.kind == FILE_AUDIT)
-        return;
+    (void)name;
     for (size_t at = 0; at < len && check->found == 0; at += PIECE) {
         size_t part = kho_min(sizeof zeros, len - at);
         if (memcmp(bytes + at, zeros, part) != 0)
@@ -94,8 +92,7 @@ static void search(void *arg, struct file_name name, const uint8_t *bytes, size_
     }
 }
 
-const char *encryption_find_plaintext(struct workload *w, const struct node *node,
-                                      bool skip_audit_files)
+void encryption_check_image(struct workload *w, const struct node *node)
 {
     static const char *const names[] = {[SECRET_KEY] = "the key of a record",
                                         [SECRET_FINGERPRINT] = "a fingerprint",
@@ -104,17 +101,10 @@ const char *encryption_find_plaintext(struct workload *w, const struct node *nod
                                         [SECRET_CIPHER_KEY] = "a master key or a data key"};
     struct encryption_check *check = w->encryption;
     secrets_update(w, node);
-    check->skip_audit_files = skip_audit_files;
     check->found = 0;
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_visit(node->shards[i].disk, search, check);
     w->checked.images++;
-    return names[check->found];
-}
-
-void encryption_check_image(struct workload *w, const struct node *node)
-{
-    const char *found = encryption_find_plaintext(w, node, false);
-    if (found != NULL)
-        sim_fail(w->sim, "the encrypted disk of %s reveals %s", node->name, found);
+    if (check->found != 0)
+        sim_fail(w->sim, "the encrypted disk of %s reveals %s", node->name, names[check->found]);
 }

@@ -9,11 +9,7 @@ void encryption_check_destroy(struct encryption_check *check);
 /* Fails the run if any node has ever encrypted a text with the same key and nonce. */
 void encryption_check_text(struct workload *workload, const struct cipher_text *text);
 /* Searches every offset of the node's files for the keys, fingerprints, content hashes and values
- * of the workload, and for all master keys and data keys. Returns what it has found first, or NULL.
- */
-const char *encryption_find_plaintext(struct workload *workload, const struct node *node,
-                                      bool skip_audit_files);
-/* Fails the run if that search finds anything. */
+ * of the workload, and for all master keys and data keys. Fails the run if it finds any. */
 void encryption_check_image(struct workload *workload, const struct node *node);
 
 #endif

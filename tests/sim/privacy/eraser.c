@@ -377,19 +377,11 @@ static void call_choose(struct eraser *e, const struct map *map)
     }
 }
 
-/* Returns the newest map if it enforces the grants. A data directory that has left an unsigned map
- * is not listed as lost, so persons are written only from then on. */
-static const struct map *enforcing_map(const struct workload *w)
-{
-    const struct map *map = workload_newest_map(w);
-    return map != NULL && map->security.level == KHO_SECURITY_ENFORCED ? map : NULL;
-}
-
 static void call_next(void *owner, uint64_t round)
 {
     struct eraser *e = owner;
     struct workload *w = e->w;
-    const struct map *map = enforcing_map(w);
+    const struct map *map = workload_newest_map(w);
     if (w->faults_stopped || w->round != round || e->calls_left == 0)
         return;
     if (!e->in_flight && map != NULL) {
@@ -405,7 +397,8 @@ void eraser_round_begin(struct workload *w)
 {
     struct eraser *e = w->eraser;
     for (int i = 0;
-         i < PERSONS_AT_START && e->person_count < PERSONS_MAX && enforcing_map(w) != NULL; i++) {
+         i < PERSONS_AT_START && e->person_count < PERSONS_MAX && workload_newest_map(w) != NULL;
+         i++) {
         person_put(e, e->person_count++);
         (void)call_wait(e);
     }

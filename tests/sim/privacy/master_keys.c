@@ -35,20 +35,17 @@ static bool is_responsive(const struct node *node)
 
 static bool is_changing(const struct node *node)
 {
-    return node->keys.keyring.count > 1 || node->keys.encrypt_existing;
+    return node->keyring.count > 1;
 }
 
 /* Removes what the node no longer needs from its configuration. */
 static void finish_change(struct workload *w, struct node *node)
 {
-    if (!is_responsive(node) || node_stat(node, STAT_encrypted) == 0)
-        return;
-    node->keys.encrypt_existing = false;
-    if (node->keys.keyring.count == 1 || node_stat(node, STAT_old_key_files) > 0)
+    if (!is_responsive(node) || node->keyring.count == 1 || node_stat(node, STAT_old_key_files) > 0)
         return;
     sim_trace(w->sim, "admin: removes the old master keys of %s", node->name);
-    w->checked.keys_removed += node->keys.keyring.count - 1;
-    node->keys.keyring.count = 1;
+    w->checked.keys_removed += node->keyring.count - 1;
+    node->keyring.count = 1;
     node_reload_keys(node);
 }
 
@@ -80,22 +77,16 @@ void inject_new_key(struct injector *injector)
 {
     struct workload *w = injector->workload;
     struct node *node = &w->cluster->nodes[rng_below(&injector->rng, w->cluster->options.nodes)];
-    struct keyring *keyring = &node->keys.keyring, fresh = {0};
-    bool first = keyring->count == 0;
-    if (!is_responsive(node) || keyring->count > OLD_KEYS_MAX || node->keys.encrypt_existing ||
-        (first && w->faulty_node >= 0))
+    struct keyring *keyring = &node->keyring, fresh = {0};
+    if (!is_responsive(node) || keyring->count > OLD_KEYS_MAX)
         return;
-    sim_trace(w->sim, "admin: %s gets %s master key", node->name, first ? "its first" : "a new");
+    sim_trace(w->sim, "admin: %s gets a new master key", node->name);
     sim_fault(w->sim, injector->fault);
     fake_keyring_add(&fresh, ++w->master_keys->last_key);
     for (uint32_t i = 0; i < keyring->count; i++)
         fresh.keys[fresh.count++] = keyring->keys[i];
     *keyring = fresh;
-    node->keys.encrypt_existing = first;
-    if (first)
-        inject_node_down(injector, node);
-    else
-        node_reload_keys(node);
+    node_reload_keys(node);
     watch_from_now(w);
 }
 
@@ -132,23 +123,6 @@ void inject_wrong_key(struct injector *injector)
     node_fault_begin(w, node, rng_between(&injector->rng, SIM_MS, 300 * SIM_MS));
 }
 
-/* A node that was encrypted later must rewrite its segments. It keeps its
- * older audit files, but must count them. */
-static void await_encryption(struct workload *w, const struct node *node)
-{
-    for (uint64_t wait_s = 1; node_stat(node, STAT_plaintext_files) > 0 && !w->sim->failed;
-         wait_s *= 4) {
-        const char *found = encryption_find_plaintext(w, node, true);
-        if (found == NULL)
-            return;
-        if (wait_s > WAIT_S_MAX)
-            sim_fail(w->sim, "%s does not encrypt its existing data: its disk still reveals %s",
-                     node->name, found);
-        cluster_run(w->cluster, wait_s * SIM_S);
-    }
-    encryption_check_image(w, node);
-}
-
 void master_keys_verdict(struct workload *w)
 {
     uint32_t nodes = w->cluster->options.nodes;
@@ -158,11 +132,8 @@ void master_keys_verdict(struct workload *w)
         for (int s = 0; is_changing(node) && s < WAIT_S_MAX && !w->sim->failed; s++)
             cluster_run(w->cluster, SIM_S);
         if (is_changing(node))
-            sim_fail(w->sim, "%s still needs an old master key, or does not encrypt", node->name);
+            sim_fail(w->sim, "%s still needs an old master key", node->name);
     }
     const struct node *node = &w->cluster->nodes[rng_below(&w->master_keys->rng, nodes)];
-    if (w->plan.encryption == RUN_ENCRYPTION_ON)
-        encryption_check_image(w, node);
-    else if (node->keys.keyring.count > 0 && !w->plan.unsurvivable)
-        await_encryption(w, node);
+    encryption_check_image(w, node);
 }

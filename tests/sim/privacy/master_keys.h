@@ -1,7 +1,7 @@
-/* master_keys.h: the admin who encrypts nodes and rotates their master keys.
+/* master_keys.h: the admin who rotates the nodes' master keys.
  *
  * The admin follows node/doc/encryption.md, and relies on nothing but the statistics. An old key is
- * removed as soon as old_key_files is 0, and encrypt_existing as soon as the node serves. If a
+ * removed as soon as old_key_files is 0. If a
  * statistic is wrong, a later start fails. */
 #ifndef KHO_TESTS_SIM_PRIVACY_MASTER_KEYS_H
 #define KHO_TESTS_SIM_PRIVACY_MASTER_KEYS_H
@@ -10,11 +10,11 @@
 
 void master_keys_create(struct workload *workload);
 void master_keys_destroy(struct master_keys *keys);
-/* Gives a node a new master key. If it had none, it is restarted to encrypt its data. */
+/* Gives a node a new master key. */
 void inject_new_key(struct injector *injector);
 /* Restarts an encrypted node with another key or without one, and then with its own keys. */
 void inject_wrong_key(struct injector *injector);
-/* After the faults: checks that all rotations end, and that the disk of one node comes to reveal
+/* After the faults: checks that all rotations end, and that the disk of one node reveals
  * nothing. */
 void master_keys_verdict(struct workload *workload);
 

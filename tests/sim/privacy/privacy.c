@@ -96,7 +96,7 @@ void privacy_observe(struct workload *w, struct cluster_options *options)
                                                      .encrypting = on_encrypting};
     options->observer = &observer;
     options->observer_arg = w;
-    if (w->plan.encryption != RUN_ENCRYPTION_OFF)
+    if (w->plan.security != RUN_SECURITY_OFF)
         encryption_check_create(w);
     if (w->plan.security != RUN_SECURITY_OFF)
         audit_check_create(w);

@@ -454,8 +454,7 @@ static void response_examine(struct responses *responses, const struct node_shar
         .grant_may_have_ended = !same_second || map != shard_map(shard->shard),
         .common = {.client = c->client_id,
                    .type = frame[4],
-                   .needs_purpose = c->client.role == KHO_ROLE_SERVICE &&
-                                    map->security.level == KHO_SECURITY_ENFORCED,
+                   .needs_purpose = c->client.role == KHO_ROLE_SERVICE,
                    .request_ns = request->received_ns,
                    .response_ns = w->sim->now_ns,
                    .request_ms = steady ? request->wall_ms : 0,

@@ -200,9 +200,7 @@ void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
 
 enum run_security security_of_seed(const struct sim *sim)
 {
-    return one_in(sim, "unsecured", 2)       ? RUN_SECURITY_OFF
-           : one_in(sim, "secured later", 4) ? RUN_SECURITY_MIXED
-                                             : RUN_SECURITY_ON;
+    return one_in(sim, "insecure", 4) ? RUN_SECURITY_OFF : RUN_SECURITY_ON;
 }
 
 /* A secured run has read-only clients and separate admins. */
@@ -219,25 +217,14 @@ static void security_plan(const struct sim *sim, enum run_security security, str
     p->append_ppm = (uint32_t)kho_max(p->append_ppm, 30000); /* appends write the secrets */
     p->list_ppm = (uint32_t)kho_max(p->list_ppm, 20000);
     o->clients = p->clients + p->admins;
-    o->certificates = true;
     if (p->at_memory_limit)
         o->memory_max += SHARD_AUDIT_MEMORY;
-    o->level = p->security == RUN_SECURITY_ON ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
-}
-
-enum run_encryption encryption_of_seed(const struct sim *sim)
-{
-    return one_in(sim, "unencrypted", 3)       ? RUN_ENCRYPTION_OFF
-           : one_in(sim, "encrypted later", 3) ? RUN_ENCRYPTION_MIXED
-                                               : RUN_ENCRYPTION_ON;
+    o->level = KHO_SECURITY_ENFORCED;
 }
 
 /* Every secured run is audited. Erasures are left out of runs in which they could not complete. */
-static void privacy_plan(const struct sim *sim, enum run_encryption encryption, struct plan *p,
-                         struct cluster_options *o)
+static void privacy_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
 {
-    p->encryption = encryption != RUN_ENCRYPTION_OF_SEED ? encryption : encryption_of_seed(sim);
-    o->encrypted = p->encryption == RUN_ENCRYPTION_ON;
     if (p->security == RUN_SECURITY_OFF)
         return;
     p->lists_auditor = !one_in(sim, "no auditor", 4);
@@ -340,7 +327,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     map_changes_init(&w->map_changes, sim);
     plan_from_seed(sim, w->limits.mode, &w->plan, &options);
     security_plan(sim, w->limits.security, &w->plan, &options);
-    privacy_plan(sim, w->limits.encryption, &w->plan, &options);
+    privacy_plan(sim, &w->plan, &options);
     options.zstd = one_in(sim, "zstd", 4);
     faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
@@ -353,12 +340,11 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     if (w->limits.rounds_max > 0)
         w->plan.rounds = (uint32_t)kho_min(w->plan.rounds, w->limits.rounds_max);
     sim_trace(sim,
-              "plan%s: %s, security %s, encryption %s, %u rounds, %u nodes of %u shards, %u "
+              "plan%s: %s, security %s, %u rounds, %u nodes of %u shards, %u "
               "clients, %u keys, %u calls",
               w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
-              run_security_name(w->plan.security), run_encryption_name(w->plan.encryption),
-              w->plan.rounds, options.nodes, options.shards, options.clients, w->plan.keys,
-              w->plan.calls);
+              run_security_name(w->plan.security), w->plan.rounds, options.nodes, options.shards,
+              options.clients, w->plan.keys, w->plan.calls);
     privacy_observe(w, &options);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {

@@ -18,14 +18,12 @@
 
 #include "tests/sim/check/run_state.h"
 
-/* Derives the plan and the cluster options of an unsecured run from the seed. `mode` affects no
+/* Derives the plan and the cluster options of an insecure run from the seed. `mode` affects no
  * other choice. */
 void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
                     struct cluster_options *ret_options);
-/* Returns whether the seed secures its cluster. Half of the seeds do not. */
+/* Returns whether the seed secures its cluster. A quarter of the seeds do not. */
 enum run_security security_of_seed(const struct sim *sim);
-/* Returns whether the seed encrypts its nodes. A third of the seeds do not. */
-enum run_encryption encryption_of_seed(const struct sim *sim);
 /* Runs all rounds. The result is in sim->failed. `limits` may be NULL. */
 void workload_run_limited(struct workload *workload, struct sim *sim, const struct limits *limits);
 void workload_fini(struct workload *workload);

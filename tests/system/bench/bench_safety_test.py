@@ -27,7 +27,7 @@ def cluster(clusters):
 
 @pytest.fixture
 def target(cluster):
-    return ["--cluster", cluster.seeds()]
+    return ["--cluster", cluster.seeds(), "--certs", cluster.admin]
 
 
 def collections(cluster):
@@ -87,7 +87,7 @@ def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, t
 
 
 def test_run_of_unknown_size_stops_at_half_of_the_free_memory(clusters):
-    small = clusters.loopback("a", options=("--memory", "92M"))
+    small = clusters.loopback("a", options=("--memory", "92M"), secure=False)  # TLS needs more memory.
     small.kho("collection", "drop", "records", "--yes")
     address = small.cluster
     result = run(BENCH, "append", "--cluster", address, "--seconds", "200", "--rate", "20000",

@@ -120,7 +120,7 @@ def test_goals_measures_the_feed():
 
 
 def test_service_runs_the_load_on_secured_nodes_while_a_crowd_connects():
-    result = run(BENCH, "get", "--secure", "--audit", "--encrypt",
+    result = run(BENCH, "get", "--secure",
                  "--connect", "5", "--records", "500",
                  "--seconds", "1", "--warmup", "0", "--json", "-", within=120)
     rows = {row["name"]: row["value"] for row in result.json()["rows"]}
@@ -156,7 +156,8 @@ def test_search_for_an_impossible_rate_fails_and_writes_its_page():
 
 
 def test_run_on_an_existing_cluster_checks_the_records_of_an_earlier_run(clusters):
-    seeds = clusters.local(None).seeds()
+    cluster = clusters.local(None)
+    seeds, os.environ["KHO_CERTS"] = cluster.seeds(), cluster.admin
     existing = ["--cluster", seeds, "--seconds", "0.3", "--warmup", "0", "--records", "1000"]
     run(BENCH, "get", *existing, "--keep")
     os.environ["KHO_CLUSTER"] = seeds

@@ -83,13 +83,14 @@ def test_interruption_removes_the_local_nodes(scratch):
 
 
 def test_interruption_drops_the_collection_on_a_given_cluster(scratch, cluster):
-    interrupt(scratch, "--cluster", cluster.seeds())
+    interrupt(scratch, "--cluster", cluster.seeds(), "--certs", cluster.admin)
     assert "bench.ycsb" not in cluster.kho("collection", "ls").text, "the collection is dropped"
 
 
 def test_kept_collection_is_not_replaced_and_its_records_are_verified(cluster):
     say("an existing collection is refused, and is not dropped")
-    small = [*YCSB, "--cluster", cluster.seeds(), "--records", "2", "--operations", "200", "--workloads", "c"]
+    small = [*YCSB, "--cluster", cluster.seeds(), "--certs", cluster.admin, "--records", "2",
+             "--operations", "200", "--workloads", "c"]
     run(*small, "--keep", within=100)
     run(*small, expect=1)
     keys = cluster.kho("ls", "bench.ycsb", "--keys").out.decode().split()

@@ -158,7 +158,7 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
     check_equal(records(cluster, "people"), history[1], "people is back at point 2")
     check_equal(records(cluster, replaced), history[2], "the previous collection is kept")
     with open(path("backup.conf"), "w", encoding="utf-8") as conf:
-        conf.write("KHO_CLUSTER=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), path(DIR)))
+        conf.write("KHO_CLUSTER=%s\nKHO_CERTS=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), cluster.admin, path(DIR)))
     run(KHO, "backup", "--config", path("backup.conf"))
     assert "people.000005.full" in files(), \
         "the service's form of the command starts a new chain: %s" % files()

@@ -24,6 +24,7 @@ def seeds(cluster):
         file.write("cluster = %s\netcd = http://me:%s@127.0.0.1:1\netcd-user = me\n"
                    "etcd-password-file = password\n" % (seeds, SECRETS[3]))
     os.environ["KHO_CONFIG"] = path("kho.conf")
+    os.environ["KHO_CERTS"] = cluster.admin
     return seeds
 
 

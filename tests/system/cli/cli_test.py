@@ -152,7 +152,7 @@ def test_values_from_an_argument_standard_input_or_a_file_are_unchanged(cluster)
 def test_environment_variable_or_option_selects_the_cluster(cluster):
     cluster.kho("put", "notes", "argument", "xin chào")
     addresses = cluster.kho("local", "status", "--json").json()["cluster"]
-    os.environ["KHO_CLUSTER"] = addresses
+    os.environ.update(cluster.as_service(), KHO_CLUSTER=addresses)
     assert run(KHO, "get", "notes", "argument").out == "xin chào".encode(), "KHO_CLUSTER"
     del os.environ["KHO_CLUSTER"]
     assert (run(KHO, "--cluster", addresses.split(",")[1], "get", "notes", "argument").out ==
@@ -326,12 +326,12 @@ def test_results_are_printed_as_json_and_as_plain_tables(clusters):
     say("tables")
     lines = cluster.kho(*STATUS, "--details").out.decode().splitlines()
     assert max(len(line) for line in lines) <= 80, "status fits in 80 columns: %s" % lines
-    second_table = len(lines) - 5  # an empty line, the titles and three nodes
+    second_table = next(at for at, line in enumerate(lines) if "COMPACTED" in line) - 1
     assert lines[second_table] == "" and lines[second_table - 4].split()[:2] == ["NODE", "ADDRESS"], \
-        "status --details ends with two tables: %s" % lines
+        "status --details has the tables of nodes: %s" % lines
     ends = [lines[second_table + 1].index(title) + len(title) for title in
             ("MEMORY", "LOG", "DEAD", "COMPACTED", "SCRUBBED", "SCRUB AGE", "CACHE")]
-    for line in lines[second_table + 2:]:
+    for line in lines[second_table + 2:second_table + 5]:
         assert line[0] in "abc" and len(line) == ends[-1] and all(line[at - 1] != " " for at in ends), \
             "each value is aligned with its column title: %s" % lines
     for args in (STATUS, ("verify",), ("repair",), ("collection", "ls"), ("stat", "notes", "j")):
@@ -487,8 +487,8 @@ def test_replicas_that_share_a_zone_are_reported(clusters):
 
 @pytest.mark.quick
 def test_node_cannot_take_the_address_or_the_place_of_another(cluster):
-    assert ("another node of the map" in cluster.kho(
-          "node", "set-address", "a", "127.0.0.1:%d" % cluster.port("b"), expect=6).text), \
+    assert ("certificate for the name 'b'" in cluster.kho(
+          "node", "set-address", "a", "127.0.0.1:%d" % cluster.port("b"), expect=10).text), \
         "the address of node b is rejected for node a"
     assert ("b is already in the map" in cluster.kho(
           "node", "replace", "a", "b", "127.0.0.1:%d" % cluster.port("b"), expect=6).text), \
@@ -536,8 +536,8 @@ def test_calls_succeed_with_one_node_down_and_are_unavailable_with_two(clusters)
     report = cluster.kho("repair", "--json", expect=3).json()
     assert report["code"] == "EUNAVAILABLE" and "a replica was unreachable" in report["message"], \
         "repair reports the unreachable replica: %s" % report
-    assert result.out.count(b"\nb ") == 2 and result.out.count(b"\na ") == 3, \
-        "b has no row in the table of disk and memory: %s" % result
+    assert result.out.count(b"\nb ") == 2 and result.out.count(b"\na ") == 4, \
+        "b has no row in the tables of disk, memory and keys: %s" % result
     cluster.kho("verify", expect=3)
     cluster.kho("repair", expect=3)
     cluster.kill("c")

@@ -52,7 +52,7 @@ def holds(cluster, name, needle):
 
 
 def test_every_node_stores_text_compressed_and_random_bytes_uncompressed(clusters, values):
-    cluster = clusters.local(encrypt=False)
+    cluster = clusters.local(secure=False)
     put_all(cluster, values)
     check_all_records(cluster, values, "after the put")
     for node in cluster.names:

@@ -12,7 +12,8 @@ pytestmark = pytest.mark.threads
 
 @pytest.fixture
 def run_story(clusters):
-    cluster = clusters.local(secure=False)  # The program takes no certificates.
+    cluster = clusters.local()
+    os.environ["KHO_CERTS"] = cluster.admin  # The program creates its collections.
     pids = [str(cluster.pid(name)) for name in cluster.names]
     program = os.path.join(BIN, "system_queue")
     return lambda story: say(run(program, cluster.seeds(), story, *pids, within=120).text)

@@ -47,6 +47,7 @@ def wait_healthy(members):
 def start_cluster(clusters):
     members = clusters.of([clusters.member(name, "127.0.0.1:%d" % port)
                            for name, port in zip(NAMES, free_ports(5))], zones=ZONES)
+    members.kho("auditor", "add", "main")
     members.kho("put", "records", "key", "value")
     return members
 

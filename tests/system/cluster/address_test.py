@@ -86,7 +86,8 @@ def listed(nodes):
 
 def form_cluster(clusters, host_of_c="127.0.0.1"):
     """Returns the nodes of a new cluster with one record. The command's lists contain spaces."""
-    nodes = [clusters.member(name, "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",)).start()
+    # These tests rename nodes and listen with --insecure.
+    nodes = [clusters.member(name, "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",), secure=False).start()
              for name, host in zip("abc", ("127.0.0.1", "127.0.0.1", host_of_c))]
     a, b, c = nodes
     result = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
@@ -130,7 +131,7 @@ def expect_moved(nodes, moved):
 
 @pytest.mark.quick
 def test_init_rejects_addresses_that_other_machines_cannot_use(clusters, not_a_node):
-    a = clusters.member("a", options=("--insecure",)).start()
+    a = clusters.member("a", options=("--insecure",), secure=False).start()
     result = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
     assert "%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in result.text, \
         str(result)
@@ -205,7 +206,7 @@ def test_every_node_can_restart_at_another_address(nodes):
 
 def test_a_loopback_cluster_takes_no_other_address_but_can_move_to_one(external_address, clusters):
     nodes = form_cluster(clusters)
-    clusters.member("d", "10.9.9.1", options=("--insecure",)).start()
+    clusters.member("d", "10.9.9.1", options=("--insecure",), secure=False).start()
     assert "would mix loopback" in kho(nodes, "node", "add", "d", "10.9.9.1", expect=2).text, "add"
     for node, port, warnings in zip(nodes, free_ports(3), (2, 1, 0)):
         node.stop()
@@ -220,11 +221,11 @@ def test_a_name_that_resolves_only_to_loopback_causes_a_warning(external_address
     host = loopback_name()
     if host is None:
         pytest.skip("the name of this machine does not resolve only to loopback addresses")
-    *nodes, d = [clusters.member(name, "10.9.9.1:%d" % port, options=("--insecure",))
+    *nodes, d = [clusters.member(name, "10.9.9.1:%d" % port, options=("--insecure",), secure=False)
                  for name, port in zip("abcd", free_ports(4))]
     clusters.of(nodes, partitions=16)
     d.start()
-    e = clusters.member("e", "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",)).start()
+    e = clusters.member("e", "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",), secure=False).start()
     warning = "warning: %s resolves only to loopback" % host
     assert warning in kho(nodes, "node", "add", "e", e.address, "--plan").text, "add warns"
     result = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),

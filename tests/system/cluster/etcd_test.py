@@ -10,6 +10,7 @@ Settings for --set: races=20, seed=N, rate=N, json=FILE.
 """
 
 import ctypes
+import hashlib
 import os
 import random
 import shutil
@@ -43,6 +44,10 @@ def with_next_epoch(value):
     (include/proto/map.h)."""
     epoch = struct.unpack_from("<Q", value, 24)[0] + 1
     header = value[:24] + struct.pack("<Q", epoch)
+    with open(path("message"), "wb") as file:
+        file.write(b"kho map\0" + hashlib.sha256(header + value[48:-64]).digest())
+    value = value[:-64] + run("openssl", "pkeyutl", "-sign", "-rawin", "-in", path("message"),
+                              "-inkey", os.environ["KHO_CERTS"] + "/key.pem").out
     digest = xxhash.XXH3_128bits_withSeed(value[48:], len(value) - 48,
                                           xxhash.XXH3_64bits(header, 32))
     return header + struct.pack(">QQ", digest.high, digest.low) + value[48:], epoch

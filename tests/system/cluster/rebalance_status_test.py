@@ -27,7 +27,8 @@ LOST, PATTERN = 10, noise(64, random.Random(4))
 @pytest.fixture
 def members(clusters):
     random.seed(5)
-    members = clusters.loopback("abcd")
+    # The test finds the values that it damages by their plaintext.
+    members = clusters.loopback("abcd", secure=False)
     with open(path("lines.txt"), "wb") as file:
         for _ in range(LOST):
             file.write(noise(10000) + PATTERN + noise(10000) + b"\n")

@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from clusters import issue
 from harness import path, say
 from members import free_ports
 
@@ -56,8 +57,8 @@ def wipe(node):
     node.start()
 
 
-def spare(clusters, members, directory):
-    node = clusters.member(directory).start()
+def spare(clusters, members, name):
+    node = clusters.member(name + "2", certs=issue("node", name)).start()
     members.cluster += "," + node.address
     return node
 
@@ -113,7 +114,7 @@ def test_every_node_in_turn_is_replaced_under_its_name(clusters, members, nodes)
     assert not members.kho(*replace, "--json").json()["changed"], "a repetition changes nothing"
 
     say("a running node is not replaced, nor one that may have the only copy")
-    new = spare(clusters, members, "c2")
+    new = spare(clusters, members, "c")
     replace = ("node", "replace", "c", "c", new.address)
     assert fails(members, *replace, "--json").json()["code"] == "EBUSY", "c still responds"
     nodes["c"].kill()
@@ -142,7 +143,7 @@ def test_every_node_in_turn_is_replaced_under_its_name(clusters, members, nodes)
 
     say("the map authority is lost, and is replaced under its name at a new address")
     nodes["b"].kill()
-    replace = ("node", "replace", "b", "b", spare(clusters, members, "b2").address)
+    replace = ("node", "replace", "b", "b", spare(clusters, members, "b").address)
     assert "does not respond" in fails(members, *replace, "--plan").text, \
         "the plan names the lost authority"
     follow(members, fails(members, *replace), "cluster", "set-authority")

@@ -62,9 +62,9 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
     took = time.monotonic() - died
     assert took >= REPLACE_AFTER_SECONDS - 2.5, "the daemon waited for the timeout: %.1f s" % took
     event = wait_for("the node is replaced", lambda: daemon.lines("auto_replace_ended"), 60)[0]
-    assert event["code"] == "OK" and event["replacement"] == "d-2", \
+    assert event["code"] == "OK" and event["replacement"] == "standby", \
         "the standby replaced the node: %s" % event
-    check_healthy(cluster, "a", "b", "c", "d-2")
+    check_healthy(cluster, "a", "b", "c", "standby")
 
     say("another node dies and the daemon is restarted, which restarts the timer")
     standby.kill()
@@ -134,7 +134,7 @@ def test_a_standby_that_dies_during_its_backfill_is_replaced_by_the_next(cluster
     daemon = Daemon("daemon.log", cluster, standbys, "50K")
     wait_for("the daemon is watching", lambda: daemon.lines("watching"))
     cluster.members[3].kill()
-    wait_for("the standby is in the map", lambda: "n-2" in cluster.status(), 60)
+    wait_for("the standby is in the map", lambda: "s1" in cluster.status(), 60)
     standbys[0].kill()
     dead = {cluster.members[3].address, standbys[0].address}
     wait_for("both dead nodes have left the map", lambda: not dead & {

@@ -23,7 +23,8 @@ def test_a_rolling_upgrade_fails_no_operation(clusters, settings):
     assert len(formats) == 1, "a rolling upgrade needs equal formats; see node/doc/upgrade.md"
     old_kho = os.path.join(old_bin, "kho")
 
-    nodes = [clusters.member(name, shards=2, program=os.path.join(old_bin, "kho-node")).start()
+    # The programs of both versions connect without certificates.
+    nodes = [clusters.member(name, shards=2, program=os.path.join(old_bin, "kho-node"), secure=False).start()
              for name in "abc"]
     cluster = ",".join(node.address for node in nodes)
 

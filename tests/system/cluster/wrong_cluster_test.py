@@ -41,7 +41,7 @@ def puts_and_gets(ours, expect):
 @pytest.mark.guard
 def test_no_data_crosses_between_clusters_that_share_addresses(clusters):
     # With TLS, the handshake would fail before the cluster IDs are compared.
-    ours, theirs = [clusters.local(directory=name, secure=False, encrypt=False)
+    ours, theirs = [clusters.local(directory=name, secure=False)
                     for name in ("ours", "theirs")]
     for cluster, text in ((ours, "ours"), (theirs, "theirs")):
         for number in range(20):

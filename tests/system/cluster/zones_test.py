@@ -46,7 +46,7 @@ class Site:
         """Creates a node on the machine, with a new data directory and an unused port."""
         self.node_count += 1
         member = self.clusters.member(name, "%s:%d" % (machine.host, 7700 + self.node_count),
-                                      prefix=machine.prefix, options=("--insecure",))
+                                      prefix=machine.prefix)
         member.machine = machine
         return member
 

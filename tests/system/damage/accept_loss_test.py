@@ -16,7 +16,7 @@ pytestmark = pytest.mark.guard
 
 @pytest.fixture
 def cluster(clusters):
-    cluster = clusters.local(collection=None, encrypt=False)
+    cluster = clusters.local(collection=None)
     with open(path("lines.txt"), "w") as file:
         for number in range(3000):
             file.write("line %d of what is left\n" % number)

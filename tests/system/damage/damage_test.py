@@ -18,7 +18,7 @@ VALUES = {"record-%d" % number: random.Random(number).randbytes(3000 + 500 * num
 @pytest.fixture
 def cluster(clusters):
     """A cluster in which every node stores VALUES in plaintext."""
-    cluster = clusters.local(encrypt=False)
+    cluster = clusters.local(secure=False)
     for key, value in VALUES.items():
         with open(path("value"), "wb") as file:
             file.write(value)

@@ -62,7 +62,8 @@ def wait_accepted(cluster, what, *args):
 
 
 def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, directory):
-    cluster = clusters.local(directory=directory)
+    # A secured node also refuses reads once it cannot write its audit log.
+    cluster = clusters.local(directory=directory, secure=False)
     put_records(cluster)
 
     say("only the reserve is free: puts are refused, but deletes and reads succeed")
@@ -109,7 +110,7 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
 
 
 def test_accepted_writes_survive_if_a_disk_without_a_reserve_fills(clusters, directory):
-    cluster = clusters.local(directory=directory, secure=False, encrypt=False)
+    cluster = clusters.local(directory=directory, secure=False)
     put_records(cluster)
     cluster.kho("local", "down")
     for name in cluster.names:

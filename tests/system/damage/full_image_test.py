@@ -77,9 +77,10 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
     random.seed(opts.seed)
     enter_mount_namespace()
     ports = free_ports(3)
+    # A secured node also refuses reads once it cannot write its audit log.
     members = clusters.of([
         clusters.member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
-                        data=os.path.join(disk(name, 400 * MIB), "data"))
+                        data=os.path.join(disk(name, 400 * MIB), "data"), secure=False)
         for name, port in zip("abc", ports)], mode="register")
     # A put to "others" shows when the load is refused. A cas put is refused sooner, for the
     # promise mark.

@@ -23,7 +23,8 @@ def deep(members, expect):
 
 def test_a_deep_verification_reports_exactly_the_damage(clusters):
     random.seed(9)
-    members = clusters.loopback(shards=2)
+    # The test finds the values that it damages by their plaintext.
+    members = clusters.loopback(shards=2, secure=False)
     b = members.members[1]
     members.kho("collection", "create", "files")
     values = {}

@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.quick, pytest.mark.guard]
 
 
 def test_a_wiped_node_votes_only_after_it_is_readmitted_and_repaired(clusters):
-    cluster = clusters.local(collection=None, encrypt=False)
+    cluster = clusters.local(collection=None)
     with open(path("lines.txt"), "w") as file:
         for number in range(3000):
             file.write("line %d of what must survive\n" % number)

@@ -70,10 +70,10 @@ def test_a_node_with_a_zeroed_log_does_not_vote_until_it_is_repaired(clusters, h
 
 @pytest.mark.parametrize("name, code", [("shard-001/manifest", 1), ("shard-001/map", 1), ("node", 4)])
 def test_a_node_with_a_zeroed_metadata_file_does_not_start(clusters, name, code):
-    cluster = clusters.local(shards=2, secure=False, encrypt=False)
+    cluster = clusters.local(shards=2)
     write_all(cluster, "old")
     cluster.kho("repair")
     cluster.stop("a")
     zero(os.path.join(cluster.data("a"), name), 0)
-    result = run(NODE, "run", cluster.data("a"), "--listen", "127.0.0.1:0", expect=code)
+    result = run(NODE, "run", cluster.data("a"), "--listen", "127.0.0.1:0", *cluster.security("a"), expect=code)
     assert os.path.basename(name) in result.text, "the error names %s: %s" % (name, result)

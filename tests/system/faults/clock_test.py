@@ -68,8 +68,9 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     random.seed(opts.seed)
     assert os.path.exists(LIBRARY), "libclock_shift.so is built"
     clocks = {name: Clock(name) for name in "abc"}
+    # No certificate is valid across these jumps.
     members = clusters.of([
-        clusters.member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2)
+        clusters.member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2, secure=False)
         for name, port in zip("abc", free_ports(3))], mode="register")
     members.kho("collection", "create", "others")
     client_clock = Clock("client")

@@ -35,6 +35,7 @@ def opts(settings):
 def members(clusters):
     members = clusters.loopback()
     members.kho("collection", "create", "contended", "--mode", "cas")
+    members.admit("contended")
     return members
 
 
@@ -88,7 +89,8 @@ class Contest:
         self.clients, self.rounds = clients, rounds
         self.events = collections.defaultdict(list)
         self.program = Program(os.path.join(BIN, "system_contend"), game, members.cluster,
-                               "contended", str(clients), str(rounds), str(backoff_ms))
+                               "contended", str(clients), str(rounds), str(backoff_ms),
+                               environment=members.as_service())
         self.reader = threading.Thread(target=self.read, daemon=True)
         self.reader.start()
 

@@ -34,9 +34,9 @@ def hang(cluster, name):
 def result(request, clusters):
     """The report of a load during which a fault struck each node in turn for some seconds."""
     fault, seconds = request.param
-    cluster = clusters.local(directory=fault.__name__, secure=False)
+    cluster = clusters.local(directory=fault.__name__)
     load = Program(os.path.join(BIN, "system_load"), "--cluster", cluster.seeds(),
-                   "--collection", "records")
+                   "--collection", "records", environment=cluster.as_service())
     wait_for("the load has written a record", lambda: cluster.kho("ls", "records", "--keys").out)
     end = time.monotonic() + seconds - 1
     rounds = 0

@@ -69,8 +69,7 @@ def test_acknowledged_records_are_found_across_partitions(clusters, settings):
     machines = {name: network.Machine(name) for name in ("a", "b", "c", "x", "y")}
     nodes, clients = [machines[name] for name in "abc"], [machines[name] for name in "xy"]
     members = clusters.of([
-        clusters.member(machine.name, machine.host + ":7700", prefix=machine.prefix,
-                        options=("--insecure",), shards=2)
+        clusters.member(machine.name, machine.host + ":7700", prefix=machine.prefix, shards=2)
         for machine in nodes], mode="register")
     story = Story("cut", members, opts.seed, opts.json)
     loads = [Load(story, prefix=machine.prefix, rate=700, deadline=2500) for machine in clients]

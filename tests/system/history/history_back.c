@@ -211,6 +211,7 @@ int main(int argc, char **argv)
     caller.file = history_file_create(out);
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", cluster);
+    kho_options_set(options, "certs", getenv("KHO_CERTS"));
     int code = 1,
         error = caller.file < 0 ? caller.file : kho_blocking_open(options, &caller.client);
     kho_options_destroy(options);

@@ -283,6 +283,7 @@ int main(int argc, char **argv)
     snprintf(deadline, sizeof deadline, "%u", (unsigned)deadline_ms);
     load.options = kho_options_create();
     kho_options_set(load.options, "cluster", cluster);
+    kho_options_set(load.options, "certs", getenv("KHO_CERTS"));
     kho_options_set(load.options, "etcd", getenv("KHO_ETCD")); /* if set, the clients watch etcd */
     kho_options_set(load.options, "deadline_ms", deadline);
     load.next_op = 1;

@@ -1,13 +1,14 @@
 """Certificates for the system tests, from `kho cert` or from the openssl command alone.
 
     ca = CA()
-    Node("a", "--certs", ca.issue("node", "a"))
+    Node("a", *secured(ca.issue("node", "a")))
 """
 
 import glob
 import os
 import shutil
 import ssl
+import tempfile
 
 from harness import KHO, path, run
 
@@ -62,6 +63,13 @@ class ExternalCA:
             "-addext", "subjectAltName=" + names)
         shutil.copy(self.roots, directory)
         return directory
+
+
+def secured(directory):
+    """Returns the options of a node with this certificate directory and a new master key."""
+    key_file = os.path.join(tempfile.mkdtemp(prefix="key-", dir=path()), "master-key")
+    run(KHO, "key", "add", key_file)
+    return "--certs", directory, "--key-file", key_file
 
 
 def trust(directory, ca):

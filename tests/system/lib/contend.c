@@ -203,6 +203,7 @@ int main(int argc, char **argv)
 
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", argv[2]);
+    kho_options_set(options, "certs", getenv("KHO_CERTS"));
     for (unsigned long i = 0; i < count; i++) {
         contenders[i].index = i;
         int status = kho_blocking_open(options, &contenders[i].client);

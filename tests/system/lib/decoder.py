@@ -76,14 +76,14 @@ class Decoder:
         with open(os.path.join(self.directory, "shard-%03d" % shard, "manifest"), "rb") as file:
             manifest = file.read()
         length, segments = struct.unpack_from("<8xQ100xI", manifest)
-        at = length - 64 - 24 - 32 * segments
+        at = length - 64 - 72 - 32 * segments
         key = hmac.digest(self.master_key, b"kho envelope\0" + manifest[at + 16:at + 48], "sha256")
         keys = _decrypt(key, bytes(12), manifest[32:at], manifest[at + 48:at + 64],
                         manifest[at + 64:length])
         check(keys, "the master key opens the manifest of " + self.directory)
         for i in range(segments):
             segment, = struct.unpack_from("<Q", manifest, 256 + 88 * i)
-            self.data_keys[shard, segment] = keys[24 + 32 * i:56 + 32 * i]
+            self.data_keys[shard, segment] = keys[72 + 32 * i:104 + 32 * i]
 
     def _block(self, content, at):
         """Returns the records of a block, or None if it is still being written."""

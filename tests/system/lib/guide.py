@@ -47,7 +47,7 @@ class Site:
     """The three nodes of the guides' examples. They are not started yet."""
 
     def __init__(self, clusters):
-        self.nodes = [clusters.member(name) for name in "abc"]
+        self.nodes = [clusters.member(name, certs=installed("node", name)) for name in "abc"]
         self.addresses = [node.address for node in self.nodes]
         self.seeds = ",".join(self.addresses)
 
@@ -55,7 +55,6 @@ class Site:
         """Starts the nodes with the certificates in pki."""
         install("node", *"abc")
         for node in self.nodes:
-            node.options = ("--certs", installed("node", node.name))
             node.start()
 
     def follow(self, commands, certs="pki/admin/lan", **options):

@@ -45,6 +45,7 @@ class Sandbox:
         self.dir = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
         self.environment = dict(os.environ)
         self.programs, self.nodes, self.clusters = [], [], []
+        self.ca = sandboxes[-1].ca if sandboxes else None  # of the nodes from Clusters.member()
         self.before_processes, self.after_processes = contextlib.ExitStack(), contextlib.ExitStack()
         sandboxes.append(self)
         return self
@@ -202,9 +203,9 @@ class Program:
             return error.stdout or b"", error.stderr or b""
 
 
-def run(*args, **options):
+def run(*args, environment=None, **options):
     """Runs a program until it exits, and returns its Result."""
-    return Program(*args).wait(**options)
+    return Program(*args, environment=environment).wait(**options)
 
 
 def start_subprocess(args, **options):
@@ -277,25 +278,53 @@ class Node:
             self.process.wait()
 
 
-class Cluster:
-    """A three-node cluster that `kho local up` creates in its own directory. If it is `secure`, it
-    enforces TLS and grants, and kho() acts as its admin unless it is given --certs. With
-    `encrypt`, each node has a master key in key_file(). Tests get one from clusters.py."""
+class Access:
+    """Decides who runs a command in a cluster. Data calls on the collections that were passed to
+    admit() use a service's certificate. Other commands use the admin's, and --certs overrides both."""
+
+    SERVICE = "application"
+    DATA_CALLS = {"put", "get", "stat", "del", "ls"}
+    service, admitted = None, frozenset()  # the service's certificate directory, and its collections
+
+    def grant(self, service, collection, rights, until="1y"):
+        self.kho("grant", "add", service, collection, rights, "--purpose", "test", "--until", until)
+
+    def admit(self, collection):
+        """Lets the service use a collection, if the cluster has one."""
+        if self.service:
+            self.grant(self.SERVICE, collection, "list,write")
+            self.admitted |= {collection}
+
+    def as_service(self):
+        """Returns the environment variables with which a program connects as the service."""
+        return {"KHO_CERTS": self.service} if self.service else {}
+
+    def environment_for(self, args):
+        is_data_call = any(command in self.DATA_CALLS and collection in self.admitted
+                           for command, collection in zip(args, args[1:]))
+        return self.as_service() if is_data_call else {}
+
+
+class Cluster(Access):
+    """A three-node cluster that `kho local up` creates in its own directory. Tests get one from
+    clusters.py."""
 
     names = ("a", "b", "c")
 
-    def __init__(self, collection, directory, shards, secure, encrypt):
+    def __init__(self, collection, directory, shards, secure, service):
         self.dir = path(directory)
         self.ca = os.path.join(self.dir, "pki")
         self.admin = os.path.join(self.ca, "admin", "local")
         sandboxes[-1].clusters.append(self)
-        self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []),
-                 *(["--encrypt"] if encrypt else []))
+        self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []))
+        if secure and service:
+            self.service = self.issue("service", self.SERVICE)
         if collection:
             self.kho("collection", "create", collection)
+            self.admit(collection)
 
     def kho(self, *args, **options):
-        return run(KHO, "--dir", self.dir, *args, **options)
+        return run(KHO, "--dir", self.dir, *args, environment=self.environment_for(args), **options)
 
     def kho_background(self, *args):
         return Program(KHO, "--dir", self.dir, *args)
@@ -306,8 +335,9 @@ class Cluster:
             *(["--renew"] if os.path.exists(os.path.join(self.ca, role, name)) else []))
         return os.path.join(self.ca, role, name)
 
-    def grant(self, service, collection, rights, until="1y"):
-        self.kho("grant", "add", service, collection, rights, "--purpose", "test", "--until", until)
+    def security(self, name):
+        """Returns the options with which a test can run a secured node itself."""
+        return "--certs", os.path.join(self.ca, "node", name), "--key-file", self.key_file(name)
 
     def data(self, name):
         return os.path.join(self.dir, name, "data")

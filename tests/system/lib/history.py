@@ -40,7 +40,8 @@ class Load:
         for name, value in dict(seconds=3600, **options).items():
             args += ["--" + name.replace("_", "-"), str(value)]
         self.process = subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                        env=dict(os.environ, **(environment or {})))
+                                        env={**os.environ, **(environment or {}),
+                                             **story.members.as_service()})
         story.loads.append(self)
         add_cleanup(self.end)
 
@@ -133,7 +134,8 @@ class Story:
         file = path("history-%d" % self.number)
         result = run(*self.load_prefix, READ_BACK, "--cluster", self.cluster, "--collection",
                      self.collection, "--out", file, "--number", str(self.number), "--value-max",
-                     str(self.value_max), *self.files, expect=None, within=within)
+                     str(self.value_max), *self.files, expect=None, within=within,
+                     environment=self.members.as_service())
         check(result.code == 0, "every key can be read and listed: %s" % result)
         self.files.append(file)
         counts = result.json()

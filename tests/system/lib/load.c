@@ -284,6 +284,7 @@ int main(int argc, char **argv)
     signal(SIGTERM, on_term);
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", cluster);
+    kho_options_set(options, "certs", getenv("KHO_CERTS"));
     int error = kho_blocking_open(options, &client);
     kho_options_destroy(options);
     if (error != 0) {

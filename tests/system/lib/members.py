@@ -10,6 +10,7 @@ import socket
 import subprocess
 import time
 
+from certs import secured
 from harness import KHO, NODE, STATUS, check, fail, path, run, wait_for
 import harness
 
@@ -34,9 +35,11 @@ class Member(harness.Node):
     """A node at a fixed address. The harness terminates it when the test ends."""
 
     def __init__(self, name, address, prefix=(), environment=None, options=(), data=None, shards=1,
-                 program=NODE):
+                 program=NODE, certs=None):
         self.name, self.address, self.prefix = name, address, list(prefix)
         self.program = program
+        self.security = secured(certs) if certs else ()
+        self.key_file = self.security[-1] if certs else None
         super().__init__(name, *options, init=False, environment=environment)
         self.data = data or self.data
         self.port = int(address.rpartition(":")[2])
@@ -52,7 +55,7 @@ class Member(harness.Node):
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [*self.prefix, self.program, "run", self.data, "--listen", self.address,
-                 *self.options],
+                 *self.security, *self.options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         self.log_offset = log_offset
         if serving:
@@ -94,7 +97,7 @@ class Member(harness.Node):
         return sorted(found)
 
 
-class Members:
+class Members(harness.Access):
     """A cluster of Member nodes with one collection, which has the default mode unless `mode` is given."""
 
     def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None, mode=None):
@@ -114,7 +117,8 @@ class Members:
         return iter(self.members)
 
     def kho(self, *args, **options):
-        return run(*self.prefix, KHO, "--cluster", self.cluster, *args, **options)
+        return run(*self.prefix, KHO, "--cluster", self.cluster, *args,
+                   environment=self.environment_for(args), **options)
 
     def status(self, expect=None):
         return {node["name"]: node

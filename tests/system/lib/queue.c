@@ -249,6 +249,7 @@ int main(int argc, char **argv)
         value[i] = (uint8_t)kho_random_next(&random);
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", argv[1]);
+    kho_options_set(options, "certs", getenv("KHO_CERTS"));
     kho_options_set(options, "deadline_ms", "120000");
     kho_options_set(options, "unavailable_after_ms", "120000");
     CHECK(kho_blocking_open(options, &client) == 0);

@@ -323,9 +323,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'kho_node_requests_denied_total{node="a", instance="m"}', values: 0+0x9 1+0x19 2+5x20}
-      - {series: 'kho_cluster_security{state="enforced", instance="m"}', values: 1+0x50}
-      - {series: 'kho_node_requests_denied_total{node="a", instance="p"}', values: 0+5x50}
-      - {series: 'kho_cluster_security{state="enforced", instance="p"}', values: 0+0x50}
     alert_rule_test:
       - {alertname: KhoRequestsDenied, eval_time: 29m}
       - alertname: KhoRequestsDenied
@@ -336,27 +333,13 @@ tests:
               summary: The nodes keep denying requests.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorequestsdenied
 
-  - name: KhoSecurityPermissive
-    interval: 1m
-    input_series:
-      - {series: 'kho_cluster_security{state="permissive"}', values: 1+0x1500}
-    alert_rule_test:
-      - {alertname: KhoSecurityPermissive, eval_time: 23h}
-      - alertname: KhoSecurityPermissive
-        eval_time: 1441m
-        exp_alerts:
-          - exp_labels: {severity: warning, state: permissive}
-            exp_annotations:
-              summary: Security has been permissive for a day, so it protects nothing yet.
-              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khosecuritypermissive
-
   - name: KhoAuditBacklog
     interval: 1m
     input_series:
       - {series: 'kho_node_audit_backlog_bytes{node="a", instance="m"}', values: 24+0x9 25+0x10}
       - {series: 'kho_node_audit_limit_bytes{node="a", instance="m"}', values: 100+0x20}
-      - {series: 'kho_node_audit_backlog_bytes{node="a", instance="unsecured"}', values: 0+0x20}
-      - {series: 'kho_node_audit_limit_bytes{node="a", instance="unsecured"}', values: 0+0x20}
+      - {series: 'kho_node_audit_backlog_bytes{node="a", instance="insecure"}', values: 0+0x20}
+      - {series: 'kho_node_audit_limit_bytes{node="a", instance="insecure"}', values: 0+0x20}
     alert_rule_test:
       - {alertname: KhoAuditBacklog, eval_time: 14m}
       - alertname: KhoAuditBacklog
@@ -408,22 +391,6 @@ tests:
             exp_annotations:
               summary: A data directory has left the cluster without being erased, so all receipts stay open.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodirectorylost
-
-  - name: KhoEncryptionIncomplete
-    interval: 1m
-    input_series:
-      - {series: 'kho_node_encrypted_shards{node="a", instance="m"}', values: 0+0x9 2+0x1500}
-      - {series: 'kho_node_encrypted_shards{node="b", instance="m"}', values: 0+0x1510}
-      - {series: 'kho_node_encrypted_shards{node="a", instance="p"}', values: 0+0x1510}
-    alert_rule_test:
-      - {alertname: KhoEncryptionIncomplete, eval_time: 1441m}
-      - alertname: KhoEncryptionIncomplete
-        eval_time: 1451m
-        exp_alerts:
-          - exp_labels: {severity: warning, node: b, instance: m}
-            exp_annotations:
-              summary: Node b has had unencrypted data for a day.
-              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoencryptionincomplete
 
   - name: KhoKeyRotationStuck
     interval: 1m

@@ -238,7 +238,7 @@ def test_prometheus_feeds_the_dashboard_and_fires_the_alerts(clusters):
     prometheus = start_prometheus(prometheus_port, instances)  # It takes seconds to begin scraping.
 
     say("the metrics are clean before and after the nodes start")
-    cluster = clusters.local()
+    cluster = clusters.local(secure=False)  # A secured one follows.
     cluster.kho("local", "down")
     monitor = start_monitor(cluster, port)
     wait_for_health(port, "unavailable", 503)
@@ -249,7 +249,7 @@ def test_prometheus_feeds_the_dashboard_and_fires_the_alerts(clusters):
     check_metrics(port)
 
     say("every query of the dashboard returns data, and no alert fires")
-    secured = clusters.local(None, "secured", secure=True)  # Only a secured cluster has certificates.
+    secured = clusters.local(None, "secured", service=False)  # Only a secured cluster has certificates.
     secured_monitor = secured.kho_background("monitor", "--listen", instances["secured"])
     for panel in json.loads(source("client/dist/grafana-dashboard.json"))["panels"]:
         for target in panel["targets"] if panel["type"] != "row" else []:

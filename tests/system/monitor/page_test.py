@@ -142,13 +142,13 @@ def busy():
     return status
 
 
-def secured(level="enforced"):
+def secured():
     status, day = healthy(), 86400000
     node = {"role": "node", "name": "hn2", "ends_at_ms": NOW + 40 * day}
     grant = {"service": "tax", "collection": "people", "ends_at_ms": NOW + 9 * day}
     quota = {"collection": "people", "used_bytes": 93 * GIB, "quota_bytes": 100 * GIB}
     status["snapshot"].update(
-        security={"level": level, "plaintext_connections": 7, "requests_denied": 1520,
+        security={"level": "enforced", "requests_denied": 1520,
                   "principals": [{"role": "none"}, node], "grants": [grant],
                   "quotas": [dict(quota, collection="small", used_bytes=None), quota]},
         warnings=[{"code": "certificate_expiring", "subject": node, "others": 2},
@@ -163,14 +163,13 @@ def private():
     lost = {"node": "dn2", "incarnation": "5f2c9a1e" * 4}
     status["snapshot"]["security"].update(
         quotas=[], audit={"auditors": ["inspectorate"], "backlog_bytes": 3 * GIB},
-        encryption={"encrypted_nodes": 4, "unencrypted_nodes": 1, "plaintext_files": 310,
-                    "old_key_files": 1},
+        encryption={"old_key_files": 1},
         erasure={"pending_bytes": 420 * GIB, "holds": [{"collection": "permits"}],
                  "lost_directories": [lost]})
     status["snapshot"].update(
         warnings=[{"code": "audit_backlog", "node": "hn1", "other_nodes": 2},
                   {"code": "directory_lost", "node": None, "subject": lost},
-                  {"code": "encryption_mixed", "node": "hcm1", "other_nodes": 0}],
+                  {"code": "key_rotating", "node": "hcm1", "other_nodes": 0}],
         next={"advice": "check_collector", "command": "kho auditor ls"})
     return status
 
@@ -274,11 +273,11 @@ STATES = (
     ("secured", secured(), "?lang=en",
      ("enforced", "certificate of node hn2 expires", "2 more will", "grant of tax on people",
       "people uses 93 % of its quota", "Requests without permission 1,520", "Quota of people")),
-    ("permissive", secured("permissive"), "?lang=vi&theme=dark",
-     ("Chứng thư số của nút hn2", "Kết nối không mã hóa 7")),
+    ("secured-dark", secured(), "?lang=vi&theme=dark",
+     ("Chứng thư số của nút hn2", "Yêu cầu không có quyền")),
     ("private", private(), "?lang=en",
-     ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect", "4 of 5",
-      "310 files left", "1 file left", "GiB to rewrite", "Legal hold permits")),
+     ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect",
+      "1 file left", "GiB to rewrite", "Legal hold permits")),
     ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
     ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
      ("13 more are listed", "0 of 16 respond")),

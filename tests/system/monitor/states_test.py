@@ -36,7 +36,8 @@ EXIT_CODES = {"healthy": 0, "degraded": 8, "unavailable": 3}
 
 def create(clusters, generator, **special):
     """Starts a cluster with a record in every partition. `special` has arguments for some nodes."""
-    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, **special.get(name, {}))
+    # The test finds the values that it damages by their plaintext.
+    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, **special.get(name, {}), secure=False)
                            for name, port in zip(ZONES, free_ports(len(ZONES)))],
                           zones=ZONES.values(), partitions=PARTITIONS)
     cluster.map = path("saved-map")

@@ -28,7 +28,7 @@ def test_default_options_serve_thousands_of_clients(clusters, opts):
     limit = raise_file_limit()
     if limit < opts.clients + 8192:
         pytest.skip("the limit of open files is only %d" % limit)
-    node = clusters.member("a")
+    node = clusters.member("a", secure=False)  # With TLS, the default memory serves fewer clients.
     stats = crowd(clusters.of([node]), opts.clients, 300)
     assert stats["records"] == opts.clients, "each client stored its record: %s" % stats
     assert stats["connections"] > opts.clients, "all are connected, and so is the admin: %s" % stats
@@ -36,13 +36,14 @@ def test_default_options_serve_thousands_of_clients(clusters, opts):
 
 
 def test_default_connection_limit_leaves_memory_for_records_on_a_small_node(clusters):
-    members = clusters.loopback("a", options=("--memory", "72M"))
+    # The memory limits and counts of this file leave no room for TLS.
+    members = clusters.loopback("a", options=("--memory", "72M"), secure=False)
     assert crowd(members, 3, 300)["records"] == 3
 
 
 def test_small_node_serves_a_burst_of_large_values(clusters, opts):
     """The settings are `large_clients` and `large_bytes`."""
     connections = opts.large_clients * 2 // 3
-    members = clusters.loopback("a", options=("--memory", "72M", "--connections", str(connections)))
+    members = clusters.loopback("a", options=("--memory", "72M", "--connections", str(connections)), secure=False)
     stats = crowd(members, opts.large_clients, opts.large_bytes)
     assert stats["records"] == opts.large_clients, "each client stored its record: %s" % stats

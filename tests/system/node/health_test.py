@@ -75,7 +75,9 @@ def test_wrong_clock_is_reported_until_it_is_corrected(clusters):
     shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
                "KHO_CLOCK_SHIFT": path("clock"),
                "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-    a, b, c = clusters.member("a"), clusters.member("b"), clusters.member("c", environment=shifted)
+    # A new certificate would not be valid yet on that clock.
+    a, b, c = (clusters.member(name, environment=shifted if name == "c" else None, secure=False)
+               for name in "abc")
     members = clusters.of([a, b, c])
     daemon = start_daemon(members)
     found = conditions(members, expect=8)
@@ -98,7 +100,7 @@ def test_wrong_clock_is_reported_until_it_is_corrected(clusters):
 
 
 def test_node_and_daemon_survive_and_log_other_signals(clusters):
-    members = clusters.loopback()
+    members = clusters.loopback(secure=False)  # A secured node does not ignore SIGHUP.
     a, daemon = members.members[0], start_daemon(members)
     wait_for("the daemon has started", lambda: events("watching", "event"))
     for number in IGNORED + SILENT + (signal.SIGRTMIN + 1,):

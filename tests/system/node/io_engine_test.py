@@ -41,6 +41,7 @@ def test_fallback_serves_and_is_reported(clusters):
     a, c = (clusters.member(name, options=("--io-engine", "posix")) for name in "ac")
     b = clusters.member("b", prefix=refusing(), shards=2)
     members = clusters.of([a, b, c])
+    members.kho("auditor", "add", "main")
     assert b.log().count("using the posix I/O engine") == 1
     assert "kernel.io_uring_disabled" in b.log() and "io_uring" not in a.log()
     assert nodes_with_warning(members) == [("b", 0)]

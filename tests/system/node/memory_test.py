@@ -186,7 +186,8 @@ def fill_and_restart(node):
 
 def test_memory_is_bounded_whatever_clients_do(clusters):
     """All steps use one node, so the bound also covers memory that an earlier step has left behind."""
-    node = clusters.member("one", options=("--memory", "192M", "--connections", "256"))
+    # The test sends its own frames, without TLS.
+    node = clusters.member("one", options=("--memory", "192M", "--connections", "256"), secure=False)
     clusters.of([node])
     with open(path("value"), "wb") as file:
         file.write(os.urandom(60000))

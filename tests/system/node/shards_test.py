@@ -47,7 +47,7 @@ def refused(data, *options, code, expected_texts):
 def test_records_of_both_shards_survive_kills_and_a_wipe(cluster):
     say("records are put, read, listed and deleted while a node dies and comes back")
     load = Program(os.path.join(BIN, "system_load"), "--cluster", cluster.seeds(), "--collection", "records",
-                   "--threads", "3")
+                   "--threads", "3", environment=cluster.as_service())
     wait_for("node b has some records", lambda: records(cluster, "b") > 100)
     cluster.kill("b")
     time.sleep(1)
@@ -89,7 +89,7 @@ def test_all_shards_have_a_new_map_when_its_command_returns(cluster):
     for number in range(5):
         cluster.kho("collection", "create", "more-%d" % number)
         for row in cluster.status().values():
-            assert row["epoch"] == 3 + number, "all shards of the node have the new epoch: %s" % row
+            assert row["epoch"] == 4 + number, "all shards of the node have the new epoch: %s" % row
 
 
 def test_shard_count_of_a_local_cluster_is_fixed(cluster):
@@ -127,7 +127,7 @@ def test_node_does_not_start_without_a_shard(alone):
 
 @pytest.mark.guard
 def test_node_does_not_start_with_a_corrupt_manifest(clusters):
-    cluster = clusters.local(shards=2, secure=False, encrypt=False)
+    cluster = clusters.local(shards=2, secure=False)
     cluster.stop("c")
     with open(os.path.join(cluster.data("c"), "shard-001", "manifest"), "r+b") as manifest:
         manifest.write(b"bad")

@@ -94,8 +94,8 @@ def site(clusters):
     site = Site(clusters)
     site.follow(blocks("security.md", "Create a secured cluster")[0], certs=None)
     for node in site.nodes:
-        node.options = "--certs", path("pki", "node", node.name), "--audit-max", "1M"
-        node.start()
+        node.options = "--audit-max", "1M"
+    site.start_secured()
     site.follow(blocks("security.md", "Create a secured cluster")[2], certs=None)
     site.kho("collection", "create", "people", "--separator", "/")
     run(KHO, "cert", "issue", "service", "civil", "reader", "prober", "outsider", "--ca", "pki")
@@ -148,7 +148,7 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     status = site.kho("status", "--json", "--deadline", "10s", certs=AUDITOR).json()
     assert "probe_denied" not in str(status["warnings"]), "an auditor's status does not write: %s" % status
     details = site.kho("status", "--details", "--deadline", "10s").text
-    assert re.search(r"^a +- +0 +all ", details, re.M), "a node without a key is unencrypted: " + details
+    assert re.search(r"^a +[0-9a-f]{8} +0 ", details, re.M), "the master key is shown: " + details
 
 
 def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
@@ -194,7 +194,7 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
 
     say("the running collector follows a new node")
     run(KHO, "cert", "issue", "node", "d", "--ca", "pki")
-    added = clusters.member("d", options=("--certs", path("pki", "node", "d")))
+    added = clusters.member("d", certs=path("pki", "node", "d"))
     site.kho("node", "add", "d", added.start().address)
     wait_for("a block of d", lambda: any(shard["node"] == "d" and shard["last_block"] > 0
                                          for shard in who()["shards"]))
@@ -245,8 +245,8 @@ def test_lost_and_unreadable_parts_of_a_log_are_reported_as_gaps(site):
     site.nodes[2].stop()
     newest = sorted(glob.glob(os.path.join(site.nodes[2].data, "shard-000", "audit-0*")))[-1]
     with open(newest, "r+b") as file:
-        file.seek(file.read().rindex(b"unreadable"))
-        file.write(b"X")
+        file.seek(file.read().rindex(b"khoL") + 40)  # the encrypted block of the last frame
+        file.write(bytes(16))
     site.nodes[2].start()
     assert "--skip-after" in collect(site, expect=5).text, "one run does not give the block up"
     assert "hole" not in [gap["kind"] for gap in verify(expect=8)["gaps"]], "nothing was skipped"

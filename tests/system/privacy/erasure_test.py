@@ -24,12 +24,9 @@ FIELDS = {"name": 2, "address": 20, "photo": 1000}  # the photo is compressed by
 OFFICER = "--certs", "pki/service/dpo"
 
 
-def new_node(clusters, name, encrypted=True):
-    key_file = path(name + ".key")
-    run(KHO, "key", "add", key_file)
-    node = clusters.member(name, options=("--certs", path("pki", "node", name), "--compact-rate", "1G",
-                                          *(("--key-file", key_file) if encrypted else ())))
-    node.decoder = Decoder(node.data, key_file)
+def new_node(clusters, name):
+    node = clusters.member(name, certs=path("pki", "node", name), options=("--compact-rate", "1G"))
+    node.decoder = Decoder(node.data, node.key_file)
     return node
 
 
@@ -54,12 +51,9 @@ def on_disk(cluster, *names):
     return set().union(*(decoders[name].search(MARKER) for name in names))
 
 
-def add_node(clusters, cluster,name, encrypted=True):
-    node = new_node(clusters, name, encrypted).start()
-    result = cluster.kho("node", "add", name, node.address, "--max-rate", "1G", "--json")
-    warned = [warning["node"]
-              for warning in result.json()["warnings"] if warning["code"] == "encryption_mixed"]
-    assert warned == ([] if encrypted else [name]), "only an unencrypted node gets a warning: %s" % result
+def add_node(clusters, cluster,name):
+    node = new_node(clusters, name).start()
+    cluster.kho("node", "add", name, node.address, "--max-rate", "1G", "--json")
     cluster.members.append(node)
     return node
 
@@ -163,7 +157,7 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
 
 def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters, cluster):
     write(cluster, 1)
-    e = add_node(clusters, cluster,"e", encrypted=False)
+    e = add_node(clusters, cluster,"e")
     cluster.kho("node", "drain", "e", "--max-rate", "1G")
     e.kill()
     assert "kho node destroyed e" in cluster.kho("node", "remove", "e").text, "the removal warns"

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.guard
 
 @pytest.fixture
 def cluster(clusters):
-    return clusters.local(secure=True, encrypt=False)
+    return clusters.local(service=False)
 
 
 def status(cluster, expect=0):

@@ -9,6 +9,7 @@ import socket
 
 import pytest
 
+from certs import CA
 from harness import KHO, NODE, STATUS, Node, Program, path, run, say, wait_for
 
 pytestmark = pytest.mark.guard
@@ -36,6 +37,14 @@ def snapshot(directory):
             found[name] = (info.st_ino, info.st_mtime_ns, info.st_ctime_ns,
                            name != parent and hashlib.sha1(read(name)).digest())
     return found
+
+
+@pytest.fixture
+def certs():
+    """The option with a node's certificate. Its CA also has the admin pki/admin/lan."""
+    ca = CA()
+    ca.issue("admin", "lan")
+    return "--certs", ca.issue("node", "a")
 
 
 def check_refused(data, cause, *options, code=2):
@@ -71,7 +80,7 @@ def other():
 
 @pytest.fixture
 def cluster(clusters):
-    cluster = clusters.local(secure=True, encrypt=True)
+    cluster = clusters.local(service=False)
     cluster.kho("put", "records", "name", "value")
     return cluster
 
@@ -109,7 +118,7 @@ def test_no_key_is_written_through_a_dangling_link():
             not os.path.exists(path("nowhere"))), "no key is written through a dangling link"
 
 
-def test_wrong_or_missing_key_changes_no_file(cluster, other):
+def test_wrong_or_missing_key_changes_no_file(cluster, other, certs):
     second, = ids(other)
     assert len({ids(cluster.key_file(name))[0] for name in cluster.names}) == 3, "each node has its own key"
     cluster.kill("a")
@@ -118,9 +127,9 @@ def test_wrong_or_missing_key_changes_no_file(cluster, other):
     before = snapshot(data)
     check_refused(data, "master key %s, but no key was supplied" % needed)
     check_refused(data, "master key %s, but the key source has only %s" % (needed, second),
-                  "--key-file", other, "--encrypt-existing")
-    check_refused(data, "No such file", "--key-file", path("absent"))
-    check_refused(data, "failed with exit code 1", "--key-command", "false", code=1)
+                  "--key-file", other, *certs)
+    check_refused(data, "No such file", *certs, "--key-file", path("absent"))
+    check_refused(data, "failed with exit code 1", *certs, "--key-command", "false", code=1)
     assert snapshot(data) == before, "no file has changed"
 
     say("every file with an envelope is checked")
@@ -129,8 +138,7 @@ def test_wrong_or_missing_key_changes_no_file(cluster, other):
         os.rename(own, path("saved"))
         with open(own, "wb") as file:
             file.write(read(foreign))
-        result = run(NODE, "run", data, "--listen", "127.0.0.1:0", "--key-file", cluster.key_file("a"),
-                     expect=2)
+        result = run(NODE, "run", data, "--listen", "127.0.0.1:0", *cluster.security("a"), expect=2)
         assert ("%s is encrypted with the master key %s" % (name, ids(cluster.key_file("b"))[0]) in
                 result.text and not os.path.exists(os.path.join(data, "lock"))), \
             "the file is named: %s" % result
@@ -161,23 +169,23 @@ def test_init_ties_a_directory_to_its_key(other):
     check_refused(path("node"), "node-key is encrypted with the master key " + second)
 
 
-def test_unencrypted_data_needs_encrypt_existing(other):
+def test_insecure_directory_cannot_be_secured(other, certs):
     plain = Node("plain").start()
     run(KHO, "cluster", "init", "127.0.0.1:%d" % plain.port)
     plain.signal(signal.SIGTERM)
     plain.wait()
     before = snapshot(plain.data)
-    check_refused(plain.data, "is not encrypted.*--encrypt-existing", "--key-file", other)
-    assert ("needs one of" in run(NODE, "run", plain.data, "--encrypt-existing", expect=2).text and
-            snapshot(plain.data) == before), "the unencrypted directory has not changed"
+    check_refused(plain.data, "is not encrypted.*new data directory", *certs, "--key-file", other)
+    assert snapshot(plain.data) == before, "the unencrypted directory has not changed"
 
 
-def test_node_survives_slow_invalid_and_replaced_key_sources(other):
+def test_node_survives_slow_invalid_and_replaced_key_sources(other, certs):
+    os.environ["KHO_CERTS"] = path("pki/admin/lan")
     second, = ids(other)
     run(NODE, "init", path("node"), "--segment-size", "32M", "--key-file", other)
 
     say("a credential is read from the directory that systemd names")
-    node = Node("node", "--key-credential", "other-key", init=False,
+    node = Node("node", *certs, "--key-credential", "other-key", init=False,
                 environment={"CREDENTIALS_DIRECTORY": path()}).start()
     address = "127.0.0.1:%d" % node.port
     run(KHO, "cluster", "init", address)
@@ -185,14 +193,14 @@ def test_node_survives_slow_invalid_and_replaced_key_sources(other):
     node.wait()
 
     # The check before a reload must pass, although systemd hides the credential from it.
-    Program(NODE, "check", node.data, "--config-only", "--key-credential", "other-key",
+    Program(NODE, "check", node.data, *certs, "--config-only", "--key-credential", "other-key",
             environment={"CREDENTIALS_DIRECTORY": path("hidden")}).wait()
 
     say("the node serves and notifies the watchdog while its key command waits")
     watchdog = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     watchdog.bind(path("notify"))
     command = "cd %s; while [ -e pause ]; do touch waiting; sleep 0.02; done; cat other-key" % path()
-    node = Node("node", "--listen", address, "--key-command", command, init=False,
+    node = Node("node", *certs, "--listen", address, "--key-command", command, init=False,
                 environment={"NOTIFY_SOCKET": path("notify"), "WATCHDOG_USEC": "400000"}).start()
     open(path("pause"), "wb").close()
     node.signal(signal.SIGHUP)
@@ -216,13 +224,13 @@ def test_node_survives_slow_invalid_and_replaced_key_sources(other):
     node.signal(signal.SIGHUP)
     wait_for("the node has the new key", lambda: key_id(address) == ids(other)[0])
     wait_for("no file needs the old key", lambda: "no file needs another one" in
-             run(NODE, "check", node.data, "--key-file", other, "--json", expect=None).text)
+             run(NODE, "check", node.data, *certs, "--key-file", other, "--json", expect=None).text)
     assert "lacks the master key " + second in node.log(), "the node has warned"
     node.end()
     manifest = os.path.join(node.data, "shard-000", "manifest")
     os.rename(manifest, path("saved"))
     open(manifest, "wb").close()
-    text = run(NODE, "check", node.data, "--key-file", other, "--json", expect=None).text
+    text = run(NODE, "check", node.data, *certs, "--key-file", other, "--json", expect=None).text
     assert "may need another one" in text, "check makes no promise about a damaged file: " + text
     assert "same volume as the data" in text, "check warns of a key file beside the data: " + text
     os.rename(path("saved"), manifest)

@@ -40,7 +40,7 @@ def in_mirror(decoders):
 
 @pytest.fixture
 def main(clusters):
-    main = clusters.local(None, "main", secure=True)
+    main = clusters.local(None, "main", service=False)
     os.symlink(main.ca, path("pki"))
     main.kho("collection", "create", "citizens", "--separator", "/")
     for key, value in ("001099012345/name", "a"), ("001099012345/tax", "b"), ("2/name", "c"), ("3/name", "d"):
@@ -52,7 +52,7 @@ def main(clusters):
 @pytest.fixture
 def spare(clusters, main):
     """A mirror of `main`."""
-    spare = clusters.local(None, "spare", secure=True, encrypt=True)
+    spare = clusters.local(None, "spare", service=False)
     mirror(main, spare)
     return spare
 

@@ -47,7 +47,7 @@ def back_up(cluster, *args):
 def cluster(clusters):
     for file in (KEYS, OTHER_KEYS):
         run(KHO, "key", "add", file)
-    cluster = clusters.local(collection=None, secure=True)
+    cluster = clusters.local(collection=None, service=False)
     cluster.kho("collection", "create", "people", "--separator", "/")
     cluster.kho("import", "people", "-", "--format", "jsonl",
                 stdin="".join(json.dumps(row) + "\n" for row in ROWS).encode())

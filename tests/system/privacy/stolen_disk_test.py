@@ -40,11 +40,11 @@ def used_blocks(image):
 def search(name, *key_options):
     """Runs a node on a disk of its own. Returns how many items of each kind the image contains."""
     mount = disk(name, 200 << 20)
-    node = Node("disk-%s/data" % name, "--certs", path("pki/node/a"), "--reserve", "0", *key_options,
-                init=False)
+    certs = ("--certs", path("pki/node/a")) if key_options else ()
+    node = Node("disk-%s/data" % name, *certs, "--reserve", "0", *key_options, init=False)
     run(NODE, "init", node.data, "--segment-size", "32M", *key_options)
     address = "127.0.0.1:%d" % node.start().port
-    admin = ("--certs", path("pki/admin/root"))
+    admin = ("--certs", path("pki/admin/root")) if certs else ()
 
     def kho(*args, **options):
         return run(KHO, "--cluster", address, *admin, *args, **options)
@@ -66,7 +66,7 @@ def search(name, *key_options):
     fingerprints = [fingerprint(seed, collection, key) for key in records]
     audit = b"".join(map(read, glob.glob(node.data + "/shard-000/audit-0*")))
     segments = b"".join(map(used_blocks, glob.glob(node.data + "/shard-000/segment-*")))
-    assert len(audit.replace(b"\0", b"")) > RECORDS * 16, "the audit log has entries"
+    assert not certs or len(audit.replace(b"\0", b"")) > RECORDS * 16, "the audit log has entries"
     run("sync", "--file-system", mount)
     image = used_blocks(path("image-" + name))
     assert b"kho-node 2\nincarnation" in image, "the image has the node's files"
@@ -78,7 +78,6 @@ def search(name, *key_options):
         ("fingerprints", image, fingerprints),
         ("fingerprints in the audit log", audit, fingerprints),
         ("fingerprints in footers", segments, fingerprints),
-        ("plain node keys", image, [b"khoKEY01"]),
         ("master keys", image, [master_key, bytes.fromhex(master_key.decode())]))}
 
 
@@ -93,7 +92,7 @@ def input_files(sandbox):
 
 def test_search_finds_the_data_of_a_plain_node():
     found = search("plain")
-    assert (found.pop("master keys") == 0 and found.pop("plain node keys") == 1 and
+    assert (found.pop("master keys") == 0 and found.pop("fingerprints in the audit log") == 0 and
             min(found.values()) > RECORDS // 2), "most items are found, despite compression: %s" % found
 
 

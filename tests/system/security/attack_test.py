@@ -1,15 +1,16 @@
-"""Two attacks from the network succeed against an unsecured cluster, and fail against a secured one:
+"""Two attacks from the network succeed against an insecure cluster, and fail against a secured one:
 reading the traffic, and sending one node a forged map that `kho repair` would then spread."""
 
 import ctypes
 import os
+import pathlib
 import socket
 import struct
 
 import pytest
 
 from certs import tls_context
-from harness import connect, hello, path, receive, wait_for
+from harness import NODE, connect, hello, path, receive, run, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -96,10 +97,10 @@ def plain(clusters):
 
 @pytest.fixture
 def secured(clusters):
-    return clusters.local(secure=True)
+    return clusters.local(service=False)
 
 
-def test_packets_of_an_unsecured_cluster_contain_keys_and_values(own_network, plain):
+def test_packets_of_an_insecure_cluster_contain_keys_and_values(own_network, plain):
     packets = capture_session(plain)
     assert KEY in packets and VALUE in packets and b"records" in packets, "plaintext is readable"
 
@@ -110,7 +111,7 @@ def test_packets_of_a_secured_cluster_reveal_nothing(own_network, secured):
         assert secret not in packets, "the packets do not contain %r" % secret
 
 
-def test_forged_map_and_a_repair_empty_an_unsecured_cluster(plain):
+def test_forged_map_and_a_repair_empty_an_insecure_cluster(plain):
     store_record(plain)
     assert push(plain.port("a"), None, COMMITTED, *forge_map(plain, False)) == 0, "the node accepts"
     plain.kho("repair")
@@ -132,3 +133,18 @@ def test_secured_cluster_refuses_a_forged_map_from_everybody(secured):
     assert forge_map(secured, False)[0] == maps[0], "the map is unchanged"
     assert records(secured) == [1, 1, 1], "each node still has the record"
     assert secured.kho("get", "records", KEY.decode()).out == VALUE, "the record is intact"
+
+
+def test_node_does_not_start_with_an_edited_or_older_map(secured):
+    file = pathlib.Path(secured.data("a"), "shard-000", "map")
+    secured.grant("mallory", "records", "list")
+    older = file.read_bytes()
+    secured.kho("grant", "rm", "mallory", "records")
+    maps = [forge_map(secured, keep_signature) for keep_signature in (False, True)]
+    secured.kill("a")
+    for content in older, maps[0][1], maps[1][1]:
+        file.write_bytes(content)
+        result = run(NODE, "run", secured.data("a"), "--listen", "127.0.0.1:0", *secured.security("a"), expect=1)
+        assert "the file 'map' is not the one that this node stored last" in result.text
+    file.write_bytes(maps[0][0])
+    secured.start("a")

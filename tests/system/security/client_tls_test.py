@@ -33,7 +33,7 @@ def admin(ca):
 @pytest.fixture
 def members(clusters, ca, admin):
     """A secured cluster with the record `small` in `records`, and the register collection `plain`."""
-    members = clusters.of([clusters.member(name, options=("--certs", ca.issue("node", name)))
+    members = clusters.of([clusters.member(name, certs=ca.issue("node", name))
                            for name in "abc"], prefix=("env", "KHO_CERTS=" + admin), partitions=16)
     kho(members, admin, "put", "records", "small", "value")
     kho(members, admin, "collection", "create", "plain", "--mode", "register")
@@ -142,7 +142,7 @@ def test_paused_service_is_told_of_its_limit_and_the_admin_sees_the_pause(member
     result = kho(members, tax, "ls", "plain", "--deadline", "700ms", expect=3)
     assert "kho limit tax --ops 1 --bytes 2" in result.text, "the command names the limit: %s" % result
     text = " ".join(kho(members, admin, "status", expect=None).text.split())
-    assert "Throttled service tax" in text and "or served only while permissive" in text, text
+    assert "Throttled service tax" in text and " denied" in text, text
     kho(members, admin, "limit", "tax", "--ops", "0", "--bytes", "0")
 
 

@@ -22,11 +22,13 @@ def create_cluster_with(site, certificates):
     """Starts each node with the arguments that the guide gives to the first one."""
     _, run_node, create_cluster, _ = blocks("security.md", "Create a secured cluster")
     site.follow(certificates, certs=None)
+    add_key, run_node = run_node.replace("key-a", path("key-a")).splitlines()
     for node in site.nodes:
+        site.follow(add_key[:-1] + node.name, certs=None)
         words = run_node.replace("data-a", path("data-a")).replace("pki/", path("pki") + "/").split()
         assert words[:2] == ["kho-node", "run"] and words[-2] == "--listen", "the node's command"
-        node.data, *node.options = (word[:-1] + node.name if word.endswith(("-a", "/a")) else word
-                                    for word in words[2:-2])
+        node.data, *node.security = (word[:-1] + node.name if word.endswith(("-a", "/a")) else word
+                                     for word in words[2:-2])
         node.start()
     site.follow(create_cluster, certs=None)
 

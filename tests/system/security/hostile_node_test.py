@@ -13,7 +13,7 @@ import threading
 
 import pytest
 
-from certs import CA, tls_context
+from certs import CA, secured, tls_context
 from harness import BIN, KHO, STATUS, Node, Program, add_cleanup, connect, receive, run
 
 pytestmark = pytest.mark.guard
@@ -73,7 +73,7 @@ class Liar:
 
 
 def start(ca, name):
-    return Node(name, "--certs", ca.issue("node", name), "--memory", "256M").start()
+    return Node(name, *secured(ca.issue("node", name)), "--memory", "256M").start()
 
 
 def cluster_of(admin, node):

@@ -12,7 +12,7 @@ import struct
 
 import pytest
 
-from certs import CA, tls_context, trust
+from certs import CA, secured, tls_context, trust
 from harness import (KHO, NODE, ROOT, Node, add_cleanup, connect, hello, path, raise_file_limit, receive, run,
                      say, wait_for)
 
@@ -118,10 +118,9 @@ def certs(ca, other_domain):
 
 
 @pytest.fixture
-def node(certs):
-    """A node that serves TLS, although its cluster is not secured."""
-    node = Node("a", "--certs", certs, "--insecure", shards=2).start()
-    run(KHO, "cluster", "init", "127.0.0.1:%d" % node.port, "--partitions", "16")
+def node(certs, admin):
+    node = Node("a", *secured(certs), shards=2).start()
+    run(KHO, "cluster", "init", "127.0.0.1:%d" % node.port, "--partitions", "16", "--certs", admin)
     return node
 
 
@@ -194,7 +193,7 @@ def test_flood_from_one_address_does_not_lock_out_another(clusters, certs, admin
     raise_file_limit()
     # With this limit of open files, the node queues 300 handshakes.
     flooded = clusters.member("flooded", prefix=("prlimit", "--nofile=4800"),
-                              options=("--certs", certs, "--connections", "100")).start()
+                              certs=certs, options=("--connections", "100")).start()
     opening = client_hello(admin)
     slow, flood = connect(flooded.port), []
 
@@ -220,7 +219,7 @@ def test_flood_from_one_address_does_not_lock_out_another(clusters, certs, admin
 def test_node_outlives_its_certificate_and_recovers_when_it_is_renewed(node, ca, admin):
     brief_client = tls_context(ca.issue("service", "brief", lifetime="1s"))
     brief = Node("brief")
-    brief.options = ("--certs", ca.issue("node", "brief", lifetime="5s"))
+    brief.options = secured(ca.issue("node", "brief", lifetime="5s"))
     before_expiry = Client(brief.start(), admin)
     assert status_of(before_expiry.hello) == 0 and before_expiry.is_closed(), \
         "a connection does not outlive the node's certificate"
@@ -232,22 +231,20 @@ def test_node_outlives_its_certificate_and_recovers_when_it_is_renewed(node, ca,
     assert status_of(Client(brief, admin).hello) == 0, "the renewed certificate is in use"
 
 
-def test_secured_node_carries_large_values_and_does_not_start_without_its_certificate(certs, admin):
-    secured = Node("secured", "--certs", certs).start()
-    address = "127.0.0.1:%d" % secured.port
-    run(KHO, "cluster", "init", address, "--partitions", "16", "--certs", admin, "--map", "secured.map")
+def test_secured_node_carries_large_values_and_does_not_start_without_its_certificate(node, admin):
+    address = "127.0.0.1:%d" % node.port
     connection, value = ("--cluster", address, "--certs", admin), os.urandom(5000000)
     run(KHO, "collection", "create", "records", *connection)
     run(KHO, "put", "records", "large", "-", *connection, stdin=value)
     assert run(KHO, "get", "records", "large", *connection).out == value, "the value is read back"
-    peer = connect(secured.port)
+    peer = connect(node.port)
     peer.sendall(hello()[:-1] + bytes([hello()[-1] ^ 1]))
     response = receive(peer, 128)
     assert status_of(response) < 0 and response[16:120] == bytes(104), \
         "a HELLO with a bad checksum reveals nothing about a secured cluster"
-    secured.signal(signal.SIGTERM)
-    assert secured.wait() == 0, "the node stops"
-    text = run(NODE, "run", secured.data, "--listen", "127.0.0.1:0", "--insecure", expect=2).text
+    node.signal(signal.SIGTERM)
+    assert node.wait() == 0, "the node stops"
+    text = run(NODE, "run", node.data, "--listen", "127.0.0.1:0", *node.options[2:], expect=2).text
     assert "--certs" in text and "serving on " not in text, "the remedy is named: " + text
 
 
@@ -258,16 +255,19 @@ def test_node_without_a_certificate_says_so(admin):
     assert status_of(receive(peer, 128)) == ENOTLS, "the response is a plain HELLO"
 
 
-@pytest.mark.skipif(not shutil.which("ip"), reason="ip is not installed")
-def test_plaintext_from_another_machine_needs_insecure(own_network, node, certs):
-    strict = Node("strict", "--certs", certs).start()
-    run("ip", "address", "add", "10.9.9.1/32", "dev", "lo")
-    for target, status in ((strict, EPLAINTEXT), (node, 0)):
-        peer = socket.create_connection(("127.0.0.1", target.port), 20, ("10.9.9.1", 0))
+def test_plaintext_is_refused_with_and_without_a_map(node, certs):
+    for target in node, Node("standby", *secured(certs)).start():
+        peer = connect(target.port)
         peer.sendall(hello())
         response = receive(peer, 128)
-        assert status_of(response) == status, "the status is %d" % status
-        assert (response[16:120] == bytes(104)) == (status != 0), "a refusal reveals nothing"
+        assert status_of(response) == EPLAINTEXT and response[16:120] == bytes(104)
+
+
+def test_node_with_a_certificate_needs_a_master_key_and_is_never_insecure(certs):
+    start = NODE, "run", path("data"), "--init", "--listen", "127.0.0.1:0"
+    assert "needs a master key" in run(*start, "--certs", certs, expect=2).text
+    assert "remove --insecure" in run(*start, *secured(certs), "--insecure", expect=2).text
+    assert not os.path.exists(path("data"))
 
 
 def test_node_key_survives_a_restart_and_a_damaged_one_stops_the_node(node, certs, admin):
@@ -279,7 +279,7 @@ def test_node_key_survives_a_restart_and_a_damaged_one_stops_the_node(node, cert
     assert Client(node.start(), admin).hello[104:120] == key_id, "the key is the same"
     node.signal(signal.SIGTERM)
     assert node.wait() == 0, "the node stops"
-    start = (NODE, "run", node.data, "--listen", "127.0.0.1:0", "--certs")
+    start = (NODE, "run", node.data, "--listen", "127.0.0.1:0", *node.options[2:], "--certs")
     assert "role admin" in run(*start, admin, expect=2).text, "the certificate must be a node's"
     with open(node.data + "/node-key", "r+b") as key:
         content = bytearray(key.read())
@@ -288,8 +288,8 @@ def test_node_key_survives_a_restart_and_a_damaged_one_stops_the_node(node, cert
         key.write(content)
     assert "node key is damaged" in run(*start, certs, expect=4).text, "the damage is named"
     results = {each["name"]: each["result"] for each in run(
-        NODE, "check", node.data, "--certs", certs, "--listen", "0.0.0.0:0", "--json",
+        NODE, "check", node.data, *node.options, "--listen", "0.0.0.0:0", "--json",
         expect=1).json()["checks"]}
     assert (results["certificate"], results["address"], results["node_key"]) == ("ok", "ok", "failure"), \
         "the check accepts any address with a certificate, and finds the damage: %s" % results
-    run(NODE, "check", node.data, "--config-only", "--certs", admin, expect=1)
+    run(NODE, "check", node.data, "--config-only", *node.options[2:], "--certs", admin, expect=1)

@@ -1,5 +1,5 @@
-"""An admin creates a secured cluster, changes its grants, limits and revocations, and secures a
-running one. The repair daemon takes over from a signer that is about to expire."""
+"""An admin creates a secured cluster, and changes its grants, limits and revocations.
+The repair daemon takes over from a signer that is about to expire."""
 
 import os
 import shlex
@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from certs import CA
-from harness import KHO, NODE, Node, Program, connect, hello, path, receive, run, say, wait_for
+from certs import CA, secured
+from harness import KHO, NODE, Node, Program, path, run, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -17,8 +17,8 @@ LAN, TAX = "pki/admin/lan", "pki/service/tax"  # relative to the directory of ea
 GRANT = "grant", "add", "tax", "people", "read", "--purpose", "assessment", "--until"
 
 
-def start(ca, name, *options):
-    return Node(name, "--certs", ca.issue("node", name), "--memory", "256M", *options).start()
+def start(ca, name):
+    return Node(name, *secured(ca.issue("node", name)), "--memory", "256M").start()
 
 
 def address(node):
@@ -48,7 +48,7 @@ def ca():
 @pytest.fixture
 def nodes(clusters, ca):
     """The nodes of a secured cluster with the collection `people`."""
-    nodes = [clusters.member(name, options=("--certs", ca.issue("node", name), "--memory", "256M"))
+    nodes = [clusters.member(name, certs=ca.issue("node", name), options=("--memory", "256M"))
              for name in ("hue", "vinh", "hanoi")]
     clusters.of(nodes, "people", prefix=("env", "KHO_CERTS=" + LAN), partitions=16)
     return nodes
@@ -60,7 +60,7 @@ def seeds(nodes):
 
 
 def test_node_with_an_unusable_certificate_creates_no_data_directory(ca):
-    run(NODE, "run", path("unused"), "--init", "--certs", TAX, "--listen", "127.0.0.1:0", expect=2)
+    run(NODE, "run", path("unused"), "--init", *secured(TAX), "--listen", "127.0.0.1:0", expect=2)
     assert not os.path.exists(path("unused")), "the directory does not exist"
 
 
@@ -147,33 +147,18 @@ def test_keys_are_revoked_while_a_node_is_down(ca, nodes, seeds):
 def test_repair_daemon_signs_the_map_after_its_certificate_has_been_renewed(ca, nodes, seeds):
     nodes[2].end()
     older = ca.issue("admin", "repair", lifetime="1h")
-    kho(seeds, "cluster", "secure", certs=older)
+    kho(seeds, "cluster", "sign", certs=older)
     daemon = Program(KHO, "repair", "--watch", "--cluster", seeds, "--json", "--certs",
                      ca.issue("admin", "repair"))
     wait_for("a second signer", lambda: nodes[0].log().count("another certificate has signed") == 2)
     daemon.stop()
 
 
-def test_running_cluster_is_secured_in_two_steps(ca):
-    node = start(ca, "solo", "--insecure")
-    seeds = address(node)
+def test_insecure_cluster_cannot_be_secured(ca):
+    seeds = address(Node("solo").start())
     run(KHO, "cluster", "init", seeds, "--names", "solo", "--partitions", "16")
     run(KHO, "collection", "create", "people", "--cluster", seeds)
-    for command in (*GRANT, "1d"), ("limit", "tax", "--ops", "1"), ("cert", "revoke", TAX):
+    for command in (*GRANT, "1d"), ("limit", "tax", "--ops", "1"), ("cert", "revoke", TAX), ("cluster", "sign"):
         text = run(KHO, *command, "--cluster", seeds, expect=10).text
-        assert "not secured" in text and "kho cluster secure" in text, text
-    error = kho(seeds, "cluster", "secure", "--deadline", "300ms", expect=10)
-    assert error["code"] == "EUNSIGNED", "only --permissive signs an unsigned map: %s" % error
-    assert kho(seeds, "cluster", "secure", "--permissive")["level"] == "permissive", "the first step"
-    kho(seeds, "put", "people", "key", "value", certs=TAX)
-    plaintext = connect(node.port)
-    plaintext.sendall(hello())
-    receive(plaintext, 128)
-    error = kho(seeds, "cluster", "secure", expect=6)
-    assert (error["code"] == "EBUSY" and "1 open connection without TLS" in error["message"] and
-            security(seeds)["level"] == "permissive"), "a plaintext client stops the second step: %s" % error
-    forced = kho(seeds, "cluster", "secure", "--force")
-    assert forced["level"] == "enforced" and "tax" in [entry["name"] for entry in forced["denials"]], \
-        "the second step shows whom it cuts off: %s" % forced
-    kho(seeds, "put", "people", "key", "value", certs=TAX, expect=10)
-    assert kho(seeds, "cluster", "secure", "--permissive")["level"] == "enforced", "the level stays"
+        assert "not secured" in text and "kho cluster init" in text, text
+    assert kho(seeds, "cluster", "sign", expect=10)["code"] == "ENOTLS"

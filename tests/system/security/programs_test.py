@@ -21,7 +21,7 @@ CSV = b"id,name\n1,Lan\n2,Minh\n"
 
 @pytest.fixture
 def cluster(clusters):
-    return clusters.local(secure=True)
+    return clusters.local(service=False)
 
 
 @pytest.fixture
@@ -148,7 +148,7 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     assert cluster.kho("get", "restored", "1").out == b"1,Lan", "the record is restored"
 
     say("a mirror reads as a service, and writes to a cluster with another CA as its admin")
-    target = clusters.local(None, "target", secure=True)
+    target = clusters.local(None, "target", service=False)
     mirror = "mirror", "records", "--to", target.seeds(), "--once"
     refused(cluster, police, mirror, "certificate of an admin")
     cluster.kho(*mirror, "--certs", police, "--to-certs", target.admin)

@@ -12,7 +12,7 @@ LARGE = random.randbytes(400000)
 
 @pytest.mark.guard
 def test_service_that_may_only_list_finishes_missed_writes(clusters):
-    cluster = clusters.local(collection=None, secure=True)
+    cluster = clusters.local(collection=None, service=False)
     certs = "--certs", cluster.issue("service", "police")
     with open(path("large"), "wb") as file:
         file.write(LARGE)

@@ -83,6 +83,7 @@ def test_revocation_closes_the_connections_of_each_key_of_a_service(site):
 
 def test_grant_ends_for_an_open_connection(site):
     reader = open_reader(site)
+    wait_for("the end of the connections to the seeds", lambda: len(reader.connections()) == 3)
     connections = reader.connections()
     advance(91)
     assert "'assessment' has expired" in reader.get(*RECORD)
@@ -121,7 +122,7 @@ def test_runbook_recovers_from_expired_and_stolen_certificates(site):
         c.stop()
         advance(366 * years)
         check_cut_off(reader, "expired")
-        assert "expired" in run(NODE, "run", c.data, *c.options, expect=1).text, "c does not start"
+        assert "expired" in run(NODE, "run", c.data, *c.security, expect=1).text, "c does not start"
         state = run(KHO, "cert", "show", "pki/ca.pem", "--json", expect=None).json()["certificates"]
         assert (state[0]["state"] == "expired") == with_ca, "the CA's state is shown: %s" % state
         site.follow(add_root + renew if with_ca else renew, certs=None)

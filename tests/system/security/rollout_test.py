@@ -1,4 +1,4 @@
-"""A running cluster is secured, its certificates are renewed and its CA is rotated, with the
+"""The certificates of a cluster are renewed and its CA is rotated, with the
 commands of the guide. A writer and a read-only client work throughout, and no operation fails."""
 
 import contextlib
@@ -12,17 +12,17 @@ from harness import KHO, Program, add_cleanup, path, run, say, wait_for
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
 
-KEYS = [(collection, "key-%d" % number) for number in range(4) for collection in ("people", "notes")]
+KEYS = [("people", "key-%d" % number) for number in range(8)]
 
 
 class Service(threading.Thread):
     """Repeats operate() with `client`, without a pause, until that is None. `acknowledged` has the
     number that the writer has last stored under each key."""
 
-    def __init__(self, seeds, acknowledged):
+    def __init__(self, seeds, name, acknowledged):
         super().__init__(daemon=True)
         self.seeds, self.acknowledged, self.failures = seeds, acknowledged, []
-        self.client, self.count = Client(seeds), 0
+        self.client, self.count = Client(seeds, installed("service", name)), 0
         add_cleanup(lambda: setattr(self, "client", None), before_processes=True)
         self.start()
 
@@ -35,11 +35,6 @@ class Service(threading.Thread):
         goal = self.count + len(KEYS)
         wait_for("an operation on every key", lambda: self.count > goal or self.failures)
         assert not self.failures, "no operation fails: %s" % self.failures[:3]
-
-    def restart_with(self, certs):
-        old, self.client = self.client, Client(self.seeds, certs)
-        self.await_progress()
-        old.close()
 
 
 class Writer(Service):
@@ -67,22 +62,18 @@ def install_all():
     install("admin", "repair")
 
 
-def start_daemon(site, *options):
-    return Program(KHO, "repair", "--watch", "--cluster", site.seeds, *options)
-
-
-def test_cluster_is_secured_and_its_ca_is_rotated_without_a_failed_operation(clusters):
+def test_certificates_are_renewed_and_the_ca_is_rotated_without_a_failed_operation(clusters):
     site = Site(clusters)
-    for node in site.nodes:
-        node.options = ("--insecure",)
-        node.start()
-    run(KHO, "cluster", "init", *site.addresses, "--partitions", "16")
-    site.kho("collection", "create", "people", "--mode", "cas", certs=None)
-    site.kho("collection", "create", "notes", "--mode", "register", certs=None)
-    daemon = start_daemon(site)
-    registry = Writer(site.seeds, {})
+    run(KHO, "cert", "ca", "pki", "--admin", "lan,repair", "--nodes", "a,b,c")
+    site.start_secured()
+    run(KHO, "cluster", "init", *site.addresses, "--partitions", "16", "--certs", "pki/admin/lan")
+    site.follow(blocks("security.md", "Give a service access")[0])
+    install("service", "registry", "tax")
+    install("admin", "repair")
+    daemon = Program(KHO, "repair", "--watch", "--cluster", site.seeds, "--certs", installed("admin", "repair"))
+    registry = Writer(site.seeds, "registry", {})
     registry.await_progress()
-    tax = Reader(site.seeds, registry.acknowledged)
+    tax = Reader(site.seeds, "tax", registry.acknowledged)
 
     def await_load():
         registry.await_progress()
@@ -101,35 +92,6 @@ def test_cluster_is_secured_and_its_ca_is_rotated_without_a_failed_operation(clu
         for client, connections in before:
             wait_for("new connections", lambda: not connections & client.connections())
         await_load()
-
-    say("the nodes get certificates, one at a time")
-    create_ca, sign, enforce = blocks("security.md", "Secure a running cluster")
-    follow(create_ca, certs=None)
-    install("node", *"abc")
-    for node in site.nodes:
-        wait_for("permission to stop " + node.name,
-                 lambda: site.kho("node", "ok-to-stop", node.name, certs=None, expect=None).code == 0)
-        node.stop()
-        await_load()
-        node.options += ("--certs", installed("node", node.name))
-        node.start()
-        wait_for("a repair", lambda: site.kho("repair", certs=None, expect=None).code == 0)
-
-    say("the map is signed, the clients get certificates, and the cluster enforces")
-    follow(sign, certs=None)
-    site.kho("cert", "issue", "admin", "repair", "--ca", "pki")
-    follow(blocks("security.md", "Give a service access")[0].replace("kho collection create people", ""))
-    for service, rights in ("registry", "write"), ("tax", "read"):
-        site.kho("grant", "add", service, "notes", rights, "--purpose", "test", "--until", "1d")
-    install_all()
-    daemon.stop()
-    daemon = start_daemon(site, "--certs", installed("admin", "repair"))
-    registry.restart_with(installed("service", "registry"))
-    assert "without TLS" in site.follow(enforce, certs=None, expect=6).text, "one client is left"
-    tax.restart_with(installed("service", "tax"))
-    follow(enforce, certs=None)
-    site.check_refused("EPLAINTEXT", "get", *KEYS[0], certs=None)
-    site.check_refused("EDENIED", "put", *KEYS[0], "0", certs=installed("service", "tax"))
 
     say("the certificates are renewed")
     renew, renew_admin = blocks("security.md", "Renew certificates")

@@ -39,7 +39,8 @@ def plant(member, collection, key, value):
 
 @pytest.mark.guard
 def test_conflicting_values_are_named_and_a_put_heals_them(clusters):
-    members = clusters.loopback(mode="register")
+    # The test sends its own frames, without TLS.
+    members = clusters.loopback(mode="register", secure=False)
     collection = next(row["id"] for row in members.kho("collection", "ls", "--json").json()["collections"]
                       if row["name"] == "records")
     for member, value in zip(members, (b"paid", b"paid", b"owed")):

@@ -142,8 +142,6 @@ const TEXT = {
     "Quyền của {service} trên {collection} hết hạn ngày {date}."],
   "warning.quota_filling": ["Collection {collection} uses {share} of its quota.",
     "Bộ dữ liệu {collection} đã dùng {share} hạn mức."],
-  "warning.security_permissive": ["Security is not yet enforced.",
-    "Bảo mật chưa được áp dụng bắt buộc."],
   "warning.probe_denied": ["The test write was not allowed.", "Phép ghi thử bị từ chối quyền."],
   "warning.audit_backlog": ["{node} has a large backlog of audit entries.",
     "Nút {node} tồn đọng nhiều nhật ký kiểm toán chưa thu thập."],
@@ -153,10 +151,6 @@ const TEXT = {
     "Nút {node} chưa xóa vĩnh viễn xong dữ liệu sau 72 giờ."],
   "warning.directory_lost": ["An old data directory of {node} has not been erased.",
     "Thư mục dữ liệu cũ của nút {node} chưa được xóa vĩnh viễn."],
-  "warning.encryption_mixed": ["{node} is not encrypted, although other nodes are.",
-    "Nút {node} chưa mã hóa dữ liệu như các nút khác."],
-  "warning.encryption_incomplete": ["{node} still has unencrypted files.",
-    "Nút {node} vẫn còn tệp chưa mã hóa."],
   "warning.key_rotating": ["{node} still needs an old master key.",
     "Nút {node} vẫn cần khóa chủ cũ."],
   "warning.other_nodes": ["The same applies to {n} more node.|The same applies to {n} more nodes.",
@@ -306,18 +300,9 @@ const TEXT = {
   "next.destroy_directory": [
     "Destroy or wipe the old disk, and then declare that you have.",
     "Tiêu hủy hoặc xóa sạch ổ đĩa cũ, rồi xác nhận việc đó."],
-  "next.encrypt_node": [
-    "Restart node {node} with a master key and --encrypt-existing.",
-    "Khởi động lại nút {node} với khóa chủ và tùy chọn --encrypt-existing."],
-  "next.await_encryption": [
-    "Wait until node {node} has encrypted its existing files.",
-    "Chờ nút {node} mã hóa xong các tệp hiện có."],
   "next.keep_old_key": [
     "Keep the old master key on node {node} until no file needs it.",
     "Giữ khóa chủ cũ trên nút {node} cho đến khi không còn tệp nào cần đến."],
-  "next.enforce": [
-    "When all clients have certificates and grants, enforce security.",
-    "Khi mọi máy khách đã có chứng thư số và quyền, hãy áp dụng bảo mật bắt buộc."],
   "next.allow_probe": [
     "Run 'kho status' once as an admin, which creates kho.health. An auditor may not write it, and should give --no-probe.",
     "Chạy 'kho status' một lần với quyền quản trị để tạo kho.health. Kiểm toán viên không được ghi vào đó nên cần dùng --no-probe."],
@@ -444,20 +429,14 @@ const TEXT = {
 
   "security": ["Security", "Bảo mật"],
   "security.off": ["off", "đang tắt"],
-  "security.permissive": ["permissive", "chỉ ghi nhận"],
   "security.enforced": ["enforced", "bắt buộc"],
-  "security.plaintext": ["Connections without TLS", "Kết nối không mã hóa"],
   "security.denied": ["Requests without permission", "Yêu cầu không có quyền"],
-  "security.would_deny": ["Would have been denied", "Yêu cầu lẽ ra bị từ chối"],
   "security.certificate": ["Next certificate expires", "Chứng thư số hết hạn sớm nhất"],
   "security.quota": ["Quota of {collection}", "Hạn mức {collection}"],
   "audit": ["Audit log", "Nhật ký kiểm toán"],
   "audit.backlog": ["{bytes} to collect", "còn {bytes} cần thu thập"],
   "audit.none": ["no auditor", "chưa có kiểm toán viên"],
   "audit.full": ["full", "đã đầy"],
-  "encryption": ["Encrypted nodes", "Nút đã mã hóa"],
-  "encryption.nodes": ["{n} of {total}", "{n} trên {total}"],
-  "encryption.existing": ["Encryption", "Mã hóa dữ liệu cũ"],
   "encryption.rotation": ["Key rotation", "Đổi khóa chủ"],
   "encryption.files": ["{n} file left|{n} files left", "còn {n} tệp"],
   "erasure": ["Erasure", "Xóa vĩnh viễn"],
@@ -1230,7 +1209,6 @@ function rewriteRows({encryption = {}, erasure = {}} = {}) {
   const files = (key, n) => n > 0 && jobRow(key, html("small", "", text("encryption.files", {n})));
   const pending = text("erasure.pending", {bytes: bytes(erasure.pending_bytes)});
   return [
-    files("encryption.existing", encryption.plaintext_files),
     files("encryption.rotation", encryption.old_key_files),
     erasure.overdue_shards > 0
       ? jobRow("erasure", stateLabel("warn", text("erasure.overdue")))
@@ -1253,17 +1231,15 @@ function renderJobs(snapshot) {
   );
 }
 
-const SECURITY_TONES = {off: "none", permissive: "warn", enforced: "good"};
+const SECURITY_TONES = {off: "none", enforced: "good"};
 
-function securityRows({level, plaintext_connections, requests_denied, principals}, warnings) {
+function securityRows({requests_denied, principals}, warnings) {
   const figure = value => html("small", "", value);
   const ends = (principals ?? []).map(one => one.ends_at_ms).filter(Boolean);
   const end = ends.length > 0 ? date(ends.reduce((a, b) => Math.min(a, b))) : DASH;
   const due = warnings.some(one => one.code.endsWith("_expiring"));
-  const enforced = level === "enforced";
   return [
-    !enforced && jobRow("security.plaintext", figure(number(plaintext_connections))),
-    jobRow(enforced ? "security.denied" : "security.would_deny", figure(number(requests_denied))),
+    jobRow("security.denied", figure(number(requests_denied))),
     jobRow("security.certificate", due ? stateLabel("warn", end) : figure(end)),
   ];
 }
@@ -1276,15 +1252,12 @@ function auditFigure(audit, has) {
 }
 
 /* Each row appears only if its feature is in use. */
-function privacyRows({audit, encryption = {}, erasure = {}} = {}, findings) {
+function privacyRows({audit, erasure = {}} = {}, findings) {
   const has = code => findings.some(one => one.code === code);
-  const {encrypted_nodes: n, unencrypted_nodes: plain} = encryption;
   const {holds = []} = erasure;
-  const nodes = text("encryption.nodes", {n, total: n + plain});
   const held = holds.length === 1 ? holds[0].collection : text("hold.many", {n: holds.length});
   return [
     audit && jobRow("audit", auditFigure(audit, has)),
-    n > 0 && jobRow("encryption", plain > 0 ? stateLabel("warn", nodes) : html("small", "", nodes)),
     holds.length > 0 && jobRow("hold", html("small", "", held)),
   ];
 }

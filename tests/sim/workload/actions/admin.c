@@ -5,6 +5,7 @@
  * records. */
 #include "tests/sim/workload/actions/admin.h"
 
+#include "tests/sim/disk/medium_file.h"
 #include <errno.h>
 
 #include "tests/sim/workload/actions/membership.h"
@@ -326,8 +327,22 @@ static void replace_damaged_maps(struct node *node, const struct map *map)
     free(bytes);
 }
 
+/* A secured node accepts a copy only of the map that it had. */
+static bool accepts_copy(const struct node *node, const struct map *map)
+{
+    for (uint32_t i = 0; node->crypto != NULL && i < node->shard_count; i++) {
+        const struct medium_owner owner = {
+            .incarnation = node->incarnation, .shard = i, .keyring = &node->keyring};
+        if (node->shards[i].corrupt_file == FILE_MAP &&
+            !medium_manifest_records_map(node->shards[i].disk, &owner,
+                                         (struct crypto_bytes){map->bytes, map->length}))
+            return false;
+    }
+    return true;
+}
+
 /* Fixes the weak node, whose manifest or map was damaged, and starts it. A damaged map is replaced
- * with another node's copy; for a damaged manifest, the node is reinitialised. Returns false if the
+ * with another node's copy if possible; otherwise the node is reinitialised. Returns false if the
  * node has not yet refused to start, or if it needs a map and no serving node has one to copy. */
 static bool apply_remedy(struct workload *w)
 {
@@ -340,7 +355,7 @@ static bool apply_remedy(struct workload *w)
     if (node->up || (w->corrupt_file == FILE_MAP && map == NULL))
         return false;
     sim_trace(w->sim, "admin: applies the remedy that %s names: %s", node->name, node->failure);
-    if (w->corrupt_file == FILE_MAP) {
+    if (w->corrupt_file == FILE_MAP && accepts_copy(node, map)) {
         replace_damaged_maps(node, map);
     } else {
         node_wipe(node);

@@ -9,9 +9,8 @@
 
 enum { DISTURBANCES_PER_ROUND = 6, CERTIFICATES_MAX = 64, TRIES = 8, CALM_DEADLINE_MS = 20000 };
 
-/* The steps, in the order in which a running cluster is secured. */
+/* The steps, in the order in which they are taken. */
 enum step {
-    STEP_SIGN,
     STEP_WRITE_RECORDS,
     STEP_WRITE_EVENTS,
     STEP_READ_RECORDS,
@@ -21,7 +20,6 @@ enum step {
     STEP_ERASE_PERSONS,
     STEP_AUDITOR,
     STEP_REVOKE_STOLEN,
-    STEP_ENFORCE,
     STEP_NONE
 };
 
@@ -102,27 +100,16 @@ static struct kho_security_change revocation_of(const struct crypto *crypto)
     return change;
 }
 
-/* Returns the change of the first pending step. All clients get certificates before the last. */
+/* Returns the change of the first pending step. */
 static struct kho_security_change step_begin(struct grants *g)
 {
     g->step = (enum step)__builtin_ctz(g->pending);
     switch (g->step) {
-    case STEP_SIGN:
-        return (struct kho_security_change){.action = KHO_SECURITY_SIGN,
-                                            .level = KHO_SECURITY_PERMISSIVE};
     case STEP_AUDITOR:
         return (struct kho_security_change){.action = KHO_SECURITY_ADD_AUDITOR,
                                             .auditor = AUDITOR_NAME};
     case STEP_REVOKE_STOLEN:
         return revocation_of(g->stolen_admin);
-    case STEP_ENFORCE:
-        for (uint32_t i = 0; i < g->w->plan.clients; i++)
-            if (g->w->cluster->clients[i].crypto == NULL)
-                client_renew(g, i);
-        /* Nodes and clients that start from now on accept no unsigned map. */
-        g->w->cluster->options.level = KHO_SECURITY_ENFORCED;
-        return (struct kho_security_change){.action = KHO_SECURITY_SIGN,
-                                            .level = KHO_SECURITY_ENFORCED};
     default:
         return (struct kho_security_change){.action = KHO_SECURITY_GRANT,
                                             .grant = wanted_grants[g->step]};
@@ -229,9 +216,8 @@ static void change_next(void *owner, uint64_t round)
                           w->plan.deadline_ms) == 0;
         w->admin_calls += g->in_flight;
     }
-    bool securing = (g->pending >> STEP_ENFORCE & 1) != 0;
     /* The pauses spread the disturbances over the round, and mostly leave the grants intact. */
-    uint64_t pause_ns = workload_round_ns(w) / (securing ? 16 : g->step == STEP_NONE ? 6 : 2);
+    uint64_t pause_ns = workload_round_ns(w) / (g->step == STEP_NONE ? 6 : 2);
     sim_after(w->sim, 10 * SIM_MS + rng_below(&g->rng, pause_ns + 1), change_next, g, round);
 }
 
@@ -267,7 +253,7 @@ bool grants_restore(struct workload *w, struct sim_client *admin)
         int status = change_end(g);
         if (status != 0 && ++failures == TRIES)
             sim_fail(w->sim,
-                     "without faults, step %d of securing the cluster keeps failing with %d",
+                     "without faults, step %d of restoring the grants keeps failing with %d",
                      (int)g->step, status);
         if (status != 0)
             cluster_run(w->cluster, SIM_S);
@@ -285,7 +271,6 @@ struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *adm
 void grants_create(struct workload *w)
 {
     struct grants *g = w->grants = calloc(1, sizeof *g);
-    bool secured = w->plan.security == RUN_SECURITY_ON;
     KHO_ASSERT(g != NULL);
     g->w = w;
     g->pending = (1u << STEP_NONE) - 1;
@@ -296,15 +281,8 @@ void grants_create(struct workload *w)
     sim_rng(w->sim, "grants", 0, &g->rng);
     g->stolen_admin = issue(g, KHO_ROLE_ADMIN, "former-admin");
     spy_renew(g, 0);
-    for (uint32_t i = 0; i < w->plan.clients; i++) {
-        if (secured || rng_below(&g->rng, 3) == 0)
-            client_renew(g, i);
-        else
-            sim_client_restart_as(&w->cluster->clients[i], NULL);
-    }
-    if (!secured)
-        return;
-    g->pending &= ~(1u << STEP_SIGN | 1u << STEP_ENFORCE);
+    for (uint32_t i = 0; i < w->plan.clients; i++)
+        client_renew(g, i);
     (void)grants_restore(w, &w->cluster->clients[w->plan.first_admin]);
 }
 

@@ -6,7 +6,7 @@
  *
  * While faults are injected, the admin removes grants, lets them expire, narrows them, sets rate
  * limits, revokes certificates and removes the auditor, and undoes each change a little later. All
- * functions do nothing in an unsecured run. */
+ * functions do nothing in an insecure run. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_GRANTS_H
 #define KHO_TESTS_SIM_WORKLOAD_ACTIONS_GRANTS_H
 
@@ -17,12 +17,12 @@
 #define ERASER_SERVICE "privacy-office"
 #define AUDITOR_NAME   "inspector"
 
-/* Issues the certificates. If the cluster is secured from the start, it also adds the grants. */
+/* Issues the certificates, and adds the grants. */
 void grants_create(struct workload *workload);
 void grants_destroy(struct grants *grants);
-/* Starts the changes of one round. They first secure a cluster that is not secured yet. */
+/* Starts the changes of one round. */
 void grants_start_changes(struct workload *workload);
-/* After the faults: finishes securing the cluster, and restores all grants. Every change must
+/* After the faults: restores all grants. Every change must
  * succeed. Returns true if the map may have changed. */
 bool grants_restore(struct workload *workload, struct sim_client *admin);
 /* Returns the client for the reads after the faults: a read-only one, or `admin`. */
@@ -30,8 +30,8 @@ struct sim_client *grants_pick_reader(struct workload *workload, struct sim_clie
 
 /* Returns the hostile client's newest certificate, or an earlier one that may be revoked. */
 const struct crypto *grants_spy(const struct workload *workload, bool earlier);
-/* Returns an admin's key that the hostile client has stolen. It is revoked before the cluster
- * enforces anything. */
+/* Returns an admin's key that the hostile client has stolen. It is revoked before the first round.
+ */
 const struct crypto *grants_stolen_admin(const struct workload *workload);
 
 #endif

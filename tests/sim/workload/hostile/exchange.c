@@ -29,16 +29,6 @@ const struct map *exchange_map_of(struct hostile *h, const struct node_shard *sh
     return access_map_keep(h->w, held_map(shard));
 }
 
-static bool node_enforces(const struct node *node)
-{
-    for (uint32_t i = 0; i < node->shard_count; i++) {
-        const struct map *map = held_map(&node->shards[i]);
-        if (map != NULL ? map->security.level != KHO_SECURITY_ENFORCED : node->insecure)
-            return false;
-    }
-    return node_serving(node);
-}
-
 static void watch_look(struct watch *watch)
 {
     const struct map *map = held_map(watch->shard);
@@ -241,7 +231,7 @@ bool exchange(struct hostile *h, struct node_shard *shard, const struct hostile_
         link = &h->disguised;
         link_close(h, link);
     }
-    if (h->w->sim->failed || !node_enforces(shard->node) ||
+    if (h->w->sim->failed || !node_serving(shard->node) ||
         (!link_is_open(link) && !link_open(h, shard, link)))
         return false;
     watch.link = link;

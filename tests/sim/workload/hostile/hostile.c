@@ -5,7 +5,7 @@
 #include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
-/* These keep a secured run about as cheap as an unsecured one. */
+/* These keep a secured run about as cheap as an insecure one. */
 enum {
     ATTACKS_PER_ROUND = 80,
     ATTACKS_PER_RACE = 4,

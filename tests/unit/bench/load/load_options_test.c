@@ -78,8 +78,8 @@ static void running_cluster(void **state)
 /* KHO_CLUSTER applies unless an option names another cluster or needs local nodes. */
 static void environment(void **state)
 {
-    static const char *const local[] = {"--local 3",   "--shards 1", "--dir d",
-                                        "--memory 1G", "--secure",   "--encrypt"};
+    static const char *const local[] = {"--local 3", "--shards 1", "--dir d", "--memory 1G",
+                                        "--secure"};
     (void)state;
     setenv("KHO_CLUSTER", "a:1", 1);
     assert_int_equal(parse(LOAD_GET, "--loaded"), 0);

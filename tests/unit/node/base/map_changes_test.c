@@ -141,7 +141,7 @@ static void security(void **state)
     after.parts.security = empty;
     after.parts.security.grants = grants[0];
     after.parts.security.grant_count = 1;
-    expect("security is now enforced; grant of tax on 'notes' for 'audit' added");
+    expect("grant of tax on 'notes' for 'audit' added");
     before.parts.security = after.parts.security = empty;
     struct map_security *old = &before.parts.security, *next = &after.parts.security;
     old->grants = grants[0];

@@ -126,7 +126,7 @@ static void test_security(void **state)
     map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_READ, 9}, grant);
     map_limit_encode(&(struct kho_limit){"tax", 1, 0}, limit);
     before.security = (struct map_security){
-        .level = KHO_SECURITY_PERMISSIVE, .chain = grant, .chain_len = 1, .signature_len = 1};
+        .level = KHO_SECURITY_ENFORCED, .chain = grant, .chain_len = 1, .signature_len = 1};
     after.security = (struct map_security){.level = KHO_SECURITY_ENFORCED,
                                            .grant_count = 1,
                                            .limit_count = 1,
@@ -138,9 +138,8 @@ static void test_security(void **state)
                                            .revocations = revocation,
                                            .chain = grant};
     expect(&before, &after,
-           "security is now enforced; key ab00000000000000 revoked; grant of tax on 'x' for "
+           "key ab00000000000000 revoked; grant of tax on 'x' for "
            "'audit' added; limit of tax set");
-    before.security.level = KHO_SECURITY_ENFORCED;
     expect(&after, &before, "grant of tax on 'x' for 'audit' removed; limit of tax removed");
     expect(&after, &after, "");
 }

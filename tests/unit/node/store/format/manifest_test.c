@@ -145,39 +145,6 @@ static void promise_mark_and_format(void **state)
     assert_int_equal(decode(&encoded), KHO_EVERSION);
 }
 
-/* A secret applies only to later segments, and is never replaced. */
-static void secret_is_kept(void **state)
-{
-    static struct encoded encoded;
-    (void)state;
-    make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
-    for (uint8_t offered = 7; offered <= 8; offered++) {
-        struct manifest manifest;
-        manifest_init(&manifest, &encoded.env);
-        assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
-        manifest_protect(&manifest, (struct kho_id){{offered}});
-        assert_int_equal(manifest_segment_identity(&manifest, &(struct segment){.id = SEGMENTS})
-                             .incarnation.bytes[0],
-                         0);
-        assert_int_equal(manifest_segment_identity(&manifest, &(struct segment){.id = SEGMENTS + 1})
-                             .incarnation.bytes[0],
-                         7);
-        manifest.next_segment++;
-        manifest_encode(&manifest, encoded.bytes);
-        manifest_fini(&manifest);
-        assert_int_equal(encoded.bytes[168], 7);
-        assert_int_equal(kho_load64(encoded.bytes + 184), SEGMENTS + 1);
-    }
-    encoded.bytes[168] = 0;
-    assert_int_equal(decode(&encoded), KHO_ECHECKSUM);
-    reseal(&encoded);
-    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
-    encoded.bytes[168] = 7;
-    kho_store64(encoded.bytes + 184, SEGMENTS + 4);
-    reseal(&encoded);
-    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
-}
-
 /* The state of erasures survives a round trip, and is validated. */
 static void erasure_state(void **state)
 {
@@ -207,9 +174,11 @@ static void erasure_state(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sequences_never_decrease), cmocka_unit_test(nothing_overflows),
-        cmocka_unit_test(copied_percent_is_stable), cmocka_unit_test(promise_mark_and_format),
-        cmocka_unit_test(secret_is_kept),           cmocka_unit_test(erasure_state),
+        cmocka_unit_test(sequences_never_decrease),
+        cmocka_unit_test(nothing_overflows),
+        cmocka_unit_test(copied_percent_is_stable),
+        cmocka_unit_test(promise_mark_and_format),
+        cmocka_unit_test(erasure_state),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -171,13 +171,13 @@ static void every_byte_of_a_manifest_is_authenticated(void **state)
     manifest.keyring = &keyring;
     manifest.identity.cluster = g_identity.cluster;
     manifest.shard_count = 1;
-    manifest_encrypt(&manifest);
+    manifest_keys_start(&manifest);
     manifest.next_segment++;
     manifest_draw_key(&manifest, &segment);
     assert_int_equal(manifest_set_partitions(&manifest, 16), 0);
     assert_int_equal(manifest_add_segment(&manifest, &segment), 0);
     size_t len = manifest_length(&manifest);
-    assert_int_equal(len, 256 + 88 + 64 + 24 + 32);
+    assert_int_equal(len, 256 + 88 + 64 + 72 + 32);
     manifest_encode(&manifest, bytes);
     assert_int_equal(manifest_read(&env, &keyring, bytes, len, &key), 0);
     assert_memory_equal(&key, &segment.key, sizeof key);
