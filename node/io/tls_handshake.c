@@ -1,7 +1,7 @@
 /* tls_handshake.c: the thread that performs the TLS handshakes of a node.
  *
- * A handshake needs as much CPU time as a thousand requests, so it runs on its own thread, at a low
- * priority. This file owns a socket from its first TLS byte until the client's HELLO is decrypted.
+ * A handshake needs as much CPU time as a thousand requests, so it runs on its own thread.
+ * This file owns a socket from its first TLS byte until the client's HELLO is decrypted.
  * The socket, the TLS connection and the HELLO then go to the mailbox of the HELLO's shard.
  *
  * A socket first waits in the queue of its source (listen.h), where it needs almost no memory. A
@@ -39,8 +39,6 @@ enum {
      * the time that a client has to read an alert. */
     GRACE_S = 1,
     TICK_MS = 100,
-    /* With this nice value, the thread gets a tenth of a CPU on which a shard is busy. */
-    NICE_INCREMENT = 10,
     RECEIVE_BYTES = 16 << 10
 };
 
@@ -352,19 +350,18 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
         if (watched[i].revents == 0)
             continue;
         started_receive(handshaker, pendings[i]);
-        sched_yield(); /* a shard that waits for this CPU need not wait for a whole time slice */
     }
 }
 
-/* On Linux, both calls affect only this thread. SCHED_BATCH keeps it from preempting a shard when
- * it wakes up. SCHED_IDLE would let a busy node accept no client at all. */
+/* On Linux, the call affects only this thread. SCHED_BATCH keeps it from preempting a shard when
+ * it wakes up. It keeps its share of the CPU, because clients take a node that starves their
+ * handshakes for dead. */
 static void priority_lower(void)
 {
-    if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0 ||
-        setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE_INCREMENT) != 0)
+    if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0)
         logger_write(EVENT_WARNING,
                      "cannot lower the priority of TLS handshakes (%s), so new clients may delay "
-                     "requests; allow the system calls sched_setscheduler and setpriority",
+                     "requests; allow the system call sched_setscheduler",
                      strerror(errno));
 }
 
