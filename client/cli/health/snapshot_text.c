@@ -470,12 +470,12 @@ static void print_quality(const json_t *snapshot)
 
 /* --- Security --------------------------------------------------------------------------------- */
 
-/* Prints nothing for an insecure cluster. */
-static void print_security(const json_t *security)
+/* Prints nothing for an insecure cluster. Without `details`, it prints only denials. */
+static void print_security(const json_t *security, bool details)
 {
     uint64_t denied = member_count(security, "requests_denied");
     struct small_text requests;
-    if (security == NULL || member_is(security, "level", "off"))
+    if (security == NULL || member_is(security, "level", "off") || (denied == 0 && !details))
         return;
     printf("%-*s", LABEL_WIDTH, "Security");
     print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH,
@@ -530,15 +530,16 @@ static void print_quotas(const json_t *quotas, bool all)
     }
 }
 
-/* Prints nothing for an insecure cluster. */
-static void print_audit(const json_t *audit)
+/* Prints nothing for an insecure cluster. Without `details`, it prints only if entries are missing,
+ * because a backlog and the lack of an auditor have their own warnings. */
+static void print_audit(const json_t *audit, bool details)
 {
     size_t auditors = json_array_size(json_object_get(audit, "auditors"));
     size_t unaudited = json_array_size(json_object_get(audit, "unaudited"));
     uint64_t dropped = member_count(audit, "dropped_blocks");
     struct small_text figure;
     char listed[96] = "no auditor is listed", lost[96] = "", exempt[64] = "";
-    if (!json_is_object(audit))
+    if (!json_is_object(audit) || (dropped + unaudited == 0 && !details))
         return;
     if (auditors > 0)
         snprintf(listed, sizeof listed, "%zu auditor%s; %s not yet collected", auditors,
@@ -673,8 +674,8 @@ void snapshot_print(const json_t *snapshot, bool details, bool why)
     print_repair_job(snapshot);
     print_backups(snapshot);
     print_mirrors(snapshot, details);
-    print_security(security);
-    print_audit(json_object_get(security, "audit"));
+    print_security(security, details);
+    print_audit(json_object_get(security, "audit"), details);
     print_rotation(json_object_get(security, "encryption"));
     print_erasure(json_object_get(security, "erasure"), details);
     print_throttled(security);
