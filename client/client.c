@@ -7,15 +7,13 @@
 #include "client/client.h"
 
 #include "client/base/flush.h"
-#include "client/cas/cas.h"
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/read.h"
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 #include "client/map/etcd_watch.h"
 #include "client/map/relay.h"
-#include "client/register/register.h"
 #include "client/rpc/cause.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
@@ -37,11 +35,6 @@ static const struct rpc_hooks client_hooks = {
     .map_changing = kv_calls_detach_all,
     .map_changed = kv_calls_map_changed,
     .epochs_differ = relay_schedule,
-};
-
-static const struct kv_mode *const client_modes[] = {
-    [MAP_MODE_REGISTER] = &register_mode,
-    [MAP_MODE_CAS] = &cas_mode,
 };
 
 static void client_apply_options(struct client *client, const struct client_options *options)
@@ -82,13 +75,11 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     if (client == NULL)
         return -ENOMEM;
     client->hooks = &client_hooks;
-    client->modes = client_modes;
     client->writes_due_ns = CLIENT_NEVER;
     client_apply_options(client, options);
     kho_random_init(&client->random, seed);
-    client->writer = (uint32_t)kho_random_next(&client->random);
-    client->version_serial = kho_random_next(&client->random);
-    client->ballot_serial = client->version_serial;
+    client->change_serial = kho_random_next(&client->random) << 32;
+    client->ballot_serial = kho_random_next(&client->random);
     client->read_rotation = (uint32_t)kho_random_next(&client->random);
     queue_init(&client->outbox);
     queue_init(&client->etcd_outbox);

@@ -6,22 +6,22 @@
  * batching without a timer. The frames in flight are limited in number and in bytes, and the rest
  * waits. After one compression batch (write_block.h), the session sends nothing more in this step.
  *
- * On a large cluster, the version queries of a call finish over many steps, and each step would
- * send a few writes to most nodes. A send costs as much CPU time as several records, and each one
- * causes a commit. A session therefore defers a call's writes until its last query has finished.
- * The call could not have ended before that anyway. A call that has backed off is exempt, because
- * two calls that compete for promises could wait for each other (ballot.c).
+ * On a large cluster, the PREPAREs of a call finish over many steps, and each step would send a few
+ * writes to most nodes. A send costs as much CPU time as several records, and each one causes a
+ * commit. A session therefore defers a call's writes until its last query has finished. The call
+ * could not have ended before that anyway. A call that has backed off is exempt, because two calls
+ * that compete for promises could wait for each other (ballot.c).
  *
  * The only possible failure is lack of memory. The session then breaks, and queued work stays
  * queued. */
 #include "client/send.h"
 
-#include "client/cas/cas.h"
+#include "client/kv/cas.h"
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
 #include "client/kv/proof.h"
 #include "client/kv/replica_op.h"
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 #include "client/kv/write_block.h"
 #include "client/rpc/send_buffer.h"
 #include "client/rpc/session.h"

@@ -11,7 +11,6 @@
 #include <base/base.h>
 
 #include "bench/cluster/connection.h"
-#include "bench/util/mode.h"
 
 enum {
     INDEX_BYTES_PER_RECORD = 32,
@@ -51,13 +50,9 @@ static int check_names(const struct collections *collections,
         const char *name = collections->names[i];
         KHO_ASSERT(strncmp(name, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) == 0);
         const struct kho_collection_info *found = collection_find(cluster, name);
-        if (collections->existing ? found != NULL && found->mode == collections->mode
-                                  : found == NULL)
+        if (collections->existing == (found != NULL))
             continue;
-        if (collections->existing && found != NULL)
-            fprintf(stderr, "kho-bench: the collection '%s' has the mode %s; pass --mode %s\n",
-                    name, mode_name(found->mode), mode_name(found->mode));
-        else if (collections->existing)
+        if (collections->existing)
             fprintf(stderr,
                     "kho-bench: --loaded needs the collection '%s', which does not exist; run the "
                     "benchmark once with --keep and without --loaded\n",
@@ -203,8 +198,7 @@ static int create_all(struct collections *collections, struct connection *connec
 {
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
-        int error =
-            connection_create_collection(connection, name, collections->mode, collections->audit);
+        int error = connection_create_collection(connection, name, collections->audit);
         /* Unless the call was refused, the collection may exist even if the call failed.
          * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)

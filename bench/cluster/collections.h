@@ -29,7 +29,6 @@ struct collections {
     const char *service;      /* gets every right on the new collections, or NULL; borrowed */
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
-    enum kho_mode mode;
     bool zstd;  /* Otherwise compaction uses LZ4. */
     bool audit; /* Otherwise the load cannot fill the audit logs of a real cluster. */
     /* Set for --loaded. There is then only one collection, into which an earlier run has put
@@ -46,10 +45,10 @@ struct collections {
     bool warned;             /* A node that does not respond has been reported. */
 };
 
-/* Checks that the names are free (or, with `existing`, that they exist in this mode) and that the
- * records take at most half of the cluster's free disk space and index memory. Then it creates the
- * collections. If a check fails, the cluster is unchanged. Returns 0, or -1 after a message on
- * standard error. Call collections_cleanup() in both cases. */
+/* Checks that the names are free (or, with `existing`, that they exist) and that the records take
+ * at most half of the cluster's free disk space and index memory. Then it creates the collections.
+ * If a check fails, the cluster is unchanged. Returns 0, or -1 after a message on standard error.
+ * Call collections_cleanup() in both cases. */
 int collections_prepare(struct collections *collections);
 
 /* Guards a run whose size is not known in advance; call it with new `stats` at least every

@@ -96,11 +96,10 @@ void connection_close(struct connection *connection)
     connection->client = NULL;
 }
 
-int connection_create_collection(struct connection *connection, const char *name,
-                                 enum kho_mode mode, bool audit)
+int connection_create_collection(struct connection *connection, const char *name, bool audit)
 {
     const struct kho_collection_info settings = {
-        .name = name, .separator = -1, .mode = mode, .unaudited = !audit};
+        .name = name, .separator = -1, .unaudited = !audit};
     return connection_wait(connection, kho_collection_create_with(connection->client, &settings,
                                                                   CONNECTION_DEADLINE_MS,
                                                                   connection_done, connection));

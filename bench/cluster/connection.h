@@ -36,8 +36,7 @@ void connection_done(struct kho *client, int status, void *connection);
 int connection_wait(struct connection *connection, int error);
 
 /* Creates a collection. Returns KHO_ECOLLECTIONEXISTS if the name is already in use. */
-int connection_create_collection(struct connection *connection, const char *name,
-                                 enum kho_mode mode, bool audit);
+int connection_create_collection(struct connection *connection, const char *name, bool audit);
 /* Waits until all earlier writes have reached every replica (see kho_flush()). */
 int connection_flush(struct connection *connection);
 

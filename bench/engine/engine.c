@@ -15,7 +15,6 @@
 #include <base/base.h>
 
 #include "bench/util/interrupt.h"
-#include "bench/util/mode.h"
 #include "node/io/logger.h"
 
 /* --- Directories ------------------------------------------------------------------------------ */
@@ -147,7 +146,6 @@ int engine_main(int argc, char **argv)
     report_init(&engine.report, "engine");
     report_reserve_stdout(&engine.report, options.json);
     report_heading(&engine.report, "Measuring one shard against the raw speed of its disk and CPU");
-    mode_report(&engine.report, KHO_MODE_REGISTER);
     putchar('\n');
     bool ok = engine_run(&engine) == 0;
     if (options.json != NULL && report_write(&engine.report, ok, options.json) != 0)

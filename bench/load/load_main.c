@@ -552,7 +552,6 @@ static int collection_prepare(struct bench *b)
                                          .service = o->security.secure ? LOCAL_SERVICE : NULL,
                                          .names = &o->collection,
                                          .count = 1,
-                                         .mode = o->mode,
                                          .audit = o->security.audit,
                                          .zstd = o->zstd,
                                          .existing = o->loaded,

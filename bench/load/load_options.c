@@ -10,7 +10,6 @@
 #include "bench/cluster/collections.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/data/value.h"
-#include "bench/util/mode.h"
 
 #define COLLECTION_DEFAULT COLLECTIONS_PREFIX "load"
 
@@ -73,7 +72,6 @@ static const struct arg option_table[] = {
     {"collection", "NAME", ARG_TEXT, AT(collection), 1, .default_text = COLLECTION_DEFAULT,
      .help = "Collection to create or, with --loaded, to reuse. The name must start with "
              "'" COLLECTIONS_PREFIX "'."},
-    MODE_OPTION(AT(mode)),
     {"compression", "NAME", ARG_CUSTOM, AT(zstd), .default_text = "lz4", .parse = parse_compression,
      .help = "How compaction compresses the new collection: lz4 or zstd."},
     SECURE_OPTION(AT(security)),
@@ -134,7 +132,7 @@ static const struct arg option_table[] = {
     {"conditional", NULL, ARG_FLAG, AT(conditional), .variants = FOR_PUT,
      .help =
          "Put a new key only if it is absent, and overwrite a key only if it has the version of "
-         "its previous put. No two puts compete for a key. This needs --mode cas."},
+         "its previous put. No two puts compete for a key."},
     {"distribution", "D", ARG_CUSTOM, AT(distribution), .parse = parse_distribution,
      .variants = FOR_KEYED,
      .help = "Key distribution: sequential (the default of put), uniform (the default of "
@@ -176,7 +174,7 @@ static const char put_notes[] = "Examples\n"
                                 "  kho-bench put --batch 256 --inflight 8\n"
                                 "  kho-bench put --batch 1 --inflight 64 --value 4K\n"
                                 "  kho-bench put --batch 1 --find-rate 'p99<5ms' --html put.html\n"
-                                "  kho-bench put --mode cas --conditional --records 200000\n";
+                                "  kho-bench put --conditional --records 200000\n";
 static const char append_notes[] = "Example\n"
                                    "  kho-bench append --batch 256 --inflight 8\n";
 static const char get_notes[] = "Examples\n"
@@ -293,8 +291,6 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
 static int conditional_check(const struct load_options *o, char *why, size_t why_size)
 {
     uint64_t records_min = o->clients * (o->batch * o->inflight + LOAD_GROUP_RECORDS);
-    if (o->mode != KHO_MODE_CAS)
-        return args_fail(why, why_size, "--conditional needs --mode cas");
     if (o->loaded || o->distribution != KEY_CHOICE_SEQUENTIAL)
         return args_fail(why, why_size,
                          "--conditional must know the version of each key, so it cannot be used "

@@ -26,7 +26,6 @@ struct load_options {
     uint64_t shards;        /* shards per local node */
     const char *cluster;    /* addresses of a running cluster, or NULL */
     const char *collection; /* the collection to use */
-    enum kho_mode mode;     /* the mode of the collection */
     bool zstd;              /* its compression */
     const char *dir;        /* the parent of the local nodes' directory, or NULL */
     const char *memory;     /* limit per local node; NULL derives it from the record count */

@@ -8,7 +8,6 @@
 #include <base/units.h>
 
 #include "bench/load/workload.h"
-#include "bench/util/mode.h"
 
 /* A formatted figure. It is returned by value, so that one printf() can take several. */
 struct text {
@@ -133,7 +132,6 @@ void load_text_heading(struct report *report, const struct load_options *o)
     heading_records(report, o);
     report_line(report, "Length", "%s%s, after %s of warm-up", duration(o->seconds).s,
                 o->target.name != NULL ? " per trial" : "", duration(o->warmup).s);
-    mode_report(report, o->mode);
     security_report(report, &o->security);
     putchar('\n');
 }

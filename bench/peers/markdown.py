@@ -8,7 +8,7 @@ from systems import CASES, SATURATED
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
 BRIEF_CASES = ("put.1", "put.64", SATURATED, "get.64")
-BRIEF_SYSTEMS = ("kho", "kho-cas", "kho-secured", "kafka", "bookkeeper", "redis", "etcd")
+BRIEF_SYSTEMS = ("kho", "kho-secured", "kafka", "bookkeeper", "redis", "etcd")
 CPU, DISK = ("CPU when saturated, µs per record", "cpu"), ("Disk, bytes per record", "disk")
 
 

@@ -60,7 +60,7 @@ def _result(results):
     return [_tag("h1", TITLE), '<div class="cards">', *cards, "</div>", _tag(
         "p", "kho is a replicated store of records by key. Here every system stores the same records, with keys of "
         "16 bytes and JSON values of 300, and syncs each write to the disk before it acknowledges it. All but "
-        "RocksDB keep three copies. Unless a label says otherwise, kho runs in the mode register and without TLS, "
+        "RocksDB keep three copies. Unless a label says otherwise, kho runs without TLS, "
         "as the peers do."), _tag("p", results.provenance())]
 
 

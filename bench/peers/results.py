@@ -121,7 +121,7 @@ class Results:
         if len(ratios) > 1:
             evidence += f" Single rounds gave {factor(min(ratios))} to {factor(max(ratios))}."
         variants = [f"{factor(self.median(variant, case, 'rate') / theirs)} {how}"
-                    for variant, how in (("kho-cas", "in the mode cas"), ("kho-secured", "with TLS"))
+                    for variant, how in [("kho-secured", "with TLS")]
                     if self.candidates(variant, case)]
         if variants:
             evidence += f" The ratio is {' and '.join(variants)}."

@@ -72,21 +72,16 @@ _KHO_CASES = {
 
 _KHO = System(
     "kho", "kho", "#0b4f8a", "2 of 3",
-    "The mode is register, and there is no TLS, as for the peers. Nodes use direct, synced writes, and check "
+    "There is no TLS, as for the peers. Nodes use direct, synced writes, and check "
     "and index each record on receipt. Reads by key query a majority and are linearizable.",
     "One libkho client makes the calls. With up to 512 in flight, each has one record, and the library "
     "combines them into messages.",
-    _with_options(_KHO_CASES, "--mode register"), generator="kho-bench")
-
-_KHO_CAS = replace(
-    _KHO, name="kho-cas", label="kho, cas", colour="#4a86bd",
-    guarantees="The mode is cas, the default for new collections, which also allows conditional writes.",
-    method="", cases=_with_options(_without(_KHO_CASES, "put.512"), "--mode cas"))
+    _KHO_CASES, generator="kho-bench")
 
 _KHO_SECURED = replace(
-    _KHO_CAS, name="kho-secured", label="kho, secured", colour="#93bade",
-    guarantees="The mode is register. All connections use mutual TLS, and the nodes check the client's grant.",
-    cases=_with_options(_without(_KHO_CASES, "put.512"), "--mode register --secure"))
+    _KHO, method="", name="kho-secured", label="kho, secured", colour="#93bade",
+    guarantees="All connections use mutual TLS, and the nodes check the client's grant.",
+    cases=_with_options(_without(_KHO_CASES, "put.512"), "--secure"))
 
 # --- Replicated logs ------------------------------------------------------------------------------
 
@@ -228,5 +223,5 @@ _ROCKSDB = System(
                 "disk": "RocksDB sorts records by key before it compresses them, and has no hash per record."})
 
 SYSTEMS = {system.name: system for system in (
-    _KHO, _KHO_CAS, _KHO_SECURED, _KAFKA, _BOOKKEEPER, _BOOKKEEPER_PACKED, _REDIS, _REDIS_ALL, _ETCD, _CEPH,
+    _KHO, _KHO_SECURED, _KAFKA, _BOOKKEEPER, _BOOKKEEPER_PACKED, _REDIS, _REDIS_ALL, _ETCD, _CEPH,
     _ROCKSDB)}

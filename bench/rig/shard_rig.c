@@ -196,8 +196,6 @@ static int map_install_own(struct shard_rig *node)
                               .seed = NODE_SEED,
                               .partitions = NODE_PARTITIONS,
                               .replicas = 1,
-                              .write_quorum = 1,
-                              .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
                               .collection_count = 1,

@@ -25,7 +25,6 @@
 #include "bench/load/load.h"
 #include "bench/scenarios/churn_load.h"
 #include "bench/util/interrupt.h"
-#include "bench/util/mode.h"
 #include "bench/util/report.h"
 
 enum { NODES = 5, REPLICAS = 3, CHANGE_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
@@ -36,7 +35,6 @@ struct options {
     uint64_t records, value, rate, reads, clients, shards, seed, max_rate;
     double seconds, outage;
     const char *dir, *json;
-    enum kho_mode mode;
     bool check, keep, replace_only;
 };
 
@@ -45,7 +43,6 @@ struct options {
 static const struct arg option_table[] = {
     {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .default_text = "200000",
      .help = "Records to load at the start."},
-    MODE_OPTION(AT(mode)),
     {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .default_text = "300",
      .help = "Size of each value."},
     {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .default_text = "2000",
@@ -497,7 +494,7 @@ static int prepare(struct churn *c)
             return -1;
     int error = connection_open(&c->connection, c->local.cluster, NULL, false);
     if (error == 0)
-        error = connection_create_collection(&c->connection, CHURN_COLLECTION, o->mode, false);
+        error = connection_create_collection(&c->connection, CHURN_COLLECTION, false);
     connection_close(&c->connection);
     if (error != 0)
         return report_error(c, c->local.cluster, error);
@@ -576,7 +573,6 @@ int churn_main(int argc, char **argv)
                        ? "Measuring how fast a lost node is replaced"
                        : "Measuring the latency while nodes are drained, replaced and repaired");
     report_cluster(&c.report, NULL, NODES);
-    mode_report(&c.report, options.mode);
     putchar('\n');
     interrupt_catch();
     run(&c);

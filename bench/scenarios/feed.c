@@ -1,4 +1,4 @@
-/* feed.c: measures the change feed of a cas collection on three local nodes.
+/* feed.c: measures the change feed of a collection on three local nodes.
  *
  * It loads records, and reads them all with batched gets and then with a feed from the start. Then
  * a writer puts new records on a schedule while the feed continues. The consumer is a second client
@@ -19,7 +19,6 @@
 #include "bench/load/pipeline.h"
 #include "bench/scenarios/phase.h"
 #include "bench/util/interrupt.h"
-#include "bench/util/mode.h"
 
 #define COLLECTION "bench.feed"
 enum { NODES = 3, BATCH = 256, BATCHES = 8, WRITES_IN_FLIGHT = 4096 };
@@ -50,7 +49,7 @@ static const struct arg option_table[] = {
 
 const struct args_command feed_command = {
     .name = "feed",
-    .summary = "Measures the change feed of a cas collection on three local nodes. It compares the "
+    .summary = "Measures the change feed of a collection on three local nodes. It compares the "
                "rate at which a new consumer catches up with that of batched gets of the same "
                "records. Then it writes at a steady rate, and reports the time from the "
                "acknowledgement of a write to its delivery.",
@@ -263,8 +262,7 @@ static int load(struct bench *b)
     double rate;
     int error = connection_open(&b->writer.connection, b->local.cluster, NULL, false);
     if (error == 0)
-        error =
-            connection_create_collection(&b->writer.connection, COLLECTION, KHO_MODE_CAS, false);
+        error = connection_create_collection(&b->writer.connection, COLLECTION, false);
     if (error == 0)
         error = run_batches(b, kho_put, &rate);
     /* These gets fill the nodes' caches for both measurements. */
@@ -368,7 +366,6 @@ int feed_main(int argc, char **argv)
     report_reserve_stdout(&b.report, options.json);
     report_heading(&b.report, "Measuring how fast the change feed catches up and delivers");
     report_cluster(&b.report, NULL, NODES);
-    mode_report(&b.report, KHO_MODE_CAS);
     putchar('\n');
     interrupt_catch();
     bool ok = run(&b);

@@ -19,7 +19,6 @@
 
 #include "bench/scenarios/population.h"
 #include "bench/util/interrupt.h"
-#include "bench/util/mode.h"
 #include "bench/util/security.h"
 
 #define EID        COLLECTIONS_PREFIX "eid"
@@ -36,7 +35,6 @@ enum {
 
 struct hanoi_options {
     double scale; /* 1 means 6,018,769 citizens and their related records */
-    enum kho_mode mode;
     struct security_options security;
     uint64_t seed;
     uint64_t batch, inflight;
@@ -53,7 +51,6 @@ static const struct arg option_table[] = {
     {"scale", "F", ARG_REAL, AT(scale), 1e-9, 20, .default_text = "0.01",
      .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
              "543,906 activation events."},
-    MODE_OPTION(AT(mode)),
     SECURE_OPTION(AT(security)),
     AUDIT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
@@ -334,7 +331,6 @@ static void run_scenario(struct hanoi *h)
                              .service = security->secure ? LOCAL_SERVICE : NULL,
                              .names = collection_names,
                              .count = COLLECTIONS,
-                             .mode = h->options->mode,
                              .audit = security->audit,
                              .needs_all_nodes = true};
     if (h->options->cluster != NULL) {
@@ -402,7 +398,6 @@ static int hanoi_run(const struct hanoi_options *options)
                    "Measuring how fast %s records of Hà Nội's citizens are loaded and checked",
                    format_thousands(records, (double)record_count(&h)));
     report_cluster(&p->report, options->cluster, options->local);
-    mode_report(&p->report, options->mode);
     security_report(&p->report, &options->security);
     putchar('\n');
     report_row(&p->report, "scale", options->scale, "");

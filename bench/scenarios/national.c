@@ -20,11 +20,10 @@
 
 #include "bench/scenarios/population.h"
 #include "bench/util/interrupt.h"
-#include "bench/util/mode.h"
 
 enum {
     PHASES = 3,
-    /* What one replica needs per citizen: the log in either mode, and 1.5 times the index. */
+    /* What one replica needs per citizen: the log, and 1.5 times the index. */
     DISK_PER_CITIZEN = 200,
     MEMORY_PER_CITIZEN = 48
 };
@@ -34,7 +33,6 @@ static const uint64_t DISK_RESERVE = 1 << 30; /* the default of kho-node's --res
 
 struct national_options {
     uint64_t citizens, replicas;
-    enum kho_mode mode;
     uint64_t seed;
     uint64_t batch, inflight;
     const char *dir;  /* the parent of the local nodes' directory, or NULL */
@@ -50,7 +48,6 @@ static const struct arg option_table[] = {
     {"replicas", "N", ARG_COUNT, AT(replicas), 1, 3, .default_text = "3",
      .help = "Replicas of each record, if they fit on the disk and into three quarters of the "
              "memory. Otherwise the run uses as many as fit."},
-    MODE_OPTION(AT(mode)),
     {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .default_text = "256",
@@ -201,8 +198,8 @@ static void node_crash(struct population *p, uint64_t citizens)
 
 static void steps_run(struct population *p, const struct national_options *options)
 {
-    p->collections = (struct collections){
-        .seeds = p->local.cluster, .names = collection_names, .count = 1, .mode = options->mode};
+    p->collections =
+        (struct collections){.seeds = p->local.cluster, .names = collection_names, .count = 1};
     p->failures += collections_prepare(&p->collections) != 0;
     if (may_continue(p))
         client_open(p);
@@ -228,7 +225,6 @@ static void cluster_run(struct population *p, const struct national_options *opt
                    "Measuring the load of %s citizens, and the restart of a killed node",
                    format_thousands(citizens, (double)options->citizens));
     report_line(&p->report, "Replicas", "%u, each on a new local node", replicas);
-    mode_report(&p->report, options->mode);
     putchar('\n');
     fflush(stdout);
     snprintf(memory, sizeof memory, "%" PRIu64 "M", node_memory_bytes(options) / MIB);

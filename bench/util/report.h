@@ -1,6 +1,6 @@
 /* report.h: the JSON report format that all benchmarks use:
  *
- *   {"bench": NAME, "machine": {…}, "mode": "cas"|"register" (see mode.h),
+ *   {"bench": NAME, "machine": {…},
  *    "rows": [{"name":, "value":, "unit":, "baseline":|null, "ratio":|null}],
  *    "ok": true|false, "code": "OK"|"EFAILED"}
  *

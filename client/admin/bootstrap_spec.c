@@ -188,10 +188,6 @@ static int plan_set_replication(const struct kho_cluster_plan *from, struct plan
     uint32_t partitions = from->partitions != 0 ? from->partitions : KHO_PARTITIONS_DEFAULT;
     unsigned nodes = plan->node_count;
     unsigned r = from->replicas != 0 ? from->replicas : (nodes < 3 ? nodes : 3);
-    unsigned w = from->write_quorum != 0 ? from->write_quorum : r / 2 + 1;
-    /* If w exceeds r, r - w + 1 could underflow, so 1 is used as a placeholder. The invalid write
-     * quorum is reported below. */
-    unsigned q = from->read_quorum != 0 ? from->read_quorum : (w <= r ? r - w + 1 : 1);
     if (partitions > KHO_PARTITIONS_MAX || (partitions & (partitions - 1)) != 0) {
         snprintf(message, size, "invalid partition count %u: use a power of two up to %u",
                  partitions, KHO_PARTITIONS_MAX);
@@ -204,17 +200,8 @@ static int plan_set_replication(const struct kho_cluster_plan *from, struct plan
             r, KHO_MAP_REPLICAS_MAX, nodes);
         return -EINVAL;
     }
-    if (w < 1 || w > r || q < 1 || q > r || w + q <= r) {
-        snprintf(message, size,
-                 "invalid write quorum %u and read quorum %u: each must be 1 to %u, and their sum "
-                 "must exceed %u",
-                 w, q, r, r);
-        return -EINVAL;
-    }
     plan->partitions = partitions;
     plan->replicas = (uint8_t)r;
-    plan->write_quorum = (uint8_t)w;
-    plan->read_quorum = (uint8_t)q;
     struct map_parts parts = {.nodes = plan->nodes,
                               .node_count = plan->node_count,
                               .partitions = partitions,
@@ -289,8 +276,6 @@ struct map_parts bootstrap_spec_parts(const struct plan *plan, const uint16_t *t
         .epoch = 1,
         .partitions = plan->partitions,
         .replicas = plan->replicas,
-        .write_quorum = plan->write_quorum,
-        .read_quorum = plan->read_quorum,
         .width = plan->replicas,
         .node_count = plan->node_count,
         .nodes = plan->nodes,

@@ -11,7 +11,7 @@ struct plan {
     struct map_node *nodes;
     uint16_t node_count;
     uint32_t partitions;
-    uint8_t replicas, write_quorum, read_quorum;
+    uint8_t replicas;
 };
 
 /* Validates `from` and fills *ret_plan, which the caller frees with bootstrap_spec_fini(). Returns

@@ -4,7 +4,6 @@
  * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
  * the same ways as any map update (map_update.c). When a node installs a map that lacks a
  * collection, it deletes that collection's records.
- * The default mode is cas. It is register if the cluster's quorums rule cas out.
  *
  * A collection is identified by an id that is never reused. If two admins drop the same collection,
  * both calls succeed. If a new collection is created under the same name in the meantime, it is not
@@ -18,9 +17,8 @@
 #define COLLECTION_POLL_NS (20 * CLIENT_MS_NS)
 
 enum {
-    SETTINGS_OF_CAS = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY,
-    SETTINGS_ALL =
-        SETTINGS_OF_CAS | KHO_SET_QUOTA | KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION
+    SETTINGS_ALL = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA |
+                   KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION
 };
 
 struct collection {
@@ -28,7 +26,6 @@ struct collection {
     char name[KHO_NAME_MAX + 1];
     struct map_collection settings; /* to create, or to set; it has no name and no id */
     unsigned which;                 /* the settings to set: enum kho_collection_setting */
-    bool register_allowed;          /* the caller has asked for nothing that needs the mode cas */
     map_update_edit_fn edit;
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
@@ -61,13 +58,12 @@ static int collection_edit_create(struct client *client, struct map_update *chan
         const struct map_collection *existing = &parts->collections[index];
         /* The collection exists, but this call may have created it, if the response to its earlier
          * proposal of a map was lost. That is assumed if the collection dates from the proposed
-         * epoch and has our separator and mode. Only a map newer than the proposal needs this
-         * check: if the proposal itself were the current map, the update would have succeeded
-         * without calling this function again. */
+         * epoch and has our separator. Only a map newer than the proposal needs this check: if the
+         * proposal itself were the current map, the update would have succeeded without calling
+         * this function again. */
         bool created_by_us = change->in_doubt && client->map.epoch > change->proposed_epoch &&
                              existing->since == change->proposed_epoch &&
-                             existing->separator == wanted->settings.separator &&
-                             existing->mode == wanted->settings.mode;
+                             existing->separator == wanted->settings.separator;
         return created_by_us ? -EALREADY : KHO_ECOLLECTIONEXISTS;
     }
     uint16_t count = parts->parts.collection_count;
@@ -75,12 +71,6 @@ static int collection_edit_create(struct client *client, struct map_update *chan
         wanted->settings.replicas != 0 ? wanted->settings.replicas : parts->parts.replicas;
     if (replicas > parts->parts.width)
         return -EINVAL;
-    bool cas = wanted->settings.mode == MAP_MODE_CAS;
-    int status = cas && !map_allows_cas(&client->map, replicas) ? KHO_EMAP : 0;
-    if (wanted->register_allowed && status != 0)
-        wanted->settings.mode = MAP_MODE_REGISTER;
-    else if (status != 0)
-        return status;
     if (count == KHO_MAP_COLLECTIONS_MAX)
         return KHO_ETOOLARGE;
     struct map_collection *collection = &parts->collections[count];
@@ -143,8 +133,6 @@ static int collection_edit_set(struct client *client, struct map_update *change,
     if (index < 0)
         return KHO_ENOCOLLECTION;
     struct map_collection *collection = &parts->collections[index], before = *collection;
-    if (collection->mode != MAP_MODE_CAS && (wanted->which & SETTINGS_OF_CAS) != 0)
-        return KHO_EMODE;
     if ((wanted->which & KHO_SET_QUOTA) != 0)
         collection->quota_bytes = wanted->settings.quota_bytes;
     if ((wanted->which & KHO_SET_RETENTION) != 0)
@@ -265,20 +253,19 @@ int client_collection_check(const struct kho_collection_info *settings)
     if (!name_valid(settings->name))
         return KHO_ECOLLECTIONNAME;
     if (settings->separator < -1 || settings->separator > 255 ||
-        settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->mode > KHO_MODE_CAS ||
-        (unsigned)settings->expiry > 1 || (unsigned)settings->unaudited > 1 ||
-        (unsigned)settings->held > 1 || (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
+        settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->expiry > 1 ||
+        (unsigned)settings->unaudited > 1 || (unsigned)settings->held > 1 ||
+        (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
         !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
         return -EINVAL;
     return 0;
 }
 
-/* Converts settings that have been checked. This is where the default mode is chosen. */
+/* Converts settings that have been checked. */
 static struct map_collection settings_convert(const struct kho_collection_info *settings)
 {
     return (struct map_collection){
         .replicas = (uint8_t)settings->replicas,
-        .mode = settings->mode == KHO_MODE_REGISTER ? MAP_MODE_REGISTER : MAP_MODE_CAS,
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
         .quota_bytes = settings->quota_bytes,
         .unaudited = settings->unaudited != 0,
@@ -296,15 +283,9 @@ int client_collection_create_with(struct client *client, const struct kho_collec
     int status = client_collection_check(settings);
     if (status != 0)
         return status;
-    struct map_collection wanted = settings_convert(settings);
-    bool needs_cas = wanted.retention_s != 0 || wanted.keep_deletes_s != 0 || wanted.expiry != 0;
-    if (needs_cas && wanted.mode != MAP_MODE_CAS)
-        return KHO_EMODE;
     struct collection *collection = collection_new(client, settings->name, collection_edit_create);
-    if (collection != NULL) {
-        collection->settings = wanted;
-        collection->register_allowed = settings->mode == KHO_MODE_DEFAULT && !needs_cas;
-    }
+    if (collection != NULL)
+        collection->settings = settings_convert(settings);
     return collection_begin(client, collection, CLIENT_COLLECTION_CREATE, deadline_ms, context, now,
                             ret_call);
 }

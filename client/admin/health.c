@@ -91,7 +91,11 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
     if (stats[STAT_disk_low] != 0)
         lacks |= ABILITY_WRITE;
     if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
-        lacks |= ABILITY_ON_TIME;
+        lacks |= ABILITY_PROMISE | ABILITY_WRITE;
+    /* A promise needs a disk that can store the promise mark. The reserve leaves space for it. */
+    if (stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 ||
+        (stats[STAT_disk_full] != 0 && stats[STAT_disk_free] == 0))
+        lacks |= ABILITY_PROMISE;
     return ABILITY_ALL & ~lacks;
 }
 

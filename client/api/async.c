@@ -563,8 +563,6 @@ int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
                                           .map_hash = map->hash,
                                           .partitions = map->partitions,
                                           .replicas = map->replicas,
-                                          .write_quorum = map->write_quorum,
-                                          .read_quorum = map->read_quorum,
                                           .authority = client->cluster.authority,
                                           .node_count = map->node_count,
                                           .collection_count = client->cluster.collection_count,

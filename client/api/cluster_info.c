@@ -31,7 +31,6 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .id = c.id,
             .replicas = c.replicas,
             .separator = c.separator == KHO_NO_SEPARATOR ? -1 : (int)c.separator,
-            .mode = c.mode == MAP_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER,
             .retention_s = c.retention_s,
             .keep_deletes_s = c.keep_deletes_s,
             .expiry = c.expiry,

@@ -28,8 +28,6 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
                                 .partitions = view.partitions,
                                 .partitions_rebalancing = view.previous_count,
                                 .replicas = view.replicas,
-                                .write_quorum = view.write_quorum,
-                                .read_quorum = view.read_quorum,
                                 .node_count = view.node_count,
                                 .collection_count = view.collection_count,
                                 .authority = view.authority,
@@ -63,7 +61,6 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
     struct map_collection collection;
     map_collection(&view, index, &collection);
     *ret_collection = (struct kho_map_collection){
-        .mode = collection.mode == MAP_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER,
         .unaudited = collection.unaudited,
         .held = collection.held,
         .id = collection.id,

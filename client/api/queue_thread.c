@@ -267,7 +267,6 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
             .name = request->collection,
             .replicas = request->replicas,
             .separator = request->separator != NULL ? (uint8_t)*request->separator : -1,
-            .mode = (enum kho_mode)request->mode,
             .retention_s = request->retention_s,
             .keep_deletes_s = request->keep_deletes_s,
             .expiry = request->expiry,

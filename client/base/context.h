@@ -5,9 +5,9 @@
  *   rpc/session     one connection to one shard of a node: HELLO, backoff, requests in flight
  *   rpc/routing     the current map, its nodes and their sessions, and the seeds
  *   base/call       the id, timer and result of every call
- *   kv/             put, del, append, get and stat; register/ and cas/ have the rules of the modes
+ *   kv/             put, del, append, get and stat
  *   scan/, admin/   calls that are built on whole-frame requests, as is repair/
- *   feed/           the change feed of a cas collection
+ *   feed/           the change feed
  *   map/            map updates, including those that etcd commits
  *   observe/        the counters and log events
  *
@@ -49,7 +49,6 @@ enum replica_op_kind {
 struct session;
 struct endpoint;
 struct key_op;
-struct kv_mode;
 struct rpc_hooks;
 struct etcd_watch;
 struct relay;
@@ -101,21 +100,16 @@ struct newer_map {
 
 struct client {
     struct kho_heap heap;
-    const struct rpc_hooks *hooks;      /* how client/rpc calls the directories above it */
-    const struct kv_mode *const *modes; /* indexed by enum map_mode */
-    struct kho_random random;           /* predictable from its output; see client_random_id() */
+    const struct rpc_hooks *hooks; /* how client/rpc calls the directories above it */
+    struct kho_random random;      /* predictable from its output; see client_random_id() */
     struct {
         void (*fill)(void *to, size_t len); /* NULL in a simulation */
         struct kho_id ids[16];
         uint32_t left;
     } entropy;
-    struct kho_id cluster; /* the expected cluster id; if zero, the first map received sets it */
-    /* The writer id in the versions that this client chooses. It is replaced after a write ends in
-     * doubt, so that a later write cannot get the same version for another value (R6). */
-    uint32_t writer;
-    uint64_t version_serial; /* supplies the low bits of our version counters */
-    uint64_t ballot_serial;  /* makes our ballots unique (cas/ballot.c) */
-    struct client_clocks {   /* the shards' logical clocks (rpc/clock_relay.c) */
+    struct kho_id cluster;  /* the expected cluster id; if zero, the first map received sets it */
+    uint64_t ballot_serial; /* makes our ballots unique (kv/ballot.c) */
+    struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
         struct logical_clock latest[LOGICAL_CLOCKS];
         uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* the sources of `latest` */
         uint64_t serial; /* counts the changes of `statements` */
@@ -124,7 +118,7 @@ struct client {
         bool answered;    /* the current relay has received a statement */
     } clocks;
     bool has_written;           /* this client has started the write phase of at least one write */
-    uint32_t update_serial;     /* numbers the maps that this client proposes */
+    uint64_t change_serial;     /* identifies the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;
     uint64_t unavailable_after_ns;

@@ -1,8 +1,6 @@
 /* quorum.h: the replicas of a collection in one partition, and the quorums among them.
  *
- * A write needs W durable acknowledgements and a read needs Q votes, where W + Q > R. A collection
- * with the cluster's number of replicas uses the cluster's quorums. Any other collection uses the
- * smallest majorities for its own number.
+ * A quorum is Q = quorum_of(R) of the collection's R replicas, which is a majority.
  *
  * Each replica has a replica index, counted from 0, and a set of replicas is a bit mask. During a
  * rebalance, the indexes cover both the current and the previous placement, up to 2 R replicas, and
@@ -63,7 +61,7 @@ static inline bool placements_have_quorum(struct placements placements, replica_
            (!placements_joint(placements) ||
             replica_mask_has_at_least(mask & placements.previous, need));
 }
-/* Returns true if enough replicas of `placement` have responded for a read or a version query. That
+/* Returns true if enough replicas of `placement` have responded for a read or a ballot. That
  * requires `quorum` replicas in `votes`, or all replicas in `responded` (R3). `responded` has every
  * replica that responded, and `votes` has those among them that are not suspect. */
 static inline bool placement_voted(replica_mask_t placement, replica_mask_t votes,
@@ -109,14 +107,6 @@ static inline uint32_t placements_nodes(const struct map *map, uint32_t partitio
         ret_placements->previous |= replica_bit(index);
     }
     return count;
-}
-
-/* Returns the number of replicas that must have exactly a version before a listing returns it. That
- * is W, and in a cas collection the larger of W and Q (R8). */
-static inline uint8_t quorum_returned(const struct map *map, const struct map_collection *c)
-{
-    uint8_t write = quorum_write(map, c->replicas);
-    return c->mode == MAP_MODE_CAS ? (uint8_t)kho_max(write, quorum_read(map, c->replicas)) : write;
 }
 
 #endif

@@ -130,11 +130,6 @@ static int claim_resolve(const struct client *client, struct erasure_call *call)
     claim->cluster = map->cluster;
     claim->node = node.incarnation;
     claim->scheme = map_key_scheme(map, collection.id);
-    if (call->has_time_limit && collection.mode != MAP_MODE_CAS)
-        return KHO_EMODE;
-    for (uint32_t i = 0; i < call->keys.count && collection.mode != MAP_MODE_CAS; i++)
-        if (!version_is_zero(key_notes_of(&call->keys.entries[i])->condition))
-            return KHO_EMODE;
     return collection.held ? KHO_EHELD : 0;
 }
 

@@ -4,15 +4,15 @@
  * have a key or an older version that the others lack. Every key that the receipt lacks is added. A
  * key that has been written since the erasure began is not deleted; its version takes the place of
  * a tombstone. Such a key is added even if no replica lists an older version, because a repair may
- * have spread one before the key was written again. In a cas collection, a conditional delete
- * decides that. It also keeps a record that is written after the listing, and settles a write that
- * is in doubt (R8).
+ * have spread one before the key was written again. A conditional delete decides that. It also
+ * keeps a record that is written after the listing, and settles a write that is in doubt (R8).
  *
  * If a shard cannot list a group completely, this attempt asks it for no boundary. A delete that
  * fails ends the call, and leaves the receipt as it was. */
 #include "client/erasure/erasure_call.h"
 
-#include "client/kv/types.h"
+#include "client/kv/kv_call.h"
+#include "client/kv/state/types.h"
 #include "client/rpc/routing.h"
 
 enum {
@@ -98,10 +98,6 @@ static bool list_record(struct client *client, struct erasure_call *call, uint32
         return true;
     struct kho_receipt_key *entry;
     call->error = key_list_add(client, &call->keys, record->key, record->key_len, &entry);
-    if (call->error != 0)
-        return true;
-    struct key_notes *notes = key_notes_of(entry);
-    notes->highest = version_max(notes->highest, record->version);
     return true;
 }
 
@@ -171,7 +167,7 @@ static bool group_has_quorum(const struct client *client, const struct erasure_c
         if (call->shards[first + routing_shard(client, nodes[k], partition)].status == 0)
             listed |= replica_bit(k);
     }
-    return placements_have_quorum(placements, listed, quorum_read(&client->map, replicas));
+    return placements_have_quorum(placements, listed, quorum_of(replicas));
 }
 
 int erasure_list_end(struct client *client, struct erasure_call *call)
@@ -186,16 +182,11 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
     if (!call->started && !call->has_time_limit)
         return 0;
     for (uint32_t i = keys->count; i-- > 0;) {
-        struct kho_receipt_key *entry = &keys->entries[i];
-        struct key_notes *notes = key_notes_of(entry);
-        if (KHO_MUTATION(receipt_late_keys)) {
+        if (KHO_MUTATION(receipt_late_keys))
             key_list_remove(client, keys, i);
-        } else if (collection_of(call->receipt).mode == MAP_MODE_CAS) {
-            notes->condition = (struct version){version_counter_at(claim->time_ms), 0};
-        } else if (!receipt_is_later_than(claim, notes->highest) &&
-                   !KHO_MUTATION(receipt_deletes_newer)) {
-            supersede(entry, notes->highest);
-        }
+        else if (!KHO_MUTATION(receipt_deletes_newer))
+            key_notes_of(&keys->entries[i])->condition =
+                (struct version){version_counter_at(claim->time_ms), 0};
     }
     return claim->key_count + keys->count > KHO_RECEIPT_KEYS_MAX ? -E2BIG : 0;
 }

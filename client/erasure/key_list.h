@@ -9,7 +9,6 @@
 /* What an erasure knows about a key before it deletes it. */
 struct key_notes {
     struct version condition; /* if not zero, only a lower version is deleted */
-    struct version highest;   /* the highest version that a replica has listed */
     uint8_t key[];
 };
 

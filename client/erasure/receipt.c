@@ -61,17 +61,16 @@ bool receipt_has_other_format(const uint8_t *bytes, size_t len)
 static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim *ret)
 {
     if (len < RECEIPT_HEADER || len > KHO_RECEIPT_SIZE_MAX || memcmp(from, RECEIPT_MAGIC, 8) != 0 ||
-        kho_load16(from + 8) != RECEIPT_FORMAT || kho_load32(from + 12) > 1 ||
+        kho_load16(from + 8) != RECEIPT_FORMAT || kho_load32(from + 12) != 0 ||
         !map_padded_text_valid(from + 88, KHO_NAME_MAX))
         return false;
-    *ret = (struct receipt_claim){.scheme = {.separator = kho_load16(from + 10),
-                                             .grouped = from[12] != 0,
-                                             .collection = kho_load32(from + 72)},
-                                  .time_ms = kho_load64(from + 64),
-                                  .part = kho_load16(from + 76),
-                                  .parts = kho_load16(from + 78),
-                                  .group_count = kho_load32(from + 80),
-                                  .key_count = kho_load32(from + 84)};
+    *ret = (struct receipt_claim){
+        .scheme = {.separator = kho_load16(from + 10), .collection = kho_load32(from + 72)},
+        .time_ms = kho_load64(from + 64),
+        .part = kho_load16(from + 76),
+        .parts = kho_load16(from + 78),
+        .group_count = kho_load32(from + 80),
+        .key_count = kho_load32(from + 84)};
     memcpy(ret->id.bytes, from + 16, 16);
     memcpy(ret->cluster.bytes, from + 32, 16);
     memcpy(ret->node.bytes, from + 48, 16);
@@ -230,7 +229,6 @@ int receipt_create(const struct kho_heap *heap, const struct receipt_claim *clai
     memcpy(bytes, RECEIPT_MAGIC, 8);
     kho_store16(bytes + 8, RECEIPT_FORMAT);
     kho_store16(bytes + 10, claim->scheme.separator);
-    bytes[12] = claim->scheme.grouped;
     memcpy(bytes + 16, claim->id.bytes, 16);
     memcpy(bytes + 32, claim->cluster.bytes, 16);
     memcpy(bytes + 48, claim->node.bytes, 16);

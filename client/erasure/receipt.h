@@ -14,7 +14,7 @@
  *     0   8 the text "khorcpt" and a zero
  *     8   2 format       2
  *    10   2 separator    of the collection, or KHO_NO_SEPARATOR
- *    12   4 grouped      1 if the keys of a group have adjacent fingerprints (key.h), else 0
+ *    12   4 reserved     0
  *    16  16 id           random
  *    32  16 cluster
  *    48  16 node         the incarnation of the one drained node that is erased, or zero

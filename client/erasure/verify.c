@@ -42,8 +42,7 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
     struct key_scheme scheme = map_key_scheme(map, claim->scheme.collection);
     if (map_collection_by_id(map, scheme.collection) < 0)
         return scheme.collection < map->epoch; /* an id is the epoch of its creation */
-    return KHO_MUTATION(receipt_scheme) ||
-           (scheme.separator == claim->scheme.separator && scheme.grouped == claim->scheme.grouped);
+    return KHO_MUTATION(receipt_scheme) || scheme.separator == claim->scheme.separator;
 }
 
 static int check_map(const struct crypto *crypto, struct receipt *receipt, const char **ret_reason)

@@ -54,7 +54,7 @@ struct replicas {
     uint32_t count;
     struct changes_source *sources[REPLICA_INDEXES_MAX];
     struct placements placements;
-    uint32_t read_quorum, chosen_quorum;
+    uint32_t quorum;
     replica_mask_t listed; /* those that cover the position and have no damage marker */
     replica_mask_t suspects, requested, failed;
 };
@@ -254,7 +254,7 @@ static void replicas_gather(struct client *client, struct changes *changes,
 static bool replicas_voted(const struct replicas *replicas, replica_mask_t responded)
 {
     return placements_voted(replicas->placements, responded & (replica_mask_t)~replicas->suspects,
-                            responded, replicas->read_quorum);
+                            responded, replicas->quorum);
 }
 
 /* Returns the highest fence that a quorum has. */
@@ -338,7 +338,7 @@ static void merge_key(const struct client *client, const struct replicas *replic
         have |= same ? replica_bit(k) : 0;
         change.holders |= same && heads[k]->state != WIRE_VALUE_UNKNOWN ? replica_bit(k) : 0;
     }
-    change.chosen = placements_have_quorum(replicas->placements, have, replicas->chosen_quorum) ||
+    change.chosen = placements_have_quorum(replicas->placements, have, replicas->quorum) ||
                     KHO_MUTATION(feed_settles);
     /* Only a first round lists a tombstone that the replicas may be purging. Settling it would
      * write it again, and the consumer has no record for it to delete. However, a tombstone that is
@@ -392,10 +392,7 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
                  struct kho_now now)
 {
     KHO_ASSERT(changes_current(client, changes));
-    uint32_t read_quorum = quorum_read(&client->map, changes->query.replicas);
-    uint32_t write_quorum = quorum_write(&client->map, changes->query.replicas);
-    struct replicas replicas = {.read_quorum = read_quorum,
-                                .chosen_quorum = (uint32_t)kho_max(read_quorum, write_quorum)};
+    struct replicas replicas = {.quorum = quorum_of(changes->query.replicas)};
     changes->due_ns = CLIENT_NEVER;
     for (uint32_t i = 0; i < changes->source_count && !changes_finished(changes); i++)
         if (changes->sources[i].state == SOURCE_IDLE)

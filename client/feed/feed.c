@@ -56,7 +56,7 @@ static struct feed_call *feed_call_of(struct call *call)
 
 /* --- Starting a listing ----------------------------------------------------------------------- */
 
-/* Looks the collection up. Returns 0, KHO_ENOCOLLECTION or KHO_EMODE. */
+/* Looks the collection up. Returns 0 or KHO_ENOCOLLECTION. */
 static int feed_collection(const struct client *client, const struct kho_feed *feed,
                            struct map_collection *ret_collection)
 {
@@ -64,14 +64,14 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     if (index < 0)
         return KHO_ENOCOLLECTION;
     map_collection(&client->map, (uint32_t)index, ret_collection);
-    return ret_collection->mode == MAP_MODE_CAS ? 0 : KHO_EMODE;
+    return 0;
 }
 
 /* Returns the time for a fence, or 0 if too few clocks are known. A node whose clock is ahead
  * accepts any fence up to it, and writers would then have to draw their ballots above that. */
 static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
 {
-    return skew_cautious_time(client, quorum_read(&client->map, replicas), now);
+    return skew_cautious_time(client, quorum_of(replicas), now);
 }
 
 /* Without regular relays, the fence would stay below all new versions after a clock fault, and each

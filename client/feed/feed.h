@@ -1,4 +1,4 @@
-/* feed.h: the calls that follow the changes of a cas collection (R9). include/kho/feed.h has their
+/* feed.h: the calls that follow the changes of a collection (R9). include/kho/feed.h has their
  * contract. */
 #ifndef KHO_CLIENT_FEED_FEED_H
 #define KHO_CLIENT_FEED_FEED_H

@@ -3,10 +3,10 @@
 #ifndef KHO_CLIENT_FEED_PAGE_H
 #define KHO_CLIENT_FEED_PAGE_H
 
-#include "client/cas/settle.h"
 #include "client/feed/changes.h"
 #include "client/feed/delivered.h"
 #include "client/reconcile/fetch.h"
+#include "client/reconcile/settle.h"
 
 /* A page ends with the change that reaches one of these limits. */
 #define PAGE_CHANGES_MAX 4096u

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_KV_DETAIL_H
 #define KHO_CLIENT_KV_DETAIL_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* Returns kho_result.detail for a key op that is about to end with the error `status`. Its replica
  * ops must not have been detached yet. The text lives as long as the call. Returns NULL if no node

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_KV_HEDGE_H
 #define KHO_CLIENT_KV_HEDGE_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* Gives a new client the full hedge budget. */
 void hedge_init(struct client *client);

@@ -1,23 +1,21 @@
-/* key_op.c: the start and the end of every key op, and the steps of a write that both modes share.
+/* key_op.c: the start and the end of every key op.
  *
- * key_op_start() sets up one replica op per replica and hands the key op to its mode (mode.h). The
- * mode ends it as applied, as read, or with an error. An applied write is retained, and continues
+ * key_op_start() sets up one replica op per replica and hands the key op to the protocol (cas.h),
+ * which ends it as applied, as read, or with an error. An applied write is retained, and continues
  * in the background until all R replicas have it.
  *
  * A write ends as not applied only if no replica can have the version: it was never sent, or every
- * send was definitely refused. Otherwise it ends in doubt, with a token. The client then takes a
- * new writer id. The reason is that the version query of a later put to the key might miss the
- * write in doubt, and that put must never choose the same version for another value (R6). */
+ * send was definitely refused. Otherwise it ends in doubt, with a token. */
 #include "client/kv/key_op.h"
 
 #include "client/kv/detail.h"
-#include "client/kv/key_queue.h"
 #include "client/kv/kv_call.h"
-#include "client/kv/mode.h"
 #include "client/kv/proof.h"
+#include "client/kv/proposer.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
-#include "client/kv/token.h"
+#include "client/kv/state/key_queue.h"
+#include "client/kv/state/token.h"
 #include "client/rpc/cause.h"
 #include "client/rpc/routing.h"
 
@@ -72,7 +70,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
 {
     key_op_set_phase(client, key_op, kv_call_is_write(key_op->call) ? KEY_OP_QUERY : KEY_OP_READ);
     if (key_op_init_replicas(client, key_op, now)) {
-        key_op->call->mode->start(client, key_op, now);
+        cas_start(client, key_op, now);
     } else {
         key_op->replica_ops = NULL;
         key_op_abort(client, key_op, -ENOMEM, now);
@@ -166,19 +164,14 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
     struct kho_result *result = &key_op->call->results[key_op->index];
     bool doubt = key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
     /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. Some errors are passed
-     * on, because a retry cannot help. KHO_ESTALE is one of them if the token is at or below the
-     * purge watermark: no replica accepts that write any more, although one may have earlier. A
-     * legal hold has the same effect. */
-    bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE ||
-                      status == KHO_ETOKEN ||
-                      ((status == KHO_ESTALE || status == KHO_EHELD) && key_op->has_token);
+     * on, because a retry cannot help. */
+    bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE;
     result->status = doubt && !reportable ? KHO_EINDOUBT : status;
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
     result->detail = key_op_detail(client, key_op, status);
     if (doubt) {
         key_op_report_version(key_op, result);
         token_make(key_op, &result->token);
-        client->writer = (uint32_t)kho_random_next(&client->random);
         client->writes_abandoned++;
     }
     key_op_detach_all(client, key_op);
@@ -203,8 +196,8 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     key_op_ended(client, key_op);
 }
 
-/* The modes only find that they lack a quorum or an intact copy. This returns the cause if it is a
- * denial, or if refusals (cause.h) and failed audit logs alone prevent the quorum. Otherwise it
+/* The protocol only finds that it lacks a quorum or an intact copy. This returns the cause if it is
+ * a denial, or if refusals (cause.h) and failed audit logs alone prevent the quorum. Otherwise it
  * returns `status`. */
 static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
                                  int status)
@@ -227,8 +220,7 @@ static int key_op_precise_status(const struct client *client, const struct key_o
         else
             accepted |= replica_op_bit(r);
     }
-    uint32_t quorum = kho_max(call->read_quorum, kv_call_is_write(call) ? call->write_quorum : 0);
-    return placements_have_quorum(key_op->placements, accepted, quorum) ? status : refusal;
+    return placements_have_quorum(key_op->placements, accepted, call->quorum) ? status : refusal;
 }
 
 /* A key op whose replicas are known to be down fails without a request, so no node can tell the
@@ -253,7 +245,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
         key_op_suspect_map(client, key_op, now);
     status = key_op_precise_status(client, key_op, status);
     if (key_op->phase >= KEY_OP_QUERY && key_op->replica_ops != NULL)
-        key_op->call->mode->withdraw(key_op);
+        cas_withdraw(key_op);
     if (kv_call_is_write(key_op->call))
         key_op_end_write(client, key_op, status);
     else
@@ -276,15 +268,13 @@ void key_op_retained_end(struct client *client, struct key_op *key_op)
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
-    enum replica_op_kind kind = key_op->call->mode->retained_kind;
-    bool forbidden = kind == REPLICA_OP_WRITE_BACK && client_is_restricted(client);
-    if (forbidden || !key_op_init_replicas(client, key_op, now)) {
+    if (client_is_restricted(client) || !key_op_init_replicas(client, key_op, now)) {
         key_op->replica_ops = NULL;
         key_op_retained_end(client, key_op);
         return;
     }
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        replica_op_submit(client, r, kind, now);
+        replica_op_submit(client, r, REPLICA_OP_WRITE_BACK, now);
     if (key_op_pending_replicas(key_op) == 0)
         key_op_retained_end(client, key_op);
 }
@@ -335,7 +325,6 @@ static void key_op_refused(struct replica_op *replica_op, int status)
 {
     struct key_op *key_op = replica_op->key_op;
     replica_op->refused = true;
-    replica_op->stale = status == KHO_ESTALE;
     if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
         replica_op->maybe_stored = false;
     /* A conflict means that one version names two values, which violates R6. No later refusal
@@ -386,7 +375,7 @@ static void key_ops_check_quorums(struct client *client, struct queue *calls,
             if (key_op->phase == KEY_OP_READ)
                 reader_advance(client, key_op, now);
             else
-                call->mode->check_quorum(client, key_op, now);
+                ballot_advance(client, key_op, now);
         }
     }
 }

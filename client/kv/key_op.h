@@ -1,8 +1,9 @@
-/* key_op.h: the start and the end of a key op, and the steps that both modes share. */
+/* key_op.h: the start and the end of a key op. */
 #ifndef KHO_CLIENT_KV_KEY_OP_H
 #define KHO_CLIENT_KV_KEY_OP_H
 
-#include "client/kv/types.h"
+#include "client/kv/kv_call.h"
+#include "client/kv/state/types.h"
 
 /* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
  * continues with its other replicas, or ends if they cannot form a quorum. */
@@ -26,7 +27,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
 void key_op_retained_end(struct client *client, struct key_op *key_op);
 /* Sends a retained write again after the map has changed. A retained write is applied, but some
  * replicas have not acknowledged it. It goes to all replicas, including those that already have
- * it. If it would have to be a copy, a restricted client leaves it to repair (R11). */
+ * it. It is a copy, so a restricted client leaves it to repair (R11). */
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Returns the number of replica ops that are waiting or in flight. */
 uint32_t key_op_pending_replicas(const struct key_op *key_op);
@@ -37,7 +38,7 @@ bool key_op_note_write(struct client *client, struct replica_op *replica_op, int
 /* Returns true if the key op is in the phase WRITE, and a replica may have stored its record. */
 bool key_op_attempt_may_be_stored(const struct key_op *key_op);
 
-/* Sets the phase, and counts the call's key ops that are in their version query (send.c). */
+/* Sets the phase, and counts the call's key ops that are in the phase QUERY (send.c). */
 static inline void key_op_set_phase(struct client *client, struct key_op *key_op,
                                     enum key_op_phase phase)
 {

@@ -3,7 +3,7 @@
  * It owns one allocation with the call's key ops, results, replica ops, keys and values. That lives
  * until the result has been delivered and no lagging replica needs a value. client_records() copies
  * the caller's keys and values, and compresses the larger values. kv_call_resolve_and_start() finds
- * the collection and starts every key op. The collection's mode ends the key ops, and the last one
+ * the collection and starts every key op. The protocol (cas.h) ends the key ops, and the last one
  * ends the call.
  *
  * Invalid arguments and lack of memory are reported at submission, and nothing else happens. A call
@@ -15,12 +15,12 @@
 
 #include "client/base/flush.h"
 #include "client/base/quorum.h"
+#include "client/kv/cas.h"
 #include "client/kv/key_op.h"
-#include "client/kv/key_queue.h"
-#include "client/kv/mode.h"
 #include "client/kv/replica_op.h"
-#include "client/kv/token.h"
-#include "client/kv/types.h"
+#include "client/kv/state/key_queue.h"
+#include "client/kv/state/token.h"
+#include "client/kv/state/types.h"
 #include "client/kv/write_block.h"
 
 #include <proto/value_codec.h>
@@ -72,11 +72,11 @@ uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, siz
     return value;
 }
 
-static void kv_call_free_mode_state(struct client *client, struct kv_call *call)
+static void kv_call_free_proposers(struct client *client, struct kv_call *call)
 {
-    if (call->mode_state.block != NULL)
-        call_pool_put(client, call->mode_state);
-    call->mode_state = (struct pooled_block){0};
+    if (call->proposers.block != NULL)
+        call_pool_put(client, call->proposers);
+    call->proposers = (struct pooled_block){0};
 }
 
 static void kv_call_free(struct client *client, struct kv_call *call)
@@ -91,7 +91,7 @@ static void kv_call_free(struct client *client, struct kv_call *call)
         client_release(client, arena);
     }
     client_release(client, call->replica_ops_allocated);
-    kv_call_free_mode_state(client, call);
+    kv_call_free_proposers(client, call);
     call_pool_put(client, (struct pooled_block){call, call->block_bytes});
 }
 
@@ -188,7 +188,7 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
         struct kho_id id = client_random_id(client);
         memcpy(*to, id.bytes, KV_CALL_GENERATED_KEY_SIZE);
         key_op->key_len = KV_CALL_GENERATED_KEY_SIZE;
-        key_op->skips_query = true;
+        key_op->fresh_key = true;
     } else {
         memcpy(*to, from->key, from->key_len);
     }
@@ -202,14 +202,13 @@ int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index
     call->results[index].key = key_op->key;
     call->results[index].key_len = key_op->key_len;
     key_op->expires_s = from->expires_s;
-    call->needs_cas |= from->condition != KHO_ALWAYS || from->expires_s != 0;
+    call->has_expiry |= from->expires_s != 0;
     if (call->conditions != NULL)
         call->conditions[index] =
             (struct key_condition){from->condition, {from->version.counter, from->version.writer}};
     if (from->token == NULL || !kv_call_is_write(call))
         return 0;
-    key_op->has_token = true;
-    key_op->has_version = !KHO_MUTATION(token_gets_new_version);
+    key_op->has_token = !KHO_MUTATION(token_gets_new_version);
     return token_check(from->token, key_op);
 }
 
@@ -337,30 +336,24 @@ static bool kv_call_find(const struct client *client, const struct kv_call *call
     return index >= 0;
 }
 
-static void kv_call_apply_settings(const struct client *client, struct kv_call *call,
-                                   const struct map_collection *collection)
+static void kv_call_apply_settings(struct kv_call *call, const struct map_collection *collection)
 {
     call->held = collection->held;
     call->replicas = collection->replicas;
-    call->write_quorum =
-        KHO_MUTATION(write_quorum_one) ? 1 : quorum_write(&client->map, collection->replicas);
-    call->read_quorum = quorum_read(&client->map, collection->replicas);
-    call->agreement = call->mode->agreement(call);
+    call->quorum = quorum_of(collection->replicas);
 }
 
-/* Binds the call to a collection and its mode. Returns 0 or an error of kv_mode.bind. */
+/* Binds the call to a collection. Returns 0 or an error of cas_bind(). */
 static int kv_call_resolve(struct client *client, struct kv_call *call,
                            const struct map_collection *collection)
 {
-    const struct kv_mode *mode = client->modes[collection->mode];
-    int status = mode->bind(client, call, collection);
+    int status = cas_bind(client, call, collection);
     if (status != 0)
         return status;
-    call->mode = mode;
     call->collection = collection->id;
     call->key_scheme = map_key_scheme(&client->map, collection->id);
     call->resolved = true;
-    kv_call_apply_settings(client, call, collection);
+    kv_call_apply_settings(call, collection);
     return 0;
 }
 
@@ -509,7 +502,7 @@ static void kv_call_detach(struct client *client, struct kv_call *call)
         if (key_op->replica_ops == NULL || !active)
             continue;
         if (!key_op->retained)
-            call->mode->withdraw(key_op);
+            cas_withdraw(key_op);
         for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
             replica_op_detach(client, r);
     }
@@ -547,7 +540,7 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
 {
     for (uint32_t i = 0; i < call->count; i++)
         call->key_ops[i].lineage = NULL;
-    kv_call_free_mode_state(client, call);
+    kv_call_free_proposers(client, call);
     if (kv_call_resolve(client, call, collection) != 0 || !kv_call_grow_replica_ops(client, call)) {
         kv_call_abort(client, call, KHO_ECOLLECTIONGONE, now);
         return;
@@ -598,7 +591,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         kv_call_lost_collection(client, call, found ? &collection : NULL, now);
         return;
     }
-    kv_call_apply_settings(client, call, &collection);
+    kv_call_apply_settings(call, &collection);
     bool has_replica_ops = kv_call_grow_replica_ops(client, call);
     /* If the call's result was already delivered, the call is freed when its last retained key op
      * ends. For an ended call, the loop therefore counts the retained key ops and stops after the
@@ -613,7 +606,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         if (key_op->retained || active)
             key_op->replica_ops = NULL;
         if (KHO_MUTATION(restart_gets_new_version) && active)
-            key_op->has_version = false;
+            key_op->sent_before = false;
         if (key_op->retained && has_replica_ops)
             key_op_retained_restart(client, key_op, now);
         else if (key_op->retained)
@@ -749,7 +742,7 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
     }
     if (now.mono_ns < base->deadline_ns) {
         call_timer_set(client, base, base->deadline_ns);
-        call->mode->timer(client, call, now);
+        cas_timer(client, call, now);
         return;
     }
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)

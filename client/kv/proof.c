@@ -1,15 +1,15 @@
 /* proof.c: keeps the attestations that a restricted client carries from node to node (R11).
  *
- * A key op has no proof until it must write a record back or rewrite it, so a read whose replicas
- * agree costs nothing extra. It then reads the record again with an attestation
- * (reader_want_attestation()). A write-back carries that attestation. A rewrite shows it in its
- * PREPAREs, and carries the signed promises that it gets in return. The client does not check the
- * signatures, because the node that receives them does.
+ * A key op has no proof until it must rewrite a record, so a read whose replicas agree costs
+ * nothing extra. It then reads the record again with an attestation (reader_want_attestation()).
+ * The rewrite shows it in its PREPAREs, and carries the signed promises that it gets in return. The
+ * client does not check the signatures, because the node that receives them does.
  *
  * Attestations are valid for one epoch. A new map restarts the key op, which clears `attested`.
  * The only possible failure is lack of memory. */
 #include "client/kv/proof.h"
 
+#include "client/kv/kv_call.h"
 #include "client/kv/replica_op.h"
 
 /* It lives in the call's memory for values, so it must not need any alignment. */
@@ -81,8 +81,6 @@ void proof_add_promise(struct key_op *key_op, const uint8_t attestation[ATTESTAT
 struct attestations proof_of_write(const struct replica_op *replica_op)
 {
     const struct proof *proof = replica_op->key_op->proof;
-    KHO_ASSERT(replica_op->attested);
-    if (replica_op->kind == REPLICA_OP_WRITE_BACK)
-        return (struct attestations){proof->record, 1};
+    KHO_ASSERT(replica_op->attested && replica_op->kind == REPLICA_OP_WRITE);
     return (struct attestations){(const uint8_t *)proof->promises, proof->promise_count};
 }

@@ -1,13 +1,13 @@
-/* proof.h: the attestations with which a key op writes a record back or rewrites it (R11). */
+/* proof.h: the attestations with which a key op rewrites a record (R11). */
 #ifndef KHO_CLIENT_KV_PROOF_H
 #define KHO_CLIENT_KV_PROOF_H
 
 #include <proto/map_signature.h>
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* Returns true if the map is signed and the client's certificate is not an admin's. Such a client
- * must not send a copy without an attestation. */
+ * must not send a copy. */
 static inline bool client_is_restricted(const struct client *client)
 {
     return map_is_signed(&client->map) && client->crypto != NULL &&
@@ -34,8 +34,8 @@ void proof_prepare_encode(const struct key_op *key_op, struct version ballot,
 /* Keeps a replica's signed promise for the current ballot. */
 void proof_add_promise(struct key_op *key_op, const uint8_t attestation[ATTESTATION_SIZE]);
 
-/* Returns the attestations that an attested write or write-back carries. They are borrowed until
- * the key op reads another record or begins another ballot. */
+/* Returns the attestations that an attested write carries. They are borrowed until the key op reads
+ * another record or begins another ballot. */
 struct attestations proof_of_write(const struct replica_op *replica_op);
 
 #endif

@@ -7,16 +7,15 @@
  * While the partition is being rebalanced, the votes and the write-back each need their quorum in
  * both placements (R5, quorum.h). Replicas of the previous placement are preferred as the source.
  *
- * With the votes of a quorum, the collection's mode (mode.h) decides which version to return, and
- * whether it must first be written back to replicas that lack it (read repair).
+ * With the votes of a quorum, chosen.c decides which version to return, and whether it must first
+ * be written back to replicas that lack it (read repair).
  *
  * A write-back must carry a purge generation that its target reported before the source was read
  * (R7). The first requests are sent together, so their responses do not establish that order. The
  * client therefore probes the source again after the target has responded, to confirm the version.
  * A version names one value (R6), so that is as good as reading the record again. A READ that is
  * sent after the targets have responded needs no confirmation. A key that is constantly overwritten
- * therefore takes no longer to read. A restricted client must read the record again anyway, to get
- * its attestation (proof.h), and that READ takes the place of the confirmation.
+ * therefore takes no longer to read.
  *
  * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
  * is tried. If none is left, the read ends with KHO_EDAMAGED or KHO_ECOLLISION. A slow source is
@@ -26,8 +25,8 @@
 
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
-#include "client/kv/mode.h"
 #include "client/kv/proof.h"
+#include "client/kv/proposer.h"
 #include "client/kv/replica_op.h"
 
 static bool reader_replica_pending(const struct replica_op *replica_op)
@@ -53,7 +52,6 @@ struct reader_view reader_summarise(const struct key_op *key_op, const struct ve
         bool copied = r->acked && version_compare(key_op->version, view.highest) == 0;
         if (at || copied)
             view.holders |= replica_op_bit(r);
-        view.tombstone |= at && r->state == WIRE_TOMBSTONE;
     }
     return view;
 }
@@ -145,10 +143,8 @@ static bool reader_can_supply(const struct replica_op *replica_op, const struct 
         return false;
     if (highest != NULL && !reader_replica_has(replica_op, *highest))
         return false;
-    /* A tombstone is worth reading only for its lineage or its attestation. */
-    const struct key_op *key_op = replica_op->key_op;
     return !replica_op->replied || replica_op->state == WIRE_PRESENT ||
-           (replica_op->state == WIRE_TOMBSTONE && (key_op->lineage != NULL || key_op->attested));
+           replica_op->state == WIRE_TOMBSTONE;
 }
 
 /* Returns true if the replica has neither responded nor a request outstanding. */
@@ -232,12 +228,12 @@ static bool reader_next_to_probe(const struct client *client, const struct key_o
     return true;
 }
 
-/* Probes replicas in order of preference, until enough votes are expected
- * (kv_mode.agreement). It probes all replicas if hedging is disabled. It also does so if
- * some replica is not healthy, so that the client notices when that replica recovers. */
+/* Probes replicas in order of preference, until enough votes are expected. It probes all replicas
+ * if hedging is disabled. It also does so if some replica is not healthy, so that the client
+ * notices when that replica recovers. */
 static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    uint32_t enough = key_op->call->agreement;
+    uint32_t enough = key_op->call->quorum;
     replica_mask_t votes = reader_votes_expected(client, key_op, now);
     while (!placements_have_quorum(key_op->placements, votes, enough)) {
         struct replica_op *next;
@@ -354,12 +350,10 @@ static void reader_read_again(struct client *client, struct key_op *key_op, stru
             reader_request(client, r, REPLICA_OP_READ, now);
 }
 
-bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
+void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (key_op->want_value)
-        return false;
-    reader_read_again(client, key_op, now);
-    return true;
+    if (!key_op->want_value)
+        reader_read_again(client, key_op, now);
 }
 
 bool reader_want_attestation(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -464,12 +458,12 @@ static replica_mask_t reader_send_write_backs(struct client *client, struct key_
 }
 
 void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
-                       uint32_t need, struct kho_now now)
+                       struct kho_now now)
 {
     bool needs_confirm;
     if (placements_have_quorum(key_op->placements,
                                reader_send_write_backs(client, key_op, view, &needs_confirm, now),
-                               need))
+                               key_op->call->quorum))
         return;
     if (key_op->confirming && !key_op->replica_ops[key_op->confirm_replica].session->unavailable)
         return;
@@ -497,18 +491,18 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     if (key_op->phase != KEY_OP_READ)
         return;
     struct reader_view view = reader_summarise(key_op, NULL);
-    uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->read_quorum;
+    uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->quorum;
     if (!placements_voted(key_op->placements, view.votes, view.responded, votes)) {
         if (!key_op->queried_all &&
             !placements_have_quorum(key_op->placements, reader_votes_expected(client, key_op, now),
-                                    call->agreement))
+                                    call->quorum))
             reader_probe_all(client, key_op, now);
         if (!placements_voted(key_op->placements, view.votes | view.pending,
-                              view.responded | view.pending, call->read_quorum))
+                              view.responded | view.pending, call->quorum))
             reader_no_majority(client, key_op, now);
         return;
     }
-    call->mode->read_decide(client, key_op, &view, now);
+    chosen_decide(client, key_op, &view, now);
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_KV_READ_H
 #define KHO_CLIENT_KV_READ_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* A summary of the responses to a read. */
 struct reader_view {
@@ -12,7 +12,6 @@ struct reader_view {
     replica_mask_t pending; /* replicas that may still respond */
     /* Replicas that reported the highest version or acknowledged its write-back. */
     replica_mask_t holders;
-    bool tombstone; /* the highest version is a tombstone */
 };
 
 /* A record that a replica has returned. If the read needs the value, it is in the call's memory,
@@ -58,7 +57,7 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
  * reads within a step. */
 void readers_rotate(struct client *client);
 
-/* --- For kv_mode.read_decide ------------------------------------------------------------------ */
+/* --- For chosen.c ----------------------------------------------------------------------------- */
 
 /* Summarises the responses. Unless `below` is NULL, only those with a lower version count. */
 struct reader_view reader_summarise(const struct key_op *key_op, const struct version *below);
@@ -70,20 +69,19 @@ bool reader_session_healthy(const struct client *client, const struct session *s
  * sessions count. */
 bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
                              struct kho_now now);
-/* Makes the read hold a tombstone with this version and, if it needs one, a zero lineage. */
+/* Makes the read hold a tombstone with this version and a zero lineage. */
 void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version);
-/* Makes a read of the header, as in a stat, read the value too. Returns true if it did not already,
- * and has therefore dropped its record. */
-bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Makes a read of the header, as in a stat, read the value too. It drops a record without one. */
+void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Makes the read drop its record and read the value with an attestation, unless it already does.
  * Returns false if it has ended the key op for lack of memory. */
 bool reader_want_attestation(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Requests the record from a replica that has the view's highest version. */
 void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
                   struct kho_now now);
-/* Advances the read repair, until `need` replicas of each placement have the view's highest
- * version. The read must hold that record with its value. */
+/* Advances the read repair, until a quorum of each placement has the view's highest version. The
+ * read must hold that record with its value. */
 void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
-                       uint32_t need, struct kho_now now);
+                       struct kho_now now);
 
 #endif

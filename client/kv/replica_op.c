@@ -13,11 +13,11 @@
 
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
-#include "client/kv/key_queue.h"
 #include "client/kv/kv_call.h"
-#include "client/kv/mode.h"
 #include "client/kv/proof.h"
+#include "client/kv/proposer.h"
 #include "client/kv/read.h"
+#include "client/kv/state/key_queue.h"
 
 #include <proto/value_codec.h>
 
@@ -28,8 +28,7 @@ struct record key_op_record(const struct key_op *key_op)
     return (struct record){
         .collection = key_op->call->collection,
         .key_len = key_op->key_len,
-        .flags = (uint8_t)((key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0) |
-                           (key_op->lineage != NULL ? KHO_RECORD_LINEAGE : 0)),
+        .flags = key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0,
         .codec = key_op->codec,
         .version = key_op->version,
         .raw_len = key_op->value_len,
@@ -52,10 +51,7 @@ void key_op_set_record(struct key_op *key_op, const struct record *record)
     key_op->expires_s = record->expires_s;
     key_op->content_hash = record->hash;
     key_op->value = record->value;
-    if (key_op->lineage != NULL && lineage_size(record->flags) > 0)
-        memcpy(key_op->lineage, record->lineage, KHO_LINEAGE_SIZE);
-    else if (key_op->lineage != NULL)
-        memset(key_op->lineage, 0, KHO_LINEAGE_SIZE);
+    record_encode_lineage(record, key_op->lineage);
 }
 
 static bool replica_op_writes(const struct replica_op *replica_op)
@@ -99,7 +95,7 @@ static void replica_op_query_response(struct client *client, struct replica_op *
 {
     const struct key_op *key_op = replica_op->key_op;
     if (key_op->phase == KEY_OP_QUERY)
-        key_op->call->mode->query_response(client, replica_op, response, suspect, wall_ms, now);
+        ballot_query_response(client, replica_op, response, suspect, wall_ms, now);
     else if (key_op->phase == KEY_OP_READ)
         reader_probe_response(client, replica_op, &response->probe, suspect, now);
 }
@@ -114,7 +110,7 @@ static void replica_op_write_response(struct client *client, struct replica_op *
     if (replica_op->key_op->phase == KEY_OP_READ)
         reader_write_back_response(client, replica_op, status, now);
     else
-        replica_op->key_op->call->mode->write_response(client, replica_op, status, now);
+        ballot_write_response(client, replica_op, status, now);
 }
 
 static void replica_op_mark_sent(struct replica_op *replica_op)
@@ -425,13 +421,11 @@ static bool request_frame_write_response(struct client *client, struct request_f
     return true;
 }
 
-/* Returns true if the record has the collection and the key that were requested, and a lineage
- * exactly if the collection needs one. */
+/* Returns true if the record has the collection and the key that were requested. */
 static bool request_frame_record_matches(const struct key_op *key_op, const struct record *record)
 {
     return record->collection == key_op->call->collection && record->key_len == key_op->key_len &&
-           memcmp(record->key, key_op->key, key_op->key_len) == 0 &&
-           (lineage_size(record->flags) > 0) == (key_op->lineage != NULL);
+           memcmp(record->key, key_op->key, key_op->key_len) == 0;
 }
 
 /* Checks a record's value against its content hash. `wanted` is true if the read will keep this
@@ -565,7 +559,7 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
         return false; /* a protocol error, because only the header was requested */
     else if (reader_needs_version(replica_op->key_op, record->version))
         request_frame_large_allocate(client, frame);
-    memcpy(frame->large_lineage, record->lineage, lineage_size(record->flags));
+    memcpy(frame->large_lineage, record->lineage, KHO_LINEAGE_SIZE);
     record->lineage = frame->large_lineage;
     record->key = NULL;
     return true;

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_KV_REPLICA_OP_H
 #define KHO_CLIENT_KV_REPLICA_OP_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* Queues a request of this kind for the replica, and withdraws any earlier one. */
 void replica_op_submit(struct client *client, struct replica_op *replica_op,

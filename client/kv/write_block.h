@@ -11,7 +11,7 @@
 #ifndef KHO_CLIENT_KV_WRITE_BLOCK_H
 #define KHO_CLIENT_KV_WRITE_BLOCK_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* A compression batch is the records that the client compresses at one time, which takes 150 to 300
  * µs. These are the limits of its size in bytes.

@@ -15,8 +15,6 @@ static void draft_unpack(const struct map *map, struct map_update_parts *to, str
         .changed_ms = now.wall_ms,
         .partitions = map->partitions,
         .replicas = map->replicas,
-        .write_quorum = map->write_quorum,
-        .read_quorum = map->read_quorum,
         .width = map->width,
         .authority = map->authority,
         .etcd_id = map->etcd_id,
@@ -77,7 +75,7 @@ int map_draft_create(struct client *client, struct map_update *update,
     int rc = parts == NULL ? -ENOMEM : client->map.epoch >= UINT32_MAX ? KHO_EMAP : 0;
     if (rc == 0) {
         draft_unpack(&client->map, parts, now);
-        parts->parts.change_id = (uint64_t)client->writer << 32 | ++client->update_serial;
+        parts->parts.change_id = ++client->change_serial;
         update->now = now;
         rc = signing_unpack(client, &parts->parts, &parts->entries);
     }

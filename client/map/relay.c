@@ -124,7 +124,7 @@ static bool relay_serves_below(const struct client *client, uint32_t node, uint6
 static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch, struct kho_now now)
 {
     const struct map *map = &client->map;
-    uint32_t quorum = (uint32_t)kho_max(map->write_quorum, map->read_quorum);
+    uint32_t quorum = quorum_of(map->replicas);
     bool serves[KHO_MAP_NODES_MAX] = {false};
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         serves[i] = relay_serves_below(client, i, epoch, now);

@@ -1,8 +1,8 @@
 /* availability.c: predicts the outcome of a get and of a put in every partition (availability.h).
  *
  * The unit of work is a replica set: the replicas of one partition for one number of replicas.
- * can_read() and can_write() mirror client/register/register.c and client/kv/read.c. If a rule
- * changes there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
+ * can_read() and can_write() mirror client/kv/chosen.c and client/kv/ballot.c. If a rule changes
+ * there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
  *
  * The failures that a replica set tolerates are found by trying them. That is cheap, because a set
  * is only checked against the lowest number found so far, which is 1 for three replicas. */
@@ -14,9 +14,9 @@ struct replica_set {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t count;
     struct placements placements;
-    uint32_t replicas, read_quorum, write_quorum;
+    uint32_t replicas, quorum;
     /* The replicas that have each ability. */
-    replica_mask_t respond, vote, supply, copy, write, on_time, intact;
+    replica_mask_t respond, vote, supply, copy, write, promise, intact;
     replica_mask_t working; /* the replicas that have all abilities */
     replica_mask_t stopping;
 };
@@ -51,9 +51,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
                              const struct availability_node *nodes, uint32_t partition,
                              uint32_t replicas)
 {
-    *set = (struct replica_set){.replicas = replicas,
-                                .read_quorum = quorum_read(map, replicas),
-                                .write_quorum = quorum_write(map, replicas)};
+    *set = (struct replica_set){.replicas = replicas, .quorum = quorum_of(replicas)};
     set->count = placements_nodes(map, partition, replicas, set->nodes, &set->placements);
     for (uint32_t k = 0; k < set->count; k++) {
         unsigned abilities = abilities_in(&nodes[set->nodes[k]], partition);
@@ -62,7 +60,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
         set->supply |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_SUPPLY), k);
         set->copy |= bit_if(has_all(abilities, ABILITY_COPY), k);
         set->write |= bit_if(has_all(abilities, ABILITY_WRITE), k);
-        set->on_time |= bit_if(has_all(abilities, ABILITY_ON_TIME), k);
+        set->promise |= bit_if(has_all(abilities, ABILITY_PROMISE), k);
         set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
         set->working |= bit_if(abilities == ABILITY_ALL, k);
         set->stopping |= bit_if(nodes[set->nodes[k]].stopping, k);
@@ -87,18 +85,17 @@ static uint32_t replica_counts_used(const struct map *map)
 
 static bool can_vote(const struct replica_set *set, replica_mask_t up)
 {
-    return placements_voted(set->placements, set->vote & up, set->respond & up, set->read_quorum);
+    return placements_voted(set->placements, set->vote & up, set->respond & up, set->quorum);
 }
 
-/* A get needs votes, a source for the value, and R - Q + 1 replicas that have the record or accept
- * its write-back. A joining replica may not have received the record yet. */
+/* A get needs votes, a source for the value, and Q replicas that have the record or accept its
+ * write-back. A joining replica may not have received the record yet. */
 static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
     replica_mask_t holders = (replica_mask_t)((set->respond & old) | set->copy);
     return can_vote(set, up) && (set->supply & old & up) != 0 &&
-           placements_have_quorum(set->placements, holders & up,
-                                  set->replicas - set->read_quorum + 1);
+           placements_have_quorum(set->placements, holders & up, set->quorum);
 }
 
 /* Returns the replicas that are certain to have every value. */
@@ -117,15 +114,11 @@ static bool can_read(const struct replica_set *set, replica_mask_t up)
     return has_read_quorum(set, up) && (intact_sources(set, up) != 0 || trusted_suspect);
 }
 
-/* A put needs votes for its version query, and W acknowledgements. Its version follows the lowest
- * clock among the responses. A replica whose clock is far behind is therefore certain to accept the
- * version only if the query cannot finish without such a replica. */
+/* A put needs the promises of a quorum, and then Q acknowledgements. */
 static bool can_write(const struct replica_set *set, replica_mask_t up)
 {
-    replica_mask_t acks = set->write & up;
-    if ((acks & ~set->on_time) != 0 && can_vote(set, up & set->on_time))
-        acks &= set->on_time;
-    return can_vote(set, up) && placements_have_quorum(set->placements, acks, set->write_quorum);
+    return can_vote(set, set->promise & up) &&
+           placements_have_quorum(set->placements, set->write & up, set->quorum);
 }
 
 static bool available_without(const struct replica_set *set, replica_mask_t stopped)
@@ -252,7 +245,7 @@ static struct kho_node_health node_health_from_shards(const struct availability_
         abilities &= node->shards[shard].abilities;
     return (struct kho_node_health){
         .can_read = has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE | ABILITY_SUPPLY),
-        .can_write = has_all(abilities, ABILITY_WRITE | ABILITY_ON_TIME),
+        .can_write = has_all(abilities, ABILITY_WRITE | ABILITY_PROMISE),
         .safe_to_stop = 1,
     };
 }

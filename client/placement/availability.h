@@ -13,7 +13,7 @@ enum ability {
     ABILITY_SUPPLY = 1 << 2,  /* it can read values from its disk */
     ABILITY_COPY = 1 << 3,    /* it stores write-backs */
     ABILITY_WRITE = 1 << 4,   /* it stores new keys from applications */
-    ABILITY_ON_TIME = 1 << 5, /* its clock is at most a day behind the cluster's time (R6) */
+    ABILITY_PROMISE = 1 << 5, /* it promises ballots, provided that it responds (R8) */
     ABILITY_INTACT = 1 << 6,  /* it has no damage marker */
     ABILITY_ALL = (1 << 7) - 1
 };

@@ -119,7 +119,7 @@ static int fence_send_round(struct client *client, struct fence *fence, struct k
 
 int fence_start(struct client *client, struct fence *fence, struct kho_now now)
 {
-    KHO_ASSERT(client->map.has_cas && fence->shards == NULL);
+    KHO_ASSERT(fence->shards == NULL);
     fence->shards_per_node = 1;
     for (uint32_t node = 0; node < client->map.node_count; node++)
         fence->shards_per_node =

@@ -34,8 +34,8 @@ struct fence {
     bool raising;
 };
 
-/* Starts the requests. The map must have a cas collection, because nodes may not know FENCE
- * otherwise. Returns 1, 0 if there is nothing to do, or -ENOMEM. Only after 1 is `end` called. */
+/* Starts the requests. Returns 1, 0 if there is nothing to do, or -ENOMEM. Only after 1 is `end`
+ * called. */
 int fence_start(struct client *client, struct fence *fence, struct kho_now now);
 /* Cancels the requests in flight and frees their memory. A zeroed struct is allowed. */
 void fence_stop(struct client *client, struct fence *fence);

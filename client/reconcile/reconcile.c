@@ -7,7 +7,7 @@
  *          comes first even if a listing has supplied the versions.
  *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
  *          cannot supply the value, the next one is tried.
- *   SETTLE In a cas collection, keys whose newest version is not chosen get a chosen one
+ *   SETTLE Keys whose newest version is not chosen get a chosen one
  *          (reconcile_cas.c). A restricted client also settles the keys that need a copy.
  *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
  *
@@ -17,7 +17,7 @@
  * they are copied.
  *
  * For a listing (`votes_needed` is not 0), a key is finished when two conditions hold. Q replicas
- * that are not suspect, or else all replicas, have reported its version (R3). And W replicas
+ * that are not suspect, or else all replicas, have reported its version (R3). And Q replicas
  * durably have the highest version. A get follows the same rule, so reads stay monotonic.
  *
  * For a repair, every responding replica gets the newest version. A tombstone is not copied to a
@@ -203,7 +203,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
                              struct reconcile_slot *slot)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
-    int votes_status = reconcile_check_votes(reconcile, slot, reconcile->read_quorum);
+    int votes_status = reconcile_check_votes(reconcile, slot, reconcile->chosen_quorum);
     reconcile_use_listed(reconcile, slot);
     slot->must_settle = false;
     entry->version = (struct version){0};
@@ -223,7 +223,8 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         reconcile_finish(client, reconcile, slot, votes_status);
         return;
     }
-    if (reconcile->chosen_quorum > 0 && reconcile_cas_decide(client, reconcile, slot, votes_status))
+    if (reconcile->chosen_quorum > 0 && !KHO_MUTATION(repair_copies_unchosen) &&
+        reconcile_cas_decide(client, reconcile, slot, votes_status))
         return;
     if (version_is_zero(entry->version)) {
         reconcile_finish(client, reconcile, slot, 0);
@@ -235,7 +236,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         reconcile_skip_purged(reconcile, slot);
     bool enough =
         reconcile->votes_needed > 0
-            ? placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed)
+            ? placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed)
             : slot->targets == 0 || (deleted && KHO_MUTATION(repair_skips_deletes));
     if (enough && (deleted || reconcile->votes_needed == 0))
         reconcile_finish(client, reconcile, slot, 0);
@@ -290,10 +291,10 @@ static void reconcile_end_probe_if_done(struct client *client, struct reconcile 
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         waiting |= reconcile->per_replica[k].requested;
     for (uint32_t i = 0; i < reconcile->window_size && enough; i++)
-        enough =
-            reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
-            (reconcile_check_votes(reconcile, &reconcile->slots[i], reconcile->read_quorum) == 0 &&
-             reconcile_has_source(reconcile, &reconcile->slots[i]));
+        enough = reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
+                 (reconcile_check_votes(reconcile, &reconcile->slots[i],
+                                        reconcile->chosen_quorum) == 0 &&
+                  reconcile_has_source(reconcile, &reconcile->slots[i]));
     if (!waiting || enough)
         reconcile_probe_done(client, reconcile, now);
 }
@@ -545,7 +546,9 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
 {
     KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
                reconcile->skip != reconcile_all(reconcile));
-    reconcile_cas_set_quorums(client, reconcile);
+    reconcile->chosen_quorum = reconcile->loss_accepted
+                                   ? 0
+                                   : quorum_of(replica_mask_count(reconcile->placements.previous));
     reconcile->restricted = reconcile->votes_needed > 0 && client_is_restricted(client);
     reconcile->failed = 0;
     reconcile->settle_error = 0;

@@ -3,15 +3,15 @@
  *
  * A reconciliation queries the versions, reads the newest record, and copies it to the replicas
  * that lack it. A listing uses it for read repair, because a majority must have every record that
- * is returned. A repair uses it to make all replicas equal. In a cas collection, it delivers and
- * copies only chosen versions (R8). The listing of a restricted client copies nothing itself, and
- * settles such keys instead (R11). */
+ * is returned. A repair uses it to make all replicas equal. It delivers and copies only chosen
+ * versions (R8). The listing of a restricted client copies nothing itself, and settles such keys
+ * instead (R11). */
 #ifndef KHO_CLIENT_RECONCILE_RECONCILE_H
 #define KHO_CLIENT_RECONCILE_RECONCILE_H
 
-#include "client/cas/settle.h"
 #include "client/reconcile/fetch.h"
 #include "client/reconcile/list_merge.h"
+#include "client/reconcile/settle.h"
 #include "client/reconcile/throttle.h"
 #include "client/reconcile/watermarks.h"
 
@@ -35,8 +35,7 @@ struct reconcile_entry {
     struct position position;
     /* 0, the error of a refused write, KHO_EDAMAGED if no replica has the newest value,
      * KHO_EUNAVAILABLE if a majority or the replicas with the value are unreachable, or
-     * KHO_EUNKNOWN if damage markers leave too few votes. In a cas collection, it can also be an
-     * error of a get. */
+     * KHO_EUNKNOWN if damage markers leave too few votes. It can also be an error of a get. */
     int status;
     struct version version; /* zero if there is no record */
     uint8_t state;          /* ABSENT, PRESENT or TOMBSTONE */
@@ -89,9 +88,9 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* For a listing, `votes_needed` is the read quorum Q and `acks_needed` is quorum_returned(), in
-     * each placement. Both are 0 for a repair, which updates all responding replicas. */
-    uint8_t votes_needed, acks_needed;
+    /* For a listing, this is Q, the votes and the holders that a version needs in each placement.
+     * It is 0 for a repair, which updates all responding replicas. */
+    uint8_t votes_needed;
     bool headers_only; /* the owner does not need the values; only for a listing */
     /* An admin has accepted a loss of data, so the newest version is copied even if it is not
      * chosen; only for a repair. */
@@ -120,10 +119,9 @@ struct reconcile {
 
     /* Private state. */
     enum reconcile_phase phase;
-    /* The number of old replicas that must have a version before it is delivered or copied. It is W
-     * in a cas collection, and otherwise 0. */
+    /* The number of old replicas that must have a version before it is delivered or copied. It is
+     * Q, or 0 if a loss is accepted. */
     uint8_t chosen_quorum;
-    uint8_t read_quorum;
     bool restricted; /* a key that needs a copy is settled instead */
     struct settle settle;
     uint64_t settle_epoch; /* the epoch in which the settle began */

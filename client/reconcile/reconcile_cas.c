@@ -1,6 +1,6 @@
-/* reconcile_cas.c: handles the keys of a cas collection whose newest version is not chosen (R8).
+/* reconcile_cas.c: handles the keys whose newest version is not chosen (R8).
  *
- * A version is chosen if W replicas of the old placement have it. Any other version may have been
+ * A version is chosen if Q replicas of the old placement have it. Any other version may have been
  * overruled by a later ballot, and a copy could revive it. Damaged and suspect replicas count,
  * because a replica that has a version has accepted it.
  *
@@ -10,30 +10,13 @@
  * still disagree, so a repair does not compete with writers. A listing returns the chosen record,
  * and a repair copies it to the replicas that lack it.
  *
- * The listing of a restricted client uses the same steps, in either mode, for a key that needs a
- * copy (R11).
+ * The listing of a restricted client uses the same steps for a key that needs a copy (R11).
  *
  * A key fails if too few replicas can vote, or with the error of its settle. If the map changes
  * during a settle, the reconciliation ends with KHO_EEPOCHOLD. */
 #include "client/reconcile/reconcile_cas.h"
 
 #include "client/reconcile/reconcile_internal.h"
-
-void reconcile_cas_set_quorums(const struct client *client, struct reconcile *reconcile)
-{
-    const struct map *map = &client->map;
-    struct map_collection collection;
-    int index = map->has_cas ? map_collection_by_id(map, reconcile->collection) : -1;
-    reconcile->chosen_quorum = 0;
-    reconcile->read_quorum = reconcile->votes_needed;
-    if (index < 0 || reconcile->loss_accepted || KHO_MUTATION(repair_copies_unchosen))
-        return;
-    map_collection(map, (uint32_t)index, &collection);
-    if (collection.mode != MAP_MODE_CAS)
-        return;
-    reconcile->chosen_quorum = quorum_write(map, collection.replicas);
-    reconcile->read_quorum = quorum_read(map, collection.replicas);
-}
 
 /* --- Deciding --------------------------------------------------------------------------------- */
 
@@ -101,7 +84,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
     else if (votes_status != 0 && slot->sources != 0)
         reconcile_finish(client, reconcile, slot, votes_status);
     else
-        slot->must_settle = true; /* without a source, the key fails as in a register collection */
+        slot->must_settle = true; /* without a source, reading the key fails */
     return true;
 }
 

@@ -1,12 +1,10 @@
-/* reconcile_cas.h: the steps that a reconciliation adds for a cas collection, in which only chosen
- * versions may be delivered or copied (R8). */
+/* reconcile_cas.h: the steps of a reconciliation which ensure that only chosen versions are
+ * delivered or copied (R8). */
 #ifndef KHO_CLIENT_RECONCILE_RECONCILE_CAS_H
 #define KHO_CLIENT_RECONCILE_RECONCILE_CAS_H
 
 #include "client/reconcile/reconcile.h"
 
-/* Sets the quorums that depend on the collection's mode. */
-void reconcile_cas_set_quorums(const struct client *client, struct reconcile *reconcile);
 /* Runs when a probe has determined the key's newest version. Returns false if that version is
  * chosen and high enough, so that the usual steps apply. Otherwise it finishes the key or marks it
  * as `unchosen`. `votes_status` is the result of reconcile_check_votes(). */

@@ -37,7 +37,7 @@ static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reco
     if (record_is_tombstone(record))
         reconcile_skip_purged(reconcile, slot);
     if (reconcile->votes_needed > 0 &&
-        placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed))
+        placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed))
         slot->targets = 0;
     reconcile_restrict(reconcile, slot);
 }
@@ -208,7 +208,7 @@ static void reconcile_writes_done(struct client *client, struct reconcile *recon
         const struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
         bool enough =
             reconcile->votes_needed > 0 &&
-            placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed);
+            placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed);
         if (enough || (!slot->needs_probe && reconcile->votes_needed == 0))
             reconcile_finish(client, reconcile, slot, enough ? 0 : slot->refusal);
         else if (!slot->needs_probe || slot->probe_count >= RECONCILE_PROBES_MAX)

@@ -21,7 +21,7 @@ struct reconcile_slot {
     /* The version may be neither delivered nor copied. The record is read only for its key, with
      * which the key is then settled. */
     bool must_settle;
-    /* In a repair of a cas collection, the version that a replica must reach to be complete. */
+    /* In a repair, the version that a replica must reach to be complete. */
     struct version at_least;
     uint8_t *key; /* owned; NULL unless the key waits to be settled */
     uint16_t key_len;
@@ -52,7 +52,8 @@ static inline struct reconcile_entry *reconcile_entry_of(const struct reconcile 
 static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replica_mask_t holders)
 {
     return replica_mask_has_at_least(holders & reconcile->placements.previous,
-                                     reconcile->chosen_quorum);
+                                     reconcile->chosen_quorum) ||
+           KHO_MUTATION(repair_copies_unchosen);
 }
 /* Marks the key to be settled if it needs a copy that the client may not send (R11). */
 static inline void reconcile_restrict(const struct reconcile *reconcile,

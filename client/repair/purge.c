@@ -87,7 +87,7 @@ void repair_purge_stop(struct client *client, struct repair *repair)
 uint64_t purge_counter_limit(const struct map *map, uint64_t wall_ms)
 {
     uint64_t keep_ms = 0;
-    for (uint32_t i = 0; map->has_cas && i < map->collection_count; i++) {
+    for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
         map_collection(map, i, &collection);
         keep_ms = kho_max(keep_ms, collection.keep_deletes_s * UINT64_C(1000));
@@ -318,7 +318,7 @@ static int watermark_edit(struct client *client, struct map_update *change,
                           struct map_update_parts *parts)
 {
     const struct repair *repair = change->owner;
-    if (client->map.has_cas && client->map.epoch != repair->purge_epoch)
+    if (client->map.epoch != repair->purge_epoch)
         return KHO_EEPOCHOLD; /* another admin may have raised a keep_deletes_s */
     parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
     return 0;

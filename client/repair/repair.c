@@ -9,11 +9,10 @@
  *   RAISE     If a marker was set in the current epoch, or a node holds a conflicting map, commit
  *             an unchanged map with the next epoch and repeat the two queries. A marker can only
  *             be cleared in a later epoch than the one in which it was set. The same map
- *             records an accepted loss in a cas collection (repair_loss.c).
+ *             records an accepted loss (repair_loss.c).
  *   WORK      Repair the partitions that differ or have a marker (repair_partition.c).
  *   BACKFILL  Load nearly empty replicas in bulk (repair_backfill.c).
- *   FENCE     If there is a cas collection, pass the promises on to the replicas that are proved
- *             complete (R8, repair_clear.c).
+ *   FENCE     Pass the promises on to the replicas that are proved complete (R8, repair_clear.c).
  *   CLEAR     Clear the markers of replicas that are proved complete (repair_clear.c).
  *   FINISH    If all rebalanced partitions are proved complete, commit a map without the previous
  *             placement (R5).
@@ -399,7 +398,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
                    repair->result.markers_cleared > repair->cleared_before;
     bool work = repair->work_count > 0 || repair->damaged_partitions > 0 || repair->map_conflict;
     /* One pass only finds out which losses the map must record. */
-    uint32_t extra_passes = repair->backfill_count + (repair->accept_loss && client->map.has_cas);
+    uint32_t extra_passes = repair->backfill_count + repair->accept_loss;
     if (!work || !changed || repair->pass >= REPAIR_PASSES_MAX + extra_passes) {
         repair_conclude(client, repair, now);
         return;

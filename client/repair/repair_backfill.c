@@ -13,11 +13,11 @@
  * marker or finishing a rebalance never relies on the backfill, so a failure only costs time. The
  * target does not store a record again if it has received it in the meantime.
  *
- * In a cas collection, only chosen versions may be copied (R8). A replica is therefore a source
- * only if W old replicas reported its digest, and the stream ends at a commit that was durable
- * before the digests were taken. A streamed record is still live, so it was live then, and W
- * replicas had it. A restart after corruption could make an older record live again, so the stream
- * also ends if the connection to the source is renewed.
+ * Only chosen versions may be copied (R8). A replica is therefore a source only if Q old replicas
+ * reported its digest, and the stream ends at a commit that was durable before the digests were
+ * taken. A streamed record is still live, so it was live then, and Q replicas had it. A restart
+ * after corruption could make an older record live again, so the stream also ends if the connection
+ * to the source is renewed.
  *
  * The target trusts whatever an admin sends. In a secured cluster, the client therefore checks that
  * the source is a replica of each record, and ends the stream otherwise.
@@ -156,21 +156,19 @@ static bool table_is_chosen(const struct client *client, const struct repair *re
         if (repair_has_digests(repair, nodes[k]) && other != NULL && digests_equal(own, other))
             equal |= replica_bit(k);
     }
-    return replica_mask_has_at_least(equal & placements.previous,
-                                     quorum_write(&client->map, collection->replicas));
+    return replica_mask_has_at_least(equal & placements.previous, quorum_of(collection->replicas));
 }
 
 /* Returns true if everything that the node had in the partition may be copied. */
 static bool partition_is_chosen(const struct client *client, const struct repair *repair,
                                 uint32_t node, uint32_t partition)
 {
-    if (!client->map.has_cas || KHO_MUTATION(backfill_copies_unchosen))
+    if (KHO_MUTATION(backfill_copies_unchosen))
         return true;
     for (uint32_t c = 0; c < client->map.collection_count; c++) {
         struct map_collection collection;
         map_collection(&client->map, c, &collection);
-        if (collection.mode == MAP_MODE_CAS &&
-            !table_is_chosen(client, repair, node, &collection, partition))
+        if (!table_is_chosen(client, repair, node, &collection, partition))
             return false;
     }
     return repair->digest_epoch == client->map.epoch;
@@ -273,7 +271,7 @@ static struct backfill_stream *stream_find_or_create(struct client *client, stru
                                        .target_shard = target_shard,
                                        .request_body = query,
                                        .connected_by_ns = CLIENT_NEVER};
-    if (client->map.has_cas && !KHO_MUTATION(backfill_after_digests))
+    if (!KHO_MUTATION(backfill_after_digests))
         stream_limit_to_digests(repair, stream);
     queue_init(&stream->writes);
     return stream;

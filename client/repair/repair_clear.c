@@ -1,11 +1,11 @@
 /* repair_clear.c: acts on the proofs of a pass. It passes on the promises, and then clears damage
  * markers.
  *
- * In a cas collection, a replica with all records is not complete yet. It must also refuse the
- * ballots that the other replicas have promised to refuse (R8). That holds even for an empty
- * partition, and whether a listing or the digests gave the proof. The proved replicas are therefore
- * fenced with the highest promise of their partitions (fence.h). If a replica that the pass relied
- * on has failed since, the proofs of its partitions are void, and the next pass repeats them.
+ * A replica with all records is not complete yet. It must also refuse the ballots that the other
+ * replicas have promised to refuse (R8). That holds even for an empty partition, and whether a
+ * listing or the digests gave the proof. The proved replicas are therefore fenced with the highest
+ * promise of their partitions (fence.h). If a replica that the pass relied on has failed since, the
+ * proofs of its partitions are void, and the next pass repeats them.
  *
  * The requests that clear markers carry the epoch of the pass, go to all nodes in parallel, and
  * cover up to 1,024 partitions each.
@@ -218,10 +218,6 @@ static replica_mask_t fence_targets(const struct fence *fence, uint32_t partitio
 void repair_clear(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_set_phase(repair, REPAIR_FENCE);
-    if (!client->map.has_cas) {
-        clear_markers(client, repair, now);
-        return;
-    }
     repair->fence = (struct fence){.targets = fence_targets,
                                    .statuses = repair->skip_reasons,
                                    .timeout_ns = REPAIR_TIMEOUT_NS,

@@ -4,9 +4,9 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Passes on the promises if there is a cas collection (R8). Then clears each node's damage markers
- * in the partitions in which the repair has proved that the node has every acknowledged record, and
- * then calls repair_clear_done(). */
+/* Passes on the promises (R8). Then clears each node's damage markers in the partitions in which
+ * the repair has proved that the node has every acknowledged record, and then calls
+ * repair_clear_done(). */
 void repair_clear(struct client *client, struct repair *repair, struct kho_now now);
 void repair_clear_stop(struct client *client, struct repair *repair);
 

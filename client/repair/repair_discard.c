@@ -4,13 +4,13 @@
  * can be neither read nor copied. Gets of the key would fail, and the damage marker could never be
  * cleared.
  *
- * A version was never acknowledged if fewer than W replicas have it. The repair compares the
+ * A version was never acknowledged if fewer than Q replicas have it. The repair compares the
  * replicas by listing their keys and versions, one batch (a page) at a time. This proves that fewer
- * than W replicas ever had the version if all replicas responded, and at least R - W + 1 of them
+ * than Q replicas ever had the version if all replicas responded, and at least R - Q + 1 of them
  * lack the version. None of those that lack it may be damaged or suspect, because such a replica
  * could have lost it. The version is then discarded if no replica has its value. All listings must
  * come from the epoch of this pass, which is later than the damage. During a rebalance, only
- * replicas of the previous placement count towards the R - W + 1, because every acknowledgement has
+ * replicas of the previous placement count towards the R - Q + 1, because every acknowledgement has
  * needed a majority there. If the replica refuses the discard (store_discard.c), the record counts
  * as lost until a later pass.
  *
@@ -40,7 +40,7 @@ void repair_discard_stop(struct client *client, struct repair_unit *unit)
     unit->discards_waiting = 0;
 }
 
-/* Returns true if the listing proves that the version was never acknowledged: at least R - W + 1
+/* Returns true if the listing proves that the version was never acknowledged: at least R - Q + 1
  * replicas lack it, and none of those that lack it is damaged or suspect, so none can have lost
  * it. */
 static bool version_never_acknowledged(const struct repair_unit *unit,
@@ -50,7 +50,7 @@ static bool version_never_acknowledged(const struct repair_unit *unit,
     replica_mask_t lack = placements_all(merge->placements) & (replica_mask_t)~entry->have;
     uint32_t lacking_count = replica_mask_count(lack & merge->placements.previous);
     return (lack & (merge->damaged | merge->suspects)) == 0 &&
-           lacking_count >= unit->replicas - unit->write_quorum + 1u;
+           lacking_count >= unit->replicas - unit->quorum + 1u;
 }
 
 /* Returns true if no replica has the value, and the version was never acknowledged or its loss is

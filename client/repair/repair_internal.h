@@ -91,7 +91,7 @@ struct repair_unit {
     /* The state of the current collection. These masks use the indices of merge.nodes. */
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
-    uint8_t write_quorum, read_quorum;
+    uint8_t quorum;
     /* The map need not change before a loss in this collection is accepted (repair_loss.c). */
     bool loss_recorded;
     replica_mask_t listed;  /* replicas that have returned every page of the listing so far */
@@ -146,7 +146,7 @@ struct repair {
     bool accept_loss;        /* the admin accepts data loss */
     struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;
-    /* The ids of the cas collections in which the repair accepts a loss. Every epoch that it raises
+    /* The ids of the collections in which the repair accepts a loss. Every epoch that it raises
      * records that. */
     uint32_t lossy_collections[KHO_MAP_COLLECTIONS_MAX];
     uint32_t lossy_count;

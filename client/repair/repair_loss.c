@@ -1,6 +1,6 @@
 /* repair_loss.c: records two kinds of data loss for the result of a repair.
  *
- * In the first, fewer than R - W + 1 replicas of a partition are undamaged, so an acknowledged
+ * In the first, fewer than R - Q + 1 replicas of a partition are undamaged, so an acknowledged
  * record may have existed only on the damaged ones. In the second, no replica has the newest value
  * of a record.
  *
@@ -10,7 +10,7 @@
  * any replica has.
  *
  * A key can then go back to an older version, which a feed would never deliver (R9). Before
- * anything is given up in a cas collection, the map must therefore record the loss in an epoch
+ * anything is given up in a collection, the map must therefore record the loss in an epoch
  * after the damage (loss_epoch), which invalidates the collection's cursors. The first pass finds
  * the affected collections, and the second records and accepts their losses. Other cursors stay
  * valid. */
@@ -51,8 +51,7 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_
 
 bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection)
 {
-    return collection->mode != MAP_MODE_CAS || collection->loss_epoch > repair->marker_epoch ||
-           KHO_MUTATION(loss_not_recorded);
+    return collection->loss_epoch > repair->marker_epoch || KHO_MUTATION(loss_not_recorded);
 }
 
 static bool collection_is_lossy(const struct repair *repair, uint32_t collection)

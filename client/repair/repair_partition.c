@@ -6,11 +6,11 @@
  * those whose digests differ. It lists the reachable replicas page by page (list_merge.c), and
  * copies every missing record or value (reconcile.c).
  *
- * The proof (R2): an acknowledged write is on W replicas, so any R - W + 1 replicas include one
+ * The proof (R2): an acknowledged write is on Q replicas, so any R - Q + 1 replicas include one
  * that has it. A damaged replica is thus complete, and its marker may be cleared, if two conditions
  * hold:
  * - After the copying, it has everything that the other listed replicas had.
- * - R - W + 1 of those others reported no marker in the partition with their listing. Suspect
+ * - R - Q + 1 of those others reported no marker in the partition with their listing. Suspect
  *   replicas (R3) count only if all R replicas were listed, and damaged ones never count
  *   (tests/model/damage.c).
  *
@@ -18,7 +18,7 @@
  * new epoch restarts the pass. A write that is acknowledged after the listings is acknowledged in
  * this epoch, which began after the damage.
  *
- * During a rebalance, the R - W + 1 replicas must belong to the old placement. Earlier writes have
+ * During a rebalance, the R - Q + 1 replicas must belong to the old placement. Earlier writes have
  * their majority only there, and writes during the rebalance have one there too. The proof requires
  * nothing of the new placement. If it did, a joining replica, which has no vote yet, and a damaged
  * one would wait for each other (tests/model/mapchange.c).
@@ -28,11 +28,11 @@
  * (unit_digests_prove_moved()). Digests are sufficient if all reachable replicas reported the same
  * ones in the current epoch, and either none has a marker or none has records.
  *
- * In a cas collection, a listed version that is not chosen is rewritten instead of copied, and a
- * replica is complete once it has that version or a higher one (R8). The proofs take effect only
- * after the replica has got the promises too (repair_clear.c).
+ * A listed version that is not chosen is rewritten instead of copied, and a replica is complete
+ * once it has that version or a higher one (R8). The proofs take effect only after the replica has
+ * got the promises too (repair_clear.c).
  *
- * If an admin accepts data loss, the proof does not need the R - W + 1 undamaged replicas
+ * If an admin accepts data loss, the proof does not need the R - Q + 1 undamaged replicas
  * (repair_loss.c). Once all replicas have been listed, a replica counts as complete if it has
  * everything that any of them had. A collection with a single replica always needs the admin's
  * decision, even if that replica is only suspect or is empty, because no other replica can show
@@ -110,7 +110,7 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
     bool too_many_damaged = false;
     struct placements placements = unit->merge.placements;
     replica_mask_t all = placements_all(placements);
-    uint32_t needed = unit->replicas - unit->write_quorum + 1u;
+    uint32_t needed = unit->replicas - unit->quorum + 1u;
     for (uint32_t k = 0; k < unit->merge.replicas; k++) {
         replica_mask_t bit = replica_bit(k);
         if ((unit->marked & unit_replica_bit(unit, k)) == 0)
@@ -142,8 +142,8 @@ static void unit_prove_moved(struct repair_unit *unit)
 {
     struct placements placements = unit->merge.placements;
     replica_mask_t complete = unit->listed & (replica_mask_t) ~(unit->damaged | unit->incomplete);
-    if (!unit_enough_listed(unit, placements.previous, 0, unit->read_quorum) ||
-        replica_mask_count(complete & placements.current) < unit->write_quorum ||
+    if (!unit_enough_listed(unit, placements.previous, 0, unit->quorum) ||
+        replica_mask_count(complete & placements.current) < unit->quorum ||
         (placements_joining(placements) & (replica_mask_t)~complete) != 0 ||
         (unit->listed & placements.current & (replica_mask_t)~complete) != 0)
         unit->moved = false;
@@ -226,7 +226,7 @@ static bool unit_lacks_votes(const struct repair_unit *unit)
         (merge->responded & (replica_mask_t)~merge->damaged) | unit_new_directories(unit);
     replica_mask_t trusted = (able & (replica_mask_t)~merge->suspects) | unit_new_directories(unit);
     return merge->responded == placements_all(merge->placements) &&
-           !placements_voted(merge->placements, trusted, able, unit->read_quorum);
+           !placements_voted(merge->placements, trusted, able, unit->quorum);
 }
 
 /* Starts to copy those records of the listed page that some responding replica lacks. Returns false
@@ -348,7 +348,7 @@ static void unit_query_watermarks(struct client *client, struct repair_unit *uni
 
 /* Returns true if a listing would be useless: no reachable replica has records of the collection,
  * and too few are reachable for a proof. `reachable` is the mask of reachable replicas. A proof
- * needs R - W + 1 replicas, plus the damaged replica itself unless the partition is being
+ * needs R - Q + 1 replicas, plus the damaged replica itself unless the partition is being
  * rebalanced. Damage markers are ignored here, because only the responses to a listing show which
  * replicas are damaged. If all replicas are reachable, the listing is still needed to report a
  * loss. */
@@ -357,7 +357,7 @@ static bool unit_listing_is_useless(const struct client *client, const struct re
 {
     struct placements placements = unit->merge.placements;
     bool not_rebalancing = !unit->rebalancing && !placements_joint(placements);
-    uint32_t needed = unit->replicas - unit->write_quorum + 1u + not_rebalancing;
+    uint32_t needed = unit->replicas - unit->quorum + 1u + not_rebalancing;
     return reachable != placements_all(placements) &&
            !replica_mask_has_at_least(reachable & placements.previous, needed) &&
            repair_digests_empty(client, unit->repair, unit->collection, unit->partition);
@@ -454,8 +454,7 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
     struct map_collection collection;
     map_collection(&client->map, unit->collection, &collection);
     unit->replicas = collection.replicas;
-    unit->write_quorum = quorum_write(&client->map, collection.replicas);
-    unit->read_quorum = quorum_read(&client->map, collection.replicas);
+    unit->quorum = quorum_of(collection.replicas);
     unit->loss_recorded = repair_loss_is_recorded(unit->repair, &collection);
     merge->collection = collection.id;
     merge->replicas = (uint8_t)placements_nodes(&client->map, unit->partition, collection.replicas,
@@ -484,16 +483,16 @@ static void unit_done(struct client *client, struct repair_unit *unit)
         if ((unit->loss_accepted & replica_bit(k)) != 0)
             repair_bit_set(node->loss_accepted, unit->partition);
     }
-    bool needs_fence = client->map.has_cas && !KHO_MUTATION(moved_without_fence);
     if (unit->rebalancing && unit->moved)
-        repair_bit_set(needs_fence ? repair->unfenced : repair->moved, unit->partition);
+        repair_bit_set(KHO_MUTATION(moved_without_fence) ? repair->moved : repair->unfenced,
+                       unit->partition);
     repair->lost[unit->partition] = unit->lost;
     repair->result.partitions_done++;
     unit_stop(client, unit);
 }
 
 /* Returns true if no reachable replica has records of the collection in this partition, and at
- * least R - W + 1 of them are undamaged. The damaged replicas then lack nothing. Equal digests that
+ * least R - Q + 1 of them are undamaged. The damaged replicas then lack nothing. Equal digests that
  * are not empty would not prove this, because a digest also counts versions whose value is lost. */
 static bool unit_proved_empty(const struct client *client, const struct repair_unit *unit,
                               uint32_t collection)
@@ -513,7 +512,7 @@ static bool unit_proved_empty(const struct client *client, const struct repair_u
             !repair_bit(repair->nodes[nodes[k]].damaged, unit->partition))
             undamaged |= replica_bit(k);
     return replica_mask_count(undamaged & placements.previous) >=
-           c.replicas - quorum_write(&client->map, c.replicas) + 1u;
+           c.replicas - quorum_of(c.replicas) + 1u;
 }
 
 /* Returns true if the digests prove that the partition's new placement has all records of the
@@ -534,10 +533,8 @@ static bool unit_digests_prove_moved(const struct client *client, const struct r
     for (uint32_t k = 0; k < replica_count; k++)
         if (repair_has_digests(repair, nodes[k]))
             reported |= replica_bit(k);
-    return replica_mask_count(reported & placements.previous) >=
-               quorum_read(&client->map, c.replicas) &&
-           replica_mask_count(reported & placements.current) >=
-               quorum_write(&client->map, c.replicas) &&
+    return replica_mask_count(reported & placements.previous) >= quorum_of(c.replicas) &&
+           replica_mask_count(reported & placements.current) >= quorum_of(c.replicas) &&
            (placements_joining(placements) & (replica_mask_t)~reported) == 0 &&
            !repair_digests_differ(client, repair, collection, unit->partition);
 }

@@ -105,7 +105,7 @@ int nodes_refusal(const struct client *client)
         refused += refusal != 0;
         first = first != 0 ? first : refusal;
     }
-    return refused + kho_max(map->read_quorum, map->write_quorum) > map->replicas ? first : 0;
+    return refused + quorum_of(map->replicas) > map->replicas ? first : 0;
 }
 
 /* --- Denials ---------------------------------------------------------------------------------- */

@@ -3,16 +3,16 @@
  *
  * Starting at the cursor, consecutive partitions with the same replicas form a range. Q replicas
  * list their index for the range, and one of them includes the records (list_merge.c). An entry
- * becomes a result at once if W replicas have its newest version and its record was included. Other
+ * becomes a result at once if Q replicas have its newest version and its record was included. Other
  * entries are too large, newer on another replica, or on too few replicas. They are settled as in a
- * get: read by fingerprint, and written back until W replicas have them (reconcile.c). Tombstones
- * are skipped once W replicas have them. Ranges are listed until the page is full or the collection
+ * get: read by fingerprint, and written back until Q replicas have them (reconcile.c). Tombstones
+ * are skipped once Q replicas have them. Ranges are listed until the page is full or the collection
  * ends.
  *
  * A listing of one group covers only that group's range, and omits other keys (list_group.c).
  *
- * In a cas collection, max(W, Q) takes the place of W, and a result shows the record's origin. A
- * version that too few replicas have is not written back, but rewritten (R8).
+ * A result shows the record's origin. A version that too few replicas have is not written back, but
+ * rewritten (R8).
  *
  * The cursor has this format:
  *   4 bytes  partition
@@ -97,8 +97,7 @@ struct list {
     uint32_t collection;
     uint16_t collection_tag; /* list_collection_tag() of the collection; 0 until a range has been
                                 listed */
-    uint8_t replicas, read_quorum;
-    uint8_t holders_needed; /* the replicas that must have a version before it is returned */
+    uint8_t replicas, quorum;
     /* `range_partitions` is the maximum number of partitions in the next range. It is set to 1
      * after damage, and then doubled. `range_entries` is the number of entries to request per
      * replica. */
@@ -318,7 +317,7 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
         if (session != NULL && !session_unavailable(client, session, now))
             reachable |= replica_bit(k);
     }
-    return placements_have_quorum(placements, reachable, list->read_quorum);
+    return placements_have_quorum(placements, reachable, list->quorum);
 }
 
 /* Returns true if a replica of the current partition is disconnected or has an outdated map, but
@@ -436,8 +435,7 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     reconcile->replicas = list->merge.replicas;
     reconcile->placements = list->merge.placements;
     memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
-    reconcile->votes_needed = list->read_quorum;
-    reconcile->acks_needed = list->holders_needed;
+    reconcile->votes_needed = list->quorum;
     reconcile->headers_only = !list->with_values;
     reconcile->entries = list->batch;
     reconcile->count = list->batch_count;
@@ -470,9 +468,8 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
 {
     struct record record = {0};
     uint32_t index;
-    bool enough =
-        placements_have_quorum(list->merge.placements, entry->have, list->holders_needed) ||
-        KHO_MUTATION(list_returns_unchosen);
+    bool enough = placements_have_quorum(list->merge.placements, entry->have, list->quorum) ||
+                  KHO_MUTATION(list_returns_unchosen);
     bool settled = enough && entry->state == WIRE_PRESENT;
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
         (list->part != NULL && list->part->should_skip(client, list->part, entry, settled))) {
@@ -667,8 +664,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list_enter_group(list, map, collection.id);
     list->collection = collection.id;
     list->replicas = collection.replicas;
-    list->holders_needed = quorum_returned(map, &collection);
-    list->read_quorum = quorum_read(map, collection.replicas);
+    list->quorum = quorum_of(collection.replicas);
     list_set_phase(list, LIST_MERGE);
     struct merge *merge = &list->merge;
     merge_stop(client, merge);
@@ -678,7 +674,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     merge->limit = list->group.key_len > 0
                        ? list->range_entries
                        : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
-    merge->votes_needed = list->read_quorum;
+    merge->votes_needed = list->quorum;
     merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
     merge->deadline_ns =
         kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));

@@ -8,9 +8,7 @@ void list_group_locate(struct list_group *group, const struct key_scheme *scheme
     uint32_t partition = key_locate(scheme, group->key, group->key_len, &hash);
     /* The fingerprint bits that all keys of the group share. Without a separator, it has one key.
      */
-    uint64_t shared = scheme->separator == KHO_NO_SEPARATOR ? UINT64_MAX
-                      : scheme->grouped                     ? KHO_GROUP_MASK
-                                                            : 0;
+    uint64_t shared = scheme->separator == KHO_NO_SEPARATOR ? UINT64_MAX : KHO_GROUP_MASK;
     group->separator = scheme->separator;
     group->first = (struct position){partition, {.high = hash.high & shared, .low = 0}};
     group->last = (struct position){partition, {.high = hash.high | ~shared, .low = UINT8_MAX}};

@@ -4,7 +4,7 @@
  * lists only the indexes, and gets the records from one sequential read of a log. It runs in
  * passes. Each pass covers partitions of one shard, called the source, and has four phases:
  *   PLAN       Choose the source, and as many partitions as the memory for pending sets allows.
- *   INDEX      List their indexes from a majority. A version that W replicas have is added to the
+ *   INDEX      List their indexes from a majority. A version that Q replicas have is added to the
  *              partition's pending set. Any other entry is reconciled and returned at once, as in
  *              a listing.
  *   STREAM     Read the source's log. A record is returned if exactly that version is pending.
@@ -64,7 +64,8 @@ static bool scan_should_skip(struct client *client, struct list_part *part,
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
     if (pending_set->slots == NULL && partition->records > 0 &&
-        pending_set_init(client, pending_set, partition->records, scan->keys.grouped) != 0)
+        pending_set_init(client, pending_set, partition->records,
+                         scan->keys.separator != KHO_NO_SEPARATOR) != 0)
         partition->records = 0;
     return pending_set_add(pending_set, entry->position.fingerprint, entry->version);
 }

@@ -57,27 +57,25 @@
     X(wrong_shard, "clients send every request to the first shard, which serves it")               \
     X(write_quorum_one, "one acknowledgement is enough for a write")                               \
     X(read_quorum_one, "one vote is enough for a read")                                            \
-    X(no_write_back, "a read returns the highest version without writing it back")                 \
-    X(write_back_not_awaited, "a read returns before its write-back is acknowledged")              \
     X(older_record_returned,                                                                       \
       "a read returns the first record received, although another replica has a newer version")    \
-    X(version_below_highest, "a new version uses only the time and ignores the existing version")  \
-    X(version_not_above, "a new version reuses the existing counter instead of the next one")      \
     X(version_from_client_clock, "a version takes its time from the client's clock")               \
-    X(version_quorum_one, "one vote is enough for a version query")                                \
+    X(promise_quorum_one, "one promise is enough for a proposal")                                  \
     X(unknown_votes, "a replica that responds with unknown counts as a vote for absent")           \
     X(in_doubt_as_not_applied, "a write that may be stored is reported as not applied")            \
     X(token_gets_new_version, "a write that is retried with a token gets a new version")           \
     X(restart_gets_new_version, "a write that restarts in a new epoch gets a new version")         \
     X(deadline_missed, "a call ends a second after its deadline")                                  \
     X(order_swapped, "one client sends two puts of the same key concurrently")                     \
-    X(read_chosen, "a get in a cas collection returns the highest version that it hears")          \
-    X(write_back_chosen, "a get in a cas collection writes back a version that is not chosen")     \
+    X(read_chosen, "a get returns the highest version that it hears")                              \
+    X(write_back_chosen, "a get writes back a version that is not chosen")                         \
     X(condition_chosen, "a condition fails against a version that is not chosen")                  \
     X(same_epoch, "a proposal is sent again in a new epoch")                                       \
     X(promises_of_one_epoch, "promises of two epochs count together")                              \
     X(both_placements, "promises of the old placement are enough")                                 \
     X(ballot_unique, "two proposals of one client can get the same ballot")                        \
+    X(unprepared_in_rebalance, "an append skips its promises during a rebalance")                  \
+    X(unprepared_despite_damage, "a replica that cannot vote stores an append without promises")   \
     X(verdict_above, "a write in doubt is judged by a version below its ballot")                   \
     X(verdict_parent, "a write in doubt that the record does not name is called not applied")      \
     X(verdict_watermark, "a write in doubt below the purge watermark is called not applied")       \
@@ -219,8 +217,6 @@
     X(footer_searched, "compaction and streams look for blocks inside footers")                    \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
-    X(far_write_not_copied,                                                                        \
-      "a write abandons replicas that lack the far-future version that it follows")                \
     X(epoch_unbounded, "a node accepts a map with any epoch")                                      \
     X(watermark_unbounded, "a node accepts a map with any purge watermark")                        \
     X(lease_unbounded, "a node grants a lease of any length")                                      \
@@ -237,7 +233,7 @@
     X(attestation_epoch, "an attestation stays valid in later epochs")                             \
     X(attestation_value, "an attestation does not cover the value of its record")                  \
     X(attestation_kind, "the attestation of a record counts as a promise")                         \
-    X(attested_mode, "a node stores an attested copy in a cas collection")                         \
+    X(attested_copy, "a node stores an attested copy")                                             \
     X(attested_large, "a node does not check the attestations of a large value")                   \
     X(rewrite_quorum, "one signed promise is enough for a rewrite")                                \
     X(rewrite_distinct, "the signed promise of one replica counts twice")                          \
@@ -255,7 +251,6 @@
     X(clock_unsigned, "a shard adopts logical clocks without checking their signature")            \
     X(clock_follows_lead, "the lead of a service's ballot raises the limit clock")                 \
     X(ballot_unbounded, "a service may use a ballot that is a day ahead")                          \
-    X(counter_unbounded, "each write of a service may raise a counter by a day")                   \
     X(purge_without_watermark, "old tombstones are purged without raising the purge watermark")
 
 enum kho_mutation {

@@ -34,7 +34,7 @@ struct kho_map {
     uint64_t changed_ms; /* when this map was created, in milliseconds since 1970 */
     uint32_t partitions;
     uint32_t partitions_rebalancing; /* partitions that also have a previous placement */
-    unsigned replicas, write_quorum, read_quorum;
+    unsigned replicas;
     uint32_t node_count;
     uint32_t collection_count;
     uint32_t authority;  /* index of the node that commits map changes, unless in_etcd is set */
@@ -64,7 +64,6 @@ struct kho_map_node {
 
 struct kho_map_collection {
     char name[65];
-    uint8_t mode;            /* enum kho_mode */
     uint8_t unaudited, held; /* as in struct kho_collection_info */
     uint32_t id;
     unsigned replicas;
@@ -440,8 +439,8 @@ struct kho_repair_options {
     /* If so many replicas are damaged that acknowledged records may be lost, a repair normally ends
      * with KHO_EOVERLAP or KHO_EDAMAGED. If accept_loss is set, it continues instead. The data that
      * remains on the replicas becomes authoritative, so an older value may replace a lost one. This
-     * applies only to partitions whose replicas all respond. If a cas collection is affected, its
-     * feed cursors become invalid (KHO_ECURSOR).
+     * applies only to partitions whose replicas all respond. The feed cursors of an affected
+     * collection become invalid (KHO_ECURSOR).
      *
      * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
      * to an operator, and get confirmation. The nodes log the decision. */
@@ -526,8 +525,7 @@ enum kho_collection_setting {
  * kho_collection_setting of the members to take from `settings`; the others keep their values. The
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
- * It can fail like kho_collection_rename. It ends with KHO_EMODE if it names the retention, the
- * expiry or keep_deletes_s of a collection whose mode is not cas. */
+ * It can fail like kho_collection_rename. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
@@ -818,8 +816,6 @@ struct kho_cluster_plan {
     const char *zones;     /* one zone per node; NULL puts each node in a zone of its own */
     uint32_t partitions;   /* a power of two up to 8,192; 0 selects 4,096 */
     unsigned replicas;     /* 0 selects 3, or the number of nodes if that is smaller */
-    unsigned write_quorum; /* 0 selects a majority of the replicas */
-    unsigned read_quorum;  /* 0 selects the smallest quorum that overlaps the write quorum */
     /* NULL, or options of which only `certs` is used. Nodes that have
      * certificates need the certificate of an admin. */
     const struct kho_options *options;

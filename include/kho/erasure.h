@@ -29,7 +29,7 @@ enum {
 struct kho_erasure {
     const char *collection;
     /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. To repeat an erasure
-     * in a copy of a cas collection, give them the condition KHO_IF_NEWER. All groups must then
+     * in a copy of a collection, give them the condition KHO_IF_NEWER. All groups must then
      * have the same version, and its time becomes the receipt's `time_ms`. */
     const struct kho_item *items;
     size_t count;
@@ -128,10 +128,9 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *
  * Errors of the call: KHO_EKEYSIZE and KHO_ECOLLECTIONNAME. The status can be that of a failed
  * delete, or one of these, before anything is deleted: KHO_EUNSIGNED (the cluster is not secured),
- * KHO_EHELD, KHO_EDENIED, KHO_ENOCOLLECTION, KHO_EMODE (a condition needs cas), -E2BIG (the groups
- * need more parts), -ENOENT (no such node) or -EBUSY (the node still has partitions). If too few
- * nodes sign after the deletion, it is KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE.
- */
+ * KHO_EHELD, KHO_EDENIED, KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (no such
+ * node) or -EBUSY (the node still has partitions). If too few nodes sign after the deletion, it is
+ * KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE. */
 KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
                       kho_receipt_cb cb, void *arg, kho_call_id *ret_call);
 

@@ -19,7 +19,7 @@
       "a majority of the record's replicas is unreachable; check 'kho status'")                    \
     X(EDEADLINE, -1003, "the deadline passed before a majority of the replicas responded")         \
     X(EINDOUBT, -1004,                                                                             \
-      "the write may or may not be stored; retry it with its token, which applies it only once")   \
+      "the write may or may not be stored; retry it with its token, which tells whether it was")   \
     X(EDAMAGED, -1005,                                                                             \
       "the record is damaged on every replica that could be read; run 'kho repair'")               \
     X(EUNKNOWN, -1006, "the replica is damaged and may have lost the record; run 'kho repair'")    \
@@ -100,9 +100,6 @@
       "repair purges it")                                                                          \
     X(ECHANGED, -1071,                                                                             \
       "the write's condition is false, so nothing was written; read the record again")             \
-    X(EMODE, -1072,                                                                                \
-      "conditions, expiry and the feed need a collection of mode cas; create one with 'kho "       \
-      "collection create NAME --mode cas'")                                                        \
     X(ECURSOR, -1073,                                                                              \
       "the feed cursor is damaged, belongs to another collection or format version, or is so old " \
       "that changes may be missing; start again from the beginning")                               \

@@ -1,4 +1,4 @@
-/* feed.h: the change feed of a collection of mode cas (R9).
+/* feed.h: the change feed of a collection (R9).
  *
  * A feed delivers the current state of each key that has changed, and not every version in between.
  * It guarantees the following:
@@ -56,9 +56,9 @@ typedef void (*kho_feed_cb)(struct kho *client, int status, const struct kho_res
  * arrives before the deadline, so a consumer simply calls this in a loop. A page that fails or is
  * cancelled skips nothing, so the feed can continue. `cb` must not be NULL.
  *
- * A page can fail like a get, and also with KHO_EMODE, or with KHO_ECURSOR if the cursor belongs to
- * another collection or cluster, deletions after it may have been purged, or an admin has accepted
- * a loss of data since. A key that cannot be read makes the page fail, and is never skipped.
+ * A page can fail like a get, and also with KHO_ECURSOR if the cursor belongs to another collection
+ * or cluster, deletions after it may have been purged, or an admin has accepted a loss of data
+ * since. A key that cannot be read makes the page fail, and is never skipped.
  *
  * Errors of the call: -EALREADY (the previous page is in flight), KHO_ECLOSED, -ENOMEM, -EINVAL. */
 KHO_API int kho_feed_next(struct kho *client, struct kho_feed *feed, uint32_t deadline_ms,

@@ -5,9 +5,9 @@
  * other installed headers are options.h (a client's options), observe.h (its counters and log
  * events), admin.h (inspecting, repairing and changing a cluster) and error.h (the error codes).
  *
- * The guarantee: a write that ends with KHO_APPLIED is on stable storage on W of the record's R
- * replicas (2 of 3 by default). Every read that begins later returns that write or a newer one. No
- * option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R15.
+ * The guarantee: a write that ends with KHO_APPLIED is on stable storage on a majority of the
+ * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
+ * one. No option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R15.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.
@@ -66,23 +66,16 @@ enum kho_outcome {
 };
 
 /* Identifies a write that is in doubt. A token is plain bytes, so it may be stored and used by
- * another process. A retry with the token and the same collection, key and value reuses the
- * version, so the write takes effect only once.
- *
- * A token is valid for one day. After that, the nodes may reject it permanently: the status is
- * KHO_ESTALE and the outcome remains in doubt. In that case, read the key and decide whether to
- * write again without the token.
- *
- * In a collection of mode cas, the retry needs no condition and never writes the value. It reports
- * that the write was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or
- * KHO_EUNDECIDABLE if it stays permanently in doubt. */
+ * another process. A retry with the token and the same collection, key and value needs no condition
+ * and never writes the value. It reports that the write was applied, or KHO_ENOTAPPLIED if it must
+ * be repeated without the token, or KHO_EUNDECIDABLE if it stays permanently in doubt. */
 struct kho_token {
     uint8_t bytes[64];
 };
 
-/* When a put or a delete is applied (R8). Any condition but KHO_ALWAYS needs a collection of mode
- * cas. If it is false, the status is KHO_ECHANGED, the outcome is KHO_NOT_APPLIED, and the result
- * has the record's current version, which is zero if the key is absent. */
+/* When a put or a delete is applied (R8). If the condition is false, the status is KHO_ECHANGED,
+ * the outcome is KHO_NOT_APPLIED, and the result has the record's current version, which is zero if
+ * the key is absent. */
 enum kho_condition {
     KHO_ALWAYS = 0,
     KHO_IF_VERSION = 1, /* the key has a record whose version equals the item's */
@@ -112,7 +105,7 @@ struct kho_item {
 /* The result for one record. */
 struct kho_result {
     /* 0, KHO_ENOTFOUND or another error code. A write that is in doubt has KHO_EINDOUBT,
-     * KHO_ECONFLICT, KHO_ESTALE or KHO_EUNDECIDABLE. */
+     * KHO_ECONFLICT or KHO_EUNDECIDABLE. */
     int status;
     enum kho_outcome outcome;   /* set for writes */
     struct kho_version version; /* the version that was read or written; zero if there is none */
@@ -200,7 +193,7 @@ KHO_API void kho_cancel(struct kho *client, kho_call_id call);
  * Errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
  * KHO_EDAMAGED, -ENOMEM. get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write
- * with an expired token can report KHO_ESTALE. */
+ * with a token KHO_ENOTAPPLIED or KHO_EUNDECIDABLE. */
 KHO_API int kho_put(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
@@ -275,9 +268,9 @@ KHO_API int kho_list(struct kho *client, const char *collection, const struct kh
  * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
  * separator, every key is a group by itself. Pass the same key for every page.
  *
- * A collection of mode cas reads little more than the group. Keep its groups below about 10,000
- * records, because larger ones need more index memory. A register collection reads the group's
- * whole partition. A damaged record that may belong to the group is returned as by kho_list.
+ * The call reads little more than the group. Keep groups below about 10,000 records, because larger
+ * ones need more index memory. A damaged record that may belong to the group is returned as by
+ * kho_list.
  *
  * The call can also return KHO_EKEYSIZE. */
 KHO_API int kho_list_group(struct kho *client, const char *collection, const void *key,
@@ -292,7 +285,7 @@ KHO_API int kho_list_group(struct kho *client, const char *collection, const voi
  * frees *ret_scan with kho_scan_close.
  *
  * A record that was acknowledged before the scan began, and is not deleted, appears exactly once.
- * It has that version or a newer one that W replicas hold. A scan is not a snapshot. Unlike a
+ * It has that version or a newer one that a majority holds. A scan is not a snapshot. Unlike a
  * cursor, it belongs to its client, and another client cannot resume it.
  *
  * The scan needs 30 bytes for each record and tombstone of the shard that it is reading. It uses at
@@ -320,13 +313,6 @@ KHO_API void kho_scan_close(struct kho *client, struct kho_scan *scan);
 
 /* --- The cluster ------------------------------------------------------------------------------ */
 
-/* How a collection orders its writes. It is chosen at creation. */
-enum kho_mode {
-    KHO_MODE_DEFAULT = 0,  /* only at creation: cas, or register if the cluster cannot have cas */
-    KHO_MODE_REGISTER = 1, /* the fastest writes, without conditions, expiry or a feed */
-    KHO_MODE_CAS = 2       /* every write takes a ballot (R8) */
-};
-
 /* How the nodes compress a collection's small records when they compact them in the background. New
  * writes are always compressed with LZ4. */
 enum kho_compression {
@@ -341,12 +327,9 @@ struct kho_collection_info {
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
      * no separator. */
     int separator;
-    enum kho_mode mode;
-    /* These need the mode cas. */
     uint32_t retention_s;    /* records expire this long after they were written; 0 for never */
     uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
     int expiry;              /* 1 if items may set expires_s */
-    /* This and the following members apply in both modes. */
     enum kho_compression compression;
     /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
      * uncompressed and once, however many replicas it has. Tombstones have a second allowance
@@ -366,7 +349,7 @@ struct kho_cluster_info {
     uint64_t epoch; /* the epoch of the cluster map; 0 if there is no map yet */
     uint64_t map_hash;
     uint32_t partitions;
-    unsigned replicas, write_quorum, read_quorum;
+    unsigned replicas;
     const char *authority;
     size_t node_count;
     size_t collection_count;
@@ -398,9 +381,9 @@ struct kho_peer_error {
 KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
                                size_t capacity);
 
-/* Creates a collection of the default mode (see below). Keys that are equal up to the first
- * occurrence of the byte value `separator` share a partition; -1 selects no separator. `replicas` 0
- * selects the cluster's default. The call ends when a majority of the nodes has the new map.
+/* Creates a collection. Keys that are equal up to the first occurrence of the byte value
+ * `separator` share a partition; -1 selects no separator. `replicas` 0 selects the cluster's
+ * default. The call ends when a majority of the nodes has the new map.
  *
  * The call can fail with KHO_ECOLLECTIONNAME, KHO_ECOLLECTIONEXISTS, or KHO_EETCD if etcd is the
  * map authority and the option etcd is not set. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
@@ -411,10 +394,7 @@ KHO_API int kho_collection_create(struct kho *client, const char *name, int sepa
                                   void *arg);
 
 /* Works like kho_collection_create, with the name and all settings in `settings`, whose `id` is
- * ignored. It returns KHO_EMODE if a setting needs the mode cas and the mode is register.
- *
- * The default mode is cas. KHO_EMAP means that a quorum is not a majority. In that case,
- * KHO_MODE_DEFAULT selects register instead, if the settings allow it. */
+ * ignored. */
 KHO_API int kho_collection_create_with(struct kho *client,
                                        const struct kho_collection_info *settings,
                                        uint32_t deadline_ms, kho_done_cb cb, void *arg);

@@ -59,8 +59,8 @@ enum kho_operation {
     /* Waits until the client has the cluster map. This is optional, but reports a wrong address
      * early. */
     KHO_OP_CONNECT = 9,
-    /* kho_collection_create_with: `collection`, `separator`, `replicas`, `mode`, `expiry`,
-     * `retention_s`, `keep_deletes_s`, `quota_bytes`, `unaudited`, `held` and `compression`. */
+    /* kho_collection_create_with: `collection`, `separator`, `replicas`, `expiry`, `retention_s`,
+     * `keep_deletes_s`, `quota_bytes`, `unaudited`, `held` and `compression`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -100,7 +100,6 @@ struct kho_request {
     uint64_t scan;                             /* any number except 0, chosen by the caller */
     const char *separator;                     /* points to the separator byte; NULL for none */
     const struct kho_feed_cursor *feed_cursor; /* NULL is the start */
-    int mode;                                  /* enum kho_mode */
     int expiry; /* this and the next six are as in struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;

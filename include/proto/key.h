@@ -12,10 +12,10 @@
  * the high 64 bits of the key hash, and the top 8 of the low 64. None of these bits affects the
  * partition, because P <= 2^16. Listings are in fingerprint order.
  *
- * The keys with one placement key are a group. In a cas collection, the first 16 bits of a key's
- * hash are replaced by those of its placement key's hash. A group is then one short range of
- * fingerprints, which can be listed without the rest of the partition. Bits 16 to 47 of the low
- * half also come from the placement key's hash. They identify the group in the audit log. */
+ * The keys with one placement key are a group. The first 16 bits of a key's hash are replaced by
+ * those of its placement key's hash. A group is then one short range of fingerprints, which can be
+ * listed without the rest of the partition. Bits 16 to 47 of the low half also come from the
+ * placement key's hash. They identify the group in the audit log. */
 #ifndef KHO_PROTO_KEY_H
 #define KHO_PROTO_KEY_H
 
@@ -65,7 +65,7 @@ static inline uint32_t key_partition(uint32_t collection, const void *key, size_
     return (uint32_t)(hash.low & (partitions - 1));
 }
 
-/* The bits of a hash's or fingerprint's `high` that the keys of a group share, if `grouped`. */
+/* The bits of a hash's or fingerprint's `high` that the keys of a group share. */
 #define KHO_GROUP_MASK (UINT64_C(0xFFFF) << 48)
 /* The position of the 32 bits of a hash's `low` that the keys of a group share. */
 #define KHO_GROUP_TAG_SHIFT 16
@@ -76,7 +76,6 @@ struct key_scheme {
     uint32_t collection;
     uint32_t partitions;
     uint16_t separator; /* a byte value, or KHO_NO_SEPARATOR */
-    bool grouped;       /* the keys of a group have adjacent fingerprints */
 };
 
 /* Returns the length of the key's placement key. */
@@ -89,7 +88,7 @@ static inline size_t key_placement_len(uint16_t separator, const void *key, size
 }
 
 /* Returns the partition of a key, and stores the hash under which nodes know the key. Use this for
- * a key of any collection; key_hash() alone is right only if the scheme is not grouped. */
+ * a key of any collection; key_hash() alone is right only if it has no separator. */
 static inline uint32_t key_locate(const struct key_scheme *scheme, const void *key, size_t key_len,
                                   struct key_hash *ret_hash)
 {
@@ -99,8 +98,7 @@ static inline uint32_t key_locate(const struct key_scheme *scheme, const void *k
         group = key_hash(scheme->collection, key, placement_len, scheme->seed);
         const uint64_t tag_mask = (uint64_t)UINT32_MAX << KHO_GROUP_TAG_SHIFT;
         hash.low = (group.low & tag_mask) | (hash.low & ~tag_mask);
-        if (scheme->grouped)
-            hash.high = (group.high & KHO_GROUP_MASK) | (hash.high & ~KHO_GROUP_MASK);
+        hash.high = (group.high & KHO_GROUP_MASK) | (hash.high & ~KHO_GROUP_MASK);
     }
     *ret_hash = hash;
     return (uint32_t)(group.low & (scheme->partitions - 1));

@@ -15,8 +15,7 @@
  *    48   8 seed         the seed of the key hash
  *    56   4 partitions   P: a power of two, 1 to 8,192
  *    60   1 R            the number of replicas, 1 to 7
- *    61   1 W            durable acknowledgements that a write needs
- *    62   1 Q            votes that a read needs; W + Q > R, and W and Q are at most R
+ *    61   2 reserved     0
  *    63   1 width        nodes per partition in the placement table; at least R
  *    64   2 node_count   1 to 1,024
  *    66   2 collection_count  0 to 1,024
@@ -58,11 +57,10 @@
  *    64   4 id           the epoch of creation, so it is at least 1 and never reused. The epoch
  *                        of a first map with several collections is at least their highest id
  *    68   1 R            1 to width, or 0 for the cluster's R
- *    69   1 mode         0 for register, 1 for cas. With cas, W and Q must both be majorities
+ *    69   1 reserved     0
  *    70   2 separator    the byte that ends the placement key, or 0xFFFF for none
  *    72   8 since        the epoch of creation
- *    80   4 retention_s  records expire this long after they were written; 0 for never. This and
- *                        the next three fields are reserved unless the mode is cas
+ *    80   4 retention_s  records expire this long after they were written; 0 for never
  *    84   4 keep_deletes_s  tombstones are not purged before this age; 0 for the minimum (R7)
  *    88   4 loss_epoch   the latest epoch in which an admin accepted a loss of data, or 0. Feed
  *                        cursors from before it are refused (R9)
@@ -135,19 +133,15 @@ struct map_node {
     struct kho_id key_id;
 };
 
-enum map_mode { MAP_MODE_REGISTER = 0, MAP_MODE_CAS = 1 };
-
 struct map_collection {
     char name[65];
     uint32_t id;
     uint8_t replicas; /* never 0 after decoding, which substitutes the cluster's R */
-    uint8_t mode;     /* enum map_mode */
     uint16_t separator;
     uint64_t since;
     char agency[25];
     uint64_t quota_bytes;
     bool unaudited, held, zstd;
-    /* These are 0 unless the mode is cas. */
     uint32_t retention_s, keep_deletes_s, loss_epoch;
     uint8_t expiry;
 };
@@ -161,14 +155,13 @@ struct map {
     uint64_t hash; /* the first 8 bytes of the hash, as sent in frames and HELLO */
     uint64_t seed;
     uint32_t partitions;
-    uint8_t replicas, write_quorum, read_quorum, width;
+    uint8_t replicas, width;
     uint16_t node_count, collection_count, authority;
     uint64_t changed_ms;
     uint64_t etcd_id, etcd_since; /* etcd_since is 0 if a node is the authority */
     uint64_t change_id;
     uint64_t watermark;
     uint32_t term;
-    bool has_cas;  /* some collection has the mode cas */
     bool has_zstd; /* some collection is compressed with zstd */
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
@@ -309,7 +302,6 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     map_get_text(ret->name, p, 64);
     ret->id = kho_load32(p + 64);
     ret->replicas = p[68] != 0 ? p[68] : m->replicas;
-    ret->mode = p[69];
     ret->separator = kho_load16(p + 70);
     ret->since = kho_load64(p + 72);
     map_get_text(ret->agency, p + 104, 24);
@@ -317,11 +309,10 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->unaudited = p[93] != 0;
     ret->held = p[94] != 0;
     ret->zstd = p[95] != 0;
-    bool cas = ret->mode == MAP_MODE_CAS;
-    ret->retention_s = cas ? kho_load32(p + 80) : 0;
-    ret->keep_deletes_s = cas ? kho_load32(p + 84) : 0;
-    ret->loss_epoch = cas ? kho_load32(p + 88) : 0;
-    ret->expiry = cas ? p[92] : 0;
+    ret->retention_s = kho_load32(p + 80);
+    ret->keep_deletes_s = kho_load32(p + 84);
+    ret->loss_epoch = kho_load32(p + 88);
+    ret->expiry = p[92];
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
@@ -364,25 +355,18 @@ static inline struct key_scheme map_key_scheme(const struct map *m, uint32_t id)
     struct key_scheme scheme = {.seed = m->seed,
                                 .collection = id,
                                 .partitions = m->partitions,
-                                .separator = KHO_NO_SEPARATOR,
-                                .grouped = false};
+                                .separator = KHO_NO_SEPARATOR};
     int index = map_collection_by_id(m, id);
     if (index >= 0) {
         const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
         scheme.separator = kho_load16(p + 70);
-        scheme.grouped = p[69] == MAP_MODE_CAS && scheme.separator != KHO_NO_SEPARATOR;
     }
     return scheme;
 }
-/* These return W and Q for a collection with `replicas` replicas. */
-static inline uint8_t quorum_write(const struct map *map, uint32_t replicas)
+/* Returns Q, the size of a quorum among this many replicas. It is the smallest majority. */
+static inline uint8_t quorum_of(uint32_t replicas)
 {
-    return replicas == map->replicas ? map->write_quorum : (uint8_t)(replicas / 2 + 1);
-}
-static inline uint8_t quorum_read(const struct map *map, uint32_t replicas)
-{
-    return replicas == map->replicas ? map->read_quorum
-                                     : (uint8_t)(replicas - quorum_write(map, replicas) + 1);
+    return (uint8_t)(replicas / 2 + 1);
 }
 /* Returns true if the node is among the first `replicas` nodes of the partition. */
 static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
@@ -456,13 +440,6 @@ static inline int map_check_nodes(const struct map *m)
     }
     return 0;
 }
-/* Returns true if a collection with this many replicas has majorities for both W and Q, which the
- * mode cas requires (R8). Only the cluster's own number of replicas can have other quorums. */
-static inline bool map_allows_cas(const struct map *m, uint32_t replicas)
-{
-    return replicas != m->replicas ||
-           (2u * m->write_quorum > replicas && 2u * m->read_quorum > replicas);
-}
 /* Checks the collections, and sets the fields of `m` that summarise them. */
 static inline int map_check_collections(struct map *m)
 {
@@ -470,14 +447,12 @@ static inline int map_check_collections(struct map *m)
     for (uint32_t i = 0; i < m->collection_count; i++) {
         struct map_collection c;
         map_collection(m, i, &c);
-        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.mode > MAP_MODE_CAS ||
-            c.replicas > m->width || (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
+        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.replicas > m->width ||
+            (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
             map_collection_by_name(m, c.name) != (int)i)
             return KHO_EMAP;
-        if (c.mode == MAP_MODE_CAS &&
-            (!map_allows_cas(m, c.replicas) || c.expiry > 1 || c.loss_epoch > m->epoch))
+        if (c.expiry > 1 || c.loss_epoch > m->epoch)
             return KHO_EMAP;
-        m->has_cas |= c.mode == MAP_MODE_CAS;
         m->has_zstd |= c.zstd;
         id_before = c.id;
     }
@@ -539,8 +514,6 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .seed = kho_load64(bytes + 48),
         .partitions = kho_load32(bytes + 56),
         .replicas = bytes[60],
-        .write_quorum = bytes[61],
-        .read_quorum = bytes[62],
         .width = bytes[63],
         .node_count = kho_load16(bytes + 64),
         .collection_count = kho_load16(bytes + 66),
@@ -557,9 +530,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
         m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
         return KHO_EMAP;
-    if (m.replicas < 1 || m.replicas > KHO_MAP_REPLICAS_MAX || m.write_quorum < 1 ||
-        m.write_quorum > m.replicas || m.read_quorum < 1 || m.read_quorum > m.replicas ||
-        m.write_quorum + m.read_quorum <= m.replicas || m.width < m.replicas ||
+    if (m.replicas < 1 || m.replicas > KHO_MAP_REPLICAS_MAX || m.width < m.replicas ||
         m.width > KHO_MAP_REPLICAS_MAX)
         return KHO_EMAP;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
@@ -602,7 +573,7 @@ struct map_parts {
     struct kho_id cluster;
     uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, watermark;
     uint32_t partitions;
-    uint8_t replicas, write_quorum, read_quorum, width;
+    uint8_t replicas, width;
     uint16_t authority, node_count, collection_count;
     const struct map_node *nodes;
     const struct map_collection *collections;
@@ -653,8 +624,6 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 48, parts->seed);
     kho_store32(to + 56, parts->partitions);
     to[60] = parts->replicas;
-    to[61] = parts->write_quorum;
-    to[62] = parts->read_quorum;
     to[63] = parts->width;
     kho_store16(to + 64, parts->node_count);
     kho_store16(to + 66, parts->collection_count);
@@ -690,7 +659,6 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         map_put_text(p, c->name, 64);
         kho_store32(p + 64, c->id);
         p[68] = c->replicas == parts->replicas ? 0 : c->replicas;
-        p[69] = c->mode;
         kho_store16(p + 70, c->separator);
         kho_store64(p + 72, c->since);
         p[93] = c->unaudited;
@@ -698,8 +666,6 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[95] = c->zstd;
         kho_store64(p + 96, c->quota_bytes);
         map_put_text(p + 104, c->agency, 24);
-        if (c->mode != MAP_MODE_CAS)
-            continue;
         kho_store32(p + 80, c->retention_s);
         kho_store32(p + 84, c->keep_deletes_s);
         kho_store32(p + 88, c->loss_epoch);

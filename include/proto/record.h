@@ -3,8 +3,7 @@
  *   off len field
  *     0   4 collection   the id of the collection
  *     4   2 key_len      1 to 1,024
- *     6   1 flags        KHO_RECORD_TOMBSTONE (1) and KHO_RECORD_LINEAGE (2); the other bits are
- *                        reserved and must be 0
+ *     6   1 flags        KHO_RECORD_TOMBSTONE (1); the other bits are reserved and must be 0
  *     7   1 codec        0 if the value is uncompressed. 1 if the writer compressed it with LZ4,
  *                        once for all replicas, in chunks (value_codec.h). All nodes and clients
  *                        accept both, and copy a record without recompressing it
@@ -14,18 +13,18 @@
  *    24   4 stored_len   the length of the stored value. With codec 0 it equals raw_len. With
  *                        codec 1 it is less, but more than raw_len / 255, which is LZ4's limit
  *    28   4 expires_s    when the record expires, in seconds since 1970; 0 for never. It must be 0
- *                        in a tombstone and without KHO_RECORD_LINEAGE
+ *                        in a tombstone
  *    32  16 hash         XXH3-128 of the uncompressed value (content_hash), unseeded, in canonical
  *                        order (big-endian, high half first); zero for a tombstone
- *    48     the key, then the lineage if the flag is set, then stored_len bytes of value
+ *    48     the key, then the lineage, then stored_len bytes of value
  *
- * Every record of a cas collection has a lineage, and no other record has one. The version of such
- * a record is its ballot (R8).
+ * A record's version is its ballot (R8). Its lineage has two more versions:
  *
  *     0  12 origin       counter and writer of the ballot that first proposed this value. It is the
  *                        version that applications see, and is never above the record's ballot
  *    12  12 parent       the origin of the value that this one replaced, or that value's ballot if
- *                        the writer did not read it; zero if the key had no record
+ *                        the writer did not read it; zero if the key had no record. In an
+ *                        unprepared append, it equals the origin (R8.10)
  *
  * A version identifies one value (R6). Values are compared by content hash, because the same value
  * can be stored with different bytes.
@@ -44,7 +43,6 @@
 #define KHO_BLOCK_RAW_MAX    (16u << 10)
 #define KHO_RECORD_HEADER    48u
 #define KHO_RECORD_TOMBSTONE 1u
-#define KHO_RECORD_LINEAGE   2u
 #define KHO_LINEAGE_SIZE     24u
 /* The most bytes that precede a record's value. */
 #define KHO_RECORD_PREFIX_MAX (KHO_RECORD_HEADER + KHO_KEY_MAX + KHO_LINEAGE_SIZE)
@@ -68,11 +66,6 @@ static inline struct lineage lineage_decode(const uint8_t from[KHO_LINEAGE_SIZE]
     return (struct lineage){.origin = {kho_load64(from), kho_load32(from + 8)},
                             .parent = {kho_load64(from + 12), kho_load32(from + 20)}};
 }
-/* Returns the bytes of lineage in a record with these flags. */
-static inline uint32_t lineage_size(uint32_t flags)
-{
-    return (flags & KHO_RECORD_LINEAGE) != 0 ? KHO_LINEAGE_SIZE : 0;
-}
 
 /* A decoded record. `key`, `lineage` and `value` are borrowed, either from the decoded bytes or
  * from the caller that encodes the record. `value` may be NULL if only the header and key are
@@ -88,32 +81,40 @@ struct record {
     uint32_t expires_s;
     struct kho_id hash;
     const uint8_t *key;
-    const uint8_t *lineage; /* encoded; meaningful only with KHO_RECORD_LINEAGE */
+    const uint8_t *lineage; /* encoded; NULL means that the origin is `version`, with no parent */
     const uint8_t *value;
 };
 
-/* Returns the bytes that precede the value: the header, the key and any lineage. */
+/* Returns the bytes that precede the value: the header, the key and the lineage. */
 static inline size_t record_prefix_size(const struct record *r)
 {
-    return (size_t)KHO_RECORD_HEADER + r->key_len + lineage_size(r->flags);
+    return (size_t)KHO_RECORD_HEADER + r->key_len + KHO_LINEAGE_SIZE;
 }
 static inline size_t record_size(const struct record *r)
 {
     return record_prefix_size(r) + r->stored_len;
 }
-/* Returns the version that applications see: the origin if the record has a lineage. */
+/* Returns the version that applications see. */
 static inline struct version record_origin(const struct record *r)
 {
-    return lineage_size(r->flags) > 0 ? lineage_decode(r->lineage).origin : r->version;
+    return r->lineage != NULL ? lineage_decode(r->lineage).origin : r->version;
+}
+static inline void record_encode_lineage(const struct record *r, uint8_t to[KHO_LINEAGE_SIZE])
+{
+    if (r->lineage != NULL)
+        memcpy(to, r->lineage, KHO_LINEAGE_SIZE);
+    else
+        lineage_encode((struct lineage){.origin = r->version}, to);
 }
 /* Returns a hash that is equal for two records of one version only if they do not conflict (R6). It
- * is the content hash, combined with the lineage and the expiry time if the record has them. */
+ * is the content hash, combined with the lineage and the expiry time. */
 static inline struct kho_id record_identity(const struct record *r)
 {
     struct kho_id id = r->hash;
-    if (lineage_size(r->flags) > 0)
-        kho_store64(id.bytes, kho_load64(id.bytes) ^
-                                  XXH3_64bits_withSeed(r->lineage, KHO_LINEAGE_SIZE, r->expires_s));
+    uint8_t lineage[KHO_LINEAGE_SIZE];
+    record_encode_lineage(r, lineage);
+    kho_store64(id.bytes, kho_load64(id.bytes) ^
+                              XXH3_64bits_withSeed(lineage, KHO_LINEAGE_SIZE, r->expires_s));
     return id;
 }
 static inline bool record_is_tombstone(const struct record *r)
@@ -135,10 +136,7 @@ static inline size_t record_encode_header(const struct record *r, uint8_t *to)
     kho_store32(to + 28, r->expires_s);
     memcpy(to + 32, r->hash.bytes, 16);
     memcpy(to + KHO_RECORD_HEADER, r->key, r->key_len);
-    if (lineage_size(r->flags) > 0) {
-        KHO_ASSERT(r->lineage != NULL);
-        memcpy(to + KHO_RECORD_HEADER + r->key_len, r->lineage, KHO_LINEAGE_SIZE);
-    }
+    record_encode_lineage(r, to + KHO_RECORD_HEADER + r->key_len);
     return record_prefix_size(r);
 }
 /* Returns the size of an encoded record, given its first KHO_RECORD_HEADER bytes. If the value is
@@ -148,7 +146,7 @@ static inline uint64_t record_size_from_header(const uint8_t *from, uint32_t *co
 {
     uint32_t stored_len = kho_load32(from + 24);
     *compressed_bytes += from[7] != KHO_CODEC_NONE ? stored_len : 0;
-    return (uint64_t)KHO_RECORD_HEADER + kho_load16(from + 4) + lineage_size(from[6]) + stored_len;
+    return (uint64_t)KHO_RECORD_HEADER + kho_load16(from + 4) + KHO_LINEAGE_SIZE + stored_len;
 }
 /* Writes the whole record and returns its size, which is record_size(). */
 static inline size_t record_encode(const struct record *r, uint8_t *to)
@@ -168,9 +166,8 @@ static inline int record_check_header(const uint8_t *from, size_t len)
     uint32_t key_len = kho_load16(from + 4), flags = from[6], codec = from[7];
     uint64_t counter = kho_load64(from + 8);
     uint32_t raw_len = kho_load32(from + 20), stored_len = kho_load32(from + 24);
-    if (key_len < 1 || key_len > KHO_KEY_MAX ||
-        flags > (KHO_RECORD_TOMBSTONE | KHO_RECORD_LINEAGE) || codec > KHO_CODEC_LZ4 ||
-        (kho_load32(from + 28) != 0 && flags != KHO_RECORD_LINEAGE))
+    if (key_len < 1 || key_len > KHO_KEY_MAX || flags > KHO_RECORD_TOMBSTONE ||
+        codec > KHO_CODEC_LZ4 || (kho_load32(from + 28) != 0 && flags != 0))
         return KHO_EMALFORMED;
     if (counter < 1 || counter > KHO_COUNTER_MAX)
         return KHO_EMALFORMED;
@@ -185,16 +182,12 @@ static inline int record_check_header(const uint8_t *from, size_t len)
     if ((flags & KHO_RECORD_TOMBSTONE) != 0 &&
         (raw_len != 0 || (kho_load64(from + 32) | kho_load64(from + 40)) != 0))
         return KHO_EMALFORMED;
-    uint32_t prefix = KHO_RECORD_HEADER + key_len + lineage_size(flags);
+    uint32_t prefix = KHO_RECORD_HEADER + key_len + KHO_LINEAGE_SIZE;
     if (len < prefix)
         return KHO_EMALFORMED;
-    if (lineage_size(flags) > 0) {
-        struct version origin = lineage_decode(from + KHO_RECORD_HEADER + key_len).origin;
-        struct version ballot = {.counter = counter, .writer = kho_load32(from + 16)};
-        if (version_compare(origin, ballot) > 0)
-            return KHO_EMALFORMED;
-    }
-    return (int)prefix;
+    struct version origin = lineage_decode(from + KHO_RECORD_HEADER + key_len).origin;
+    struct version ballot = {.counter = counter, .writer = kho_load32(from + 16)};
+    return version_compare(origin, ballot) > 0 ? KHO_EMALFORMED : (int)prefix;
 }
 /* Decodes a validated header directly into *ret. Filling a local struct and copying it would be
  * slower, because the copy stalls until the stores have reached the CPU cache. */

@@ -1,10 +1,10 @@
 /* version.h: versions, which order the writes to a key.
  *
  * A version is a pair (counter, writer). Versions are totally ordered, first by counter and then by
- * writer. A counter is the time in milliseconds since 1970 times 2^20, plus 20 random bits. If that
- * would not exceed the key's previous counter, it is the previous counter plus 1. Counters above
- * KHO_COUNTER_MAX are always rejected, so the index may use the top bit. The writer is 32 random
- * bits per client instance. Version zero means that there is no record. */
+ * writer. A counter is the time in milliseconds since 1970 times 2^20, plus 20 bits of a serial
+ * number. If that would not exceed the key's previous counter, it is the previous counter plus 1.
+ * Counters above KHO_COUNTER_MAX are always rejected, so the index may use the top bit. The writer
+ * tells apart the ballots that have one counter. Version zero means that there is no record. */
 #ifndef KHO_PROTO_VERSION_H
 #define KHO_PROTO_VERSION_H
 
@@ -23,6 +23,13 @@
 #define KHO_COUNTER_STEP          256u
 /* No write has a higher counter. It corresponds to 1 January 2200. */
 #define KHO_COUNTER_CEILING (UINT64_C(7258118400000) << KHO_COUNTER_TIME_BITS)
+
+/* The writer of an unprepared ballot, under which an append is sent without promises (R8.10). No
+ * node promises such a ballot. */
+#define KHO_WRITER_UNPREPARED (UINT32_MAX - 1)
+/* A ballot is outdated if it is this far behind the nodes' time. Its record would look old, and a
+ * retention period would end too early. */
+#define KHO_BALLOT_AGE_MAX_MS 60000u
 
 struct version {
     uint64_t counter;
@@ -65,24 +72,6 @@ static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
     uint64_t by_clock = version_counter_at(wall_ms) + version_counter_at(KHO_COUNTER_COPY_AHEAD_MS);
     uint64_t by_key = known + (KHO_MUTATION(limit_without_step) ? 0 : KHO_COUNTER_STEP);
     return kho_min(kho_max(by_clock, by_key), KHO_COUNTER_CEILING);
-}
-
-/* Returns the counter for a new write. It is above `highest`, the key's highest counter in the
- * quorum, and above the purge watermark. Unless those require a higher one, the counter is built
- * from `lowest_wall_ms`, the lowest time that a node reported, with the low 20 bits from `random`.
- * Returns 0 if no higher counter exists, which no realistic clock can cause. */
-static inline uint64_t version_next_counter(uint64_t highest, uint64_t watermark,
-                                            uint64_t lowest_wall_ms, uint64_t random)
-{
-    uint64_t low_bits = random & ((1u << KHO_COUNTER_TIME_BITS) - 1);
-    uint64_t counter = version_counter_at(lowest_wall_ms) | low_bits;
-    if (highest >= KHO_COUNTER_MAX || watermark >= KHO_COUNTER_MAX)
-        return 0;
-    if (counter <= highest)
-        counter = highest + !KHO_MUTATION(version_not_above);
-    if (counter <= watermark)
-        counter = watermark + 1;
-    return counter;
 }
 
 #endif

@@ -73,9 +73,8 @@
  * codec 1). Nodes return such a value as they received it, and readers decompress it. The lengths
  * of a record and of its DATA frames count the bytes that are sent.
  *
- * PROBE looks keys up in the index, without disk I/O. It serves the version query of a put and the
- * votes of a get. `state` is enum wire_state. `watermark` and `purge_generation` are those of the
- * partition (R7).
+ * PROBE looks keys up in the index, without disk I/O. It serves the votes of a get. `state` is enum
+ * wire_state. `watermark` and `purge_generation` are those of the partition (R7).
  *   request   { collection 4, partition 4, hash_low 8, hash_high 8 } x count
  *   response  { counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }
  *             x count, in the same order
@@ -92,16 +91,16 @@
  *   response  { the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in
  *             the same order
  *
- * In a cas collection, a WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version
- * is below the key's promise, unless the node already has exactly that version. A copy is not
- * compared with the promise. The status is KHO_EMALFORMED if a record of a cas collection has no
- * lineage, or if any other record has one.
+ * A WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version is below the key's
+ * promise, unless the node already has exactly that version. A copy is not compared with the
+ * promise. An unprepared ballot (version.h) also gets that status if it is outdated, or if the
+ * replica cannot vote.
  *
  * FENCE makes the shard refuse all ballots below `counter`, in every collection.
  * The response comes when that survives a restart. `highest` is the counter with which a FENCE
  * passes all promises and fences of the shard on to another one. It is 0 if there are none. A
- * request with counter 0 only asks for `highest`. Any other is rejected with KHO_EMODE if the map
- * has no cas collection, and with KHO_ETOOFAR if the counter is too far ahead.
+ * request with counter 0 only asks for `highest`. Any other is rejected with KHO_ETOOFAR if the
+ * counter is too far ahead.
  *   request   { counter 8 }, count 1
  *   response  { highest 8 }, count 1
  *
@@ -142,10 +141,8 @@
  * status is KHO_EUNSIGNED unless the map is signed.
  *
  * An attested WRITE or WRITE_LARGE proves that the client may store records which it has no right
- * to write. A COPY is for register collections, and has one attestation per record. Any other such
- * write is a rewrite in a cas collection, and has the signed promises of a quorum. The status of a
- * record is KHO_EDENIED if its collection has the other mode, and KHO_ESIGNATURE if an attestation
- * is invalid or missing.
+ * to write. It is a rewrite, and has the signed promises of a quorum. The status of a record is
+ * KHO_EDENIED in a COPY, and KHO_ESIGNATURE if an attestation is invalid or missing.
  *   request   { purge_generation 8 (COPY only), attestations 4, { attestation 100 } x attestations,
  *             record } x count
  *
@@ -200,11 +197,11 @@
  * zero. An entry whose key cannot be read has record_len 0.
  *
  * CHANGES is one shard's part in a round of the feed (R9). The shard first raises
- * the fence of the cas collection, so that it refuses all ballots whose counter is at or below
- * `fence`. It lowers a `fence` that is later than its own clock minus KHO_FEED_LAG_MS, and responds
- * with the one that it used. It waits until the fence survives a restart and the writes that it
- * accepted earlier are durable. It then lists, like LIST, the entries whose counter is above
- * `after`, including tombstones and entries above the fence. Every page does all of this.
+ * the fence of the collection, so that it refuses all ballots whose counter is at or below `fence`.
+ * It lowers a `fence` that is later than its own clock minus KHO_FEED_LAG_MS, and responds with the
+ * one that it used. It waits until the fence survives a restart and the writes that it accepted
+ * earlier are durable. It then lists, like LIST, the entries whose counter is above `after`,
+ * including tombstones and entries above the fence. Every page does all of this.
  *   request   { the request of LIST with mode 0 32, after 8, fence 8 }, count 1
  *   response  each frame has { the header of a LIST response 16, fence 8 }, then { the entry of a
  *             LIST response 32 } x count
@@ -212,8 +209,7 @@
  * The range may include partitions of other shards and nodes, which are skipped, so one request
  * covers all that the shard holds. Only the header of the last frame is meaningful. No records are
  * sent, and record_len is an upper bound on the length of the record's header and value. A
- * partition with a damage marker has one entry with the state WIRE_UNKNOWN instead of its own. The
- * status is KHO_EMODE if the collection's mode is not cas.
+ * partition with a damage marker has one entry with the state WIRE_UNKNOWN instead of its own.
  *
  * DIGEST returns the digest of each non-empty table, that is, of each (collection, partition).
  * Collection KHO_ALL selects all collections. The field `count` includes tombstones. `marker` is
@@ -467,7 +463,7 @@ enum wire_refusal {
     WIRE_REFUSED_WAIT = 2,    /* a write of the key is in flight, or another ballot has the hold */
     WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
     WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
-    WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the collection is not cas, the shard
+    WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the shard
                                  cannot write to its disk, or the entry is a release */
     WIRE_REFUSAL_END
 };
@@ -542,8 +538,8 @@ enum wire_marker_kind {
     X(disk_total, "used plus available bytes of the data file system")                             \
     X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")    \
     X(disk_reserve, "free disk space below which user writes are refused, in bytes")               \
-    X(promises_given, "ballots promised for keys of cas collections since start")                  \
-    X(promises_refused, "ballots refused for keys of cas collections since start")                 \
+    X(promises_given, "ballots promised since start")                                              \
+    X(promises_refused, "ballots refused since start")                                             \
     X(writes_outbid, "writes refused since start because a higher ballot was promised")            \
     X(requests_denied, "requests denied since start")                                              \
     X(handshakes_failed, "TLS handshakes that failed or were dropped since start")                 \

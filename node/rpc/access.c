@@ -351,7 +351,6 @@ int access_policy_load(const struct server *server, struct access_policy *policy
         (struct access_policy){.collection = collection,
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
                                .replicas = at[68] != 0 ? at[68] : map->replicas,
-                               .cas = at[69] == MAP_MODE_CAS,
                                .audited = audited,
                                .held = at[94] != 0,
                                .quota_bytes = kho_load64(at + 96),

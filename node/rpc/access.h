@@ -80,7 +80,6 @@ struct access_policy {
     uint32_t collection; /* 0 if nothing is cached */
     uint32_t allowed;    /* bit i is set if the access_kind i has been checked and is allowed */
     uint32_t replicas;
-    bool cas;
     bool audited; /* its keys must be passed to auditing_key() */
     bool held;    /* the collection is under a legal hold */
     uint64_t quota_bytes;
@@ -102,16 +101,13 @@ static inline int access_policy(struct conn *conn, struct access_policy *policy,
         return 0;
     return access_policy_check(conn, policy, collection, kind);
 }
-/* Like access_policy(), for writing a record. It returns KHO_EMALFORMED if a record of a cas
- * collection has no lineage, or if any other record has one. */
+/* Like access_policy(), for writing a record. */
 static inline int access_policy_write(struct conn *conn, struct access_policy *policy,
                                       const struct record *record, enum access_kind kind)
 {
     if (kind == ACCESS_WRITE && (record_is_tombstone(record) || KHO_MUTATION(erase_puts)))
         kind = ACCESS_DELETE;
-    int status = access_policy(conn, policy, record->collection, kind);
-    return status == 0 && policy->cas != (lineage_size(record->flags) > 0) ? KHO_EMALFORMED
-                                                                           : status;
+    return access_policy(conn, policy, record->collection, kind);
 }
 bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas);
 

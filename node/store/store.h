@@ -197,20 +197,20 @@ struct store_proposer {
      * the request's `bound`. NULL for any other promise. */
     const struct version *rewrites;
 };
-/* Decides on one entry of a PREPARE (wire.h) in a cas collection. `probe` is what store_probe() has
- * just returned for the key, or has the state WIRE_UNKNOWN. */
+/* Decides on one entry of a PREPARE (wire.h). `probe` is what store_probe() has just returned for
+ * the key, or has the state WIRE_UNKNOWN. */
 void store_promise(struct store *store, const struct wire_prepare_request *request,
                    const struct store_proposer *proposer, const struct wire_probe_response *probe,
                    struct kho_now now, struct wire_prepare_response *ret_response);
-/* Returns true if a restricted client may use the entry's counter in a first-hand write, in either
- * mode (R11). The entry's record, hash and partition must be set. */
+/* Returns true if a restricted client may use the entry's counter in a first-hand write (R11). The
+ * entry's record, hash and partition must be set. */
 bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
                            struct kho_now now);
-/* Refuses all ballots with a counter below `below`, in every collection. Returns 0, KHO_ESTOPPING,
- * KHO_EMODE if the map has no cas collection, or KHO_ETOOFAR. The counter may be more than a day
- * ahead only if the shard has a damage marker or the cluster is rebalancing. */
+/* Refuses all ballots with a counter below `below`, in every collection. Returns 0, KHO_ESTOPPING
+ * or KHO_ETOOFAR. The counter may be more than a day ahead only if the shard has a damage marker or
+ * the cluster is rebalancing. */
 int store_fence(struct store *store, uint64_t below, struct kho_now now);
-/* Does the same in one cas collection (R9). Returns 0, KHO_ESTOPPING, or KHO_ETOOFAR if the counter
+/* Does the same in one collection (R9). Returns 0, KHO_ESTOPPING, or KHO_ETOOFAR if the counter
  * is more than a day ahead. */
 int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
                            struct kho_now now);
@@ -245,7 +245,7 @@ struct store_changes {
 /* Starts to remember the latest writes, if memory allows, so that store_changes() finds recent
  * changes quickly. Later calls do nothing. The store must have a map. */
 void store_changes_prepare(struct store *store);
-/* Finds the next entries of a cas collection's table, at or after `from`, whose counter is above
+/* Finds the next entries of a collection's table, at or after `from`, whose counter is above
  * `after`. The work per call is bounded. */
 void store_changes(const struct store *store, uint32_t collection, uint32_t partition,
                    struct key_fingerprint from, uint64_t after, struct store_changes *ret_changes);
@@ -269,8 +269,8 @@ void store_stream_end(struct store *store, const void *owner, struct kho_now now
 /* --- Damage markers (R2, R3) ------------------------------------------------------------------ */
 
 /* Returns the id of a damage marker that makes the partition respond "unknown", or 0. Reads and
- * version queries in such a partition do not count as votes. The marker of a suspect shard (R3) is
- * not returned, because that shard still responds from its index and only flags its responses.
+ * probes in such a partition do not count as votes. The marker of a suspect shard (R3) is not
+ * returned, because that shard still responds from its index and only flags its responses.
  * store_suspect() reports it. */
 uint64_t store_unknown_marker(const struct store *store, uint32_t partition);
 bool store_suspect(const struct store *store);
@@ -282,7 +282,7 @@ uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint3
 int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
                        uint64_t context);
 
-/* Discards a version that repair found only on this replica, with a damaged value. Fewer than W
+/* Discards a version that repair found only on this replica, with a damaged value. Fewer than Q
  * replicas have it, so it was never acknowledged, and its value cannot be recovered. The key's
  * previous version is no longer known, so the partition responds "unknown" until its markers are
  * cleared in a later epoch (store_unknown_marker()).

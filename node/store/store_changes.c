@@ -28,7 +28,7 @@ void store_changes_prepare(struct store *store)
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
         map_collection(map, i, &collection);
-        for (uint32_t p = 0; p < map->partitions && collection.mode == MAP_MODE_CAS; p++) {
+        for (uint32_t p = 0; p < map->partitions; p++) {
             uint64_t *bound = &shared->recent.partitions[p].bound;
             *bound = kho_max(*bound, index_counter_bound(shared->index, collection.id, p));
         }

@@ -1,7 +1,7 @@
 /* store_discard.c: discards a version whose value is lost on all replicas (store.h).
  *
- * The client has listed all replicas in the current epoch. R - W + 1 of them have lost no versions
- * and lack this one. Fewer than W replicas can therefore have stored it, so it was never
+ * The client has listed all replicas in the current epoch. R - Q + 1 of them have lost no versions
+ * and lack this one. Fewer than Q replicas can therefore have stored it, so it was never
  * acknowledged. It also cannot be acknowledged in the future: a newer epoch restarts every write,
  * and this replica does not acknowledge the version without storing its value. For that argument to
  * hold, the store requires that no write of the key is in flight, and that the partition has a

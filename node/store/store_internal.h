@@ -93,7 +93,7 @@ void store_encryption_stats(const struct store *store, uint64_t *stats);
 void store_promises_restore(struct store *store, struct kho_now now);
 /* Makes the logical clocks follow the floor and the purge watermark, and logs their lead. */
 void store_clocks_update(struct store *store, struct kho_now now);
-/* Allocates the table of promises if the map has a cas collection and that is still to be done. */
+/* Allocates the table of promises if the map has a collection and that is still to be done. */
 void store_promises_allocate(struct store *store, struct kho_now now);
 /* Lowers the promise mark as far as the promises allow. The store must be stopping. */
 void store_mark_lower(struct store *store);

@@ -52,13 +52,12 @@ void store_promises_restore(struct store *store, struct kho_now now)
     if (!KHO_MUTATION(restart_forgets_promises))
         promises_raise_floor(&store->promises, shared->manifest.promise_mark);
     promises_separate(&store->promises, &shared->map);
-    state_handle_cas(shared, &shared->map);
 }
 
 void store_mark_lower(struct store *store)
 {
     struct store_state *shared = &store->shared;
-    uint64_t needed = kho_max(store->promises.ceiling, MANIFEST_MARK_MIN);
+    uint64_t needed = store->promises.ceiling;
     KHO_ASSERT(store->phase == STORE_STOPPING);
     if (shared->manifest.promise_mark <= needed)
         return;
@@ -85,12 +84,13 @@ static int table_allocate(struct store *store)
 
 void store_promises_allocate(struct store *store, struct kho_now now)
 {
-    if (!store->shared.map.has_cas || store->promises.bucket_count > PROMISE_BUCKETS_MIN ||
+    if (store->shared.map.collection_count == 0 ||
+        store->promises.bucket_count > PROMISE_BUCKETS_MIN ||
         now.mono_ns < store->promises_retry_ns || table_allocate(store) == 0)
         return;
     if (store->promises_retry_ns == 0)
         env_log(store->shared.env, EVENT_WARNING,
-                "no memory for the table of promises: writes to cas collections are slow until "
+                "no memory for the table of promises: writes are slow until "
                 "memory is free; raise --memory");
     store->promises_retry_ns = now.mono_ns + TABLE_RETRY_NS;
 }
@@ -174,16 +174,13 @@ bool store_counter_allowed(const struct store *store, const struct store_entry *
                            struct kho_now now)
 {
     const struct record *record = &entry->record;
-    bool cas = lineage_size(record->flags) > 0;
     uint64_t counter = record->version.counter;
-    if (counter <= version_counter_at(now.wall_ms + (cas ? WRITER_AHEAD_MS : KHO_COUNTER_AHEAD_MS)))
+    if (counter <= version_counter_at(now.wall_ms + WRITER_AHEAD_MS))
         return true;
     struct wire_probe_request key = {record->collection, entry->partition, entry->hash};
     struct wire_probe_response probe;
     store_probe(store, &key, 1, &probe);
     uint64_t known = known_counter(store, &probe);
-    if (!cas)
-        return counter <= known + WRITER_STEP || KHO_MUTATION(counter_unbounded);
     struct version promise =
         promises_get(&store->promises, record->collection, key_fingerprint(entry->hash));
     return counter <= ballot_limit(store, known, promise, NULL, now);
@@ -273,8 +270,8 @@ static enum wire_refusal refusal_of(const struct store *store,
                                     const struct wire_probe_response *probe, struct version promise,
                                     struct kho_now now)
 {
-    if (request->release || probe->state == WIRE_UNKNOWN || store->shared.read_only ||
-        store->phase != STORE_READY)
+    if (request->release || request->ballot.writer == KHO_WRITER_UNPREPARED ||
+        probe->state == WIRE_UNKNOWN || store->shared.read_only || store->phase != STORE_READY)
         return WIRE_REFUSED_UNABLE;
     enum wire_refusal refusal =
         refusal_by_limit(store, request, proposer, known_counter(store, probe), promise, now);
@@ -338,8 +335,6 @@ int store_fence(struct store *store, uint64_t below, struct kho_now now)
         return KHO_ESTOPPING;
     if (below <= store->promises.floor)
         return 0;
-    if (!shared->map.has_cas)
-        return KHO_EMODE;
     if (below > store->promises.ceiling &&
         too_far_ahead(below, shared->map.watermark, under_repair, now))
         return KHO_ETOOFAR;
@@ -364,5 +359,5 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
 
 uint64_t store_highest_promise(const struct store *store)
 {
-    return store->shared.map.has_cas ? store->promises.ceiling : 0;
+    return store->promises.ceiling;
 }

@@ -1,5 +1,5 @@
-/* store_query.c: the queries of the store: version queries (probes), reads, listings, digests,
- * streams, damage markers and statistics (store.h).
+/* store_query.c: the queries of the store: probes, reads, listings, digests, streams, damage
+ * markers and statistics (store.h).
  *
  * A partition that may have lost versions has a damage marker and responds "unknown" (R2). If only
  * values were lost, or the shard is only suspect (R3), it responds from the index. */

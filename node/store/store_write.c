@@ -135,14 +135,25 @@ static bool has_memory_for_keys(const struct store *store)
     return env->memory_bytes < limit;
 }
 
-/* Returns the promise that a write must not be below (R8). That is version zero for a copy, and in
- * a register collection. */
+/* Returns the promise that a write must not be below (R8). That is version zero for a copy. */
 static struct version promise_for(const struct store *store, struct key_fingerprint fingerprint,
                                   const struct record *record, bool copy)
 {
-    if (copy || lineage_size(record->flags) == 0 || KHO_MUTATION(write_below_promise))
+    if (copy || KHO_MUTATION(write_below_promise))
         return (struct version){0};
     return promises_get(&store->promises, record->collection, fingerprint);
+}
+
+/* Returns true if an unprepared write needs promises after all (R8.10). A replica that cannot vote
+ * may have lost a fence. A client that was suspended does not know that its ballot is outdated. */
+static bool needs_promises(const struct store_state *shared, uint32_t partition,
+                           struct version ballot, struct kho_now now)
+{
+    if (ballot.writer != KHO_WRITER_UNPREPARED)
+        return false;
+    return (manifest_unknown_marker(&shared->manifest, partition) != 0 &&
+            !KHO_MUTATION(unprepared_despite_damage)) ||
+           (ballot.counter >> KHO_COUNTER_TIME_BITS) + KHO_BALLOT_AGE_MAX_MS < now.wall_ms;
 }
 
 /* Checks a record that is older than its key's durable version, which is damaged. Repair may
@@ -195,7 +206,8 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
     /* A repeated write is not refused, or its writer might conclude that no replica has it. */
-    if (order != 0 && version_compare(record->version, promise) < 0)
+    if (order != 0 && (version_compare(record->version, promise) < 0 ||
+                       (!copy && needs_promises(shared, partition, record->version, now))))
         return KHO_EPROMISED;
     /* A version that is not newer than the durable one is normally not stored. If the durable value
      * is damaged, it is stored anyway (check_below_damaged()). */
@@ -332,8 +344,7 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
         if (e->status != 0)
             continue;
         log_prefetch(&store->log, e->record.collection, e->partition, key_fingerprint(e->hash));
-        if (lineage_size(e->record.flags) > 0)
-            promises_prefetch(&store->promises, e->record.collection, key_fingerprint(e->hash));
+        promises_prefetch(&store->promises, e->record.collection, key_fingerprint(e->hash));
         lookup_mask |= (uint32_t)(all || !counter_above_table(store, e->partition, &e->record))
                        << i;
     }

@@ -32,7 +32,7 @@ SMALL_FILE_MAX = 64 * 1024
 MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
              "mentions", "status", "value", "holds", "version", "newer_than", "save", "if", "expires",
              "group", "deleted", "with", "once"}
-SETTINGS = [-1, 0, "register", 0, 0, 0]  # for the arguments that `create` leaves out
+SETTINGS = [-1, 0, 0, 0, 0]  # for the arguments that `create` leaves out
 IN_DOUBT = ("EINDOUBT", "EUNDECIDABLE")
 VERSION = re.compile(r"[1-9]\d*\.\d+")
 
@@ -311,23 +311,29 @@ class Step:
 
 
 class Nodes:
-    """The cluster, with one method per fault. Asking it for process ids is slow while a node is
-    paused, so they are remembered."""
+    """The cluster, with one method per fault."""
 
-    FAULTS = {"kill", "start", "pause", "resume", "fail_disk", "fail_large_writes",
+    FAULTS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
               "fail_audit_log"}
 
     def __init__(self, clusters):
-        self.cluster = clusters.local(None, secure=False)  # Most cases name no certificates.
-        self.seeds = self.cluster.seeds()
-        self.pids = {name: self.cluster.pid(name) for name in self.cluster.names}
+        self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
+                      for name in "abc"}
+        self.cluster = clusters.of(list(self.nodes.values()), partitions=64)
+        self.seeds = self.cluster.cluster
+
+    @staticmethod
+    def configure(name, text):
+        file = pathlib.Path(path(name + ".conf"))
+        file.write_text(text, encoding="utf-8")
+        return str(file)
 
     def kill(self, name):
-        self.cluster.kill(name)
+        self.nodes[name].kill()
 
     def start(self, name):
-        self.cluster.start(name)
-        self.pids[name] = self.cluster.pid(name)
+        self.configure(name, "")
+        self.nodes[name].start()
 
     def pause(self, name):
         def stopped(task):
@@ -336,20 +342,22 @@ class Nodes:
             except (FileNotFoundError, ProcessLookupError):
                 return True
 
-        tasks = pathlib.Path(f"/proc/{self.pids[name]}/task")
-        os.kill(self.pids[name], signal.SIGSTOP)
+        tasks = pathlib.Path(f"/proc/{self.nodes[name].process.pid}/task")
+        os.kill(self.nodes[name].process.pid, signal.SIGSTOP)
         wait_for(f"every thread of node {name} stops", lambda: all(map(stopped, tasks.iterdir())))
 
     def resume(self, name):
-        os.kill(self.pids[name], signal.SIGCONT)
+        os.kill(self.nodes[name].process.pid, signal.SIGCONT)
 
-    def fail_disk(self, name):
-        """Makes every write to a file fail, until the node is restarted."""
-        resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (0, 0))
+    def fill_disk(self, name):
+        """Raises the node's reserve above its free space, until the node is restarted."""
+        self.configure(name, "reserve = 16384G\n")
+        self.nodes[name].signal(signal.SIGHUP)
+        wait_for(f"the disk of node {name} is full", lambda: "disk_full" in self.cluster.status()[name]["conditions"])
 
     def fail_large_writes(self, name):
-        """Works like fail_disk, but spares the manifest, which a promise may need."""
-        resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
+        """Makes the writes to the log fail, but spares the manifest, which a promise may need."""
+        resource.prlimit(self.nodes[name].process.pid, resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
 
     def start_secured(self):
         """Starts a cluster of one node. The service `tax` may read the collection `people` for the
@@ -363,7 +371,7 @@ class Nodes:
         address = f"127.0.0.1:{self.secured.port}"
         self.admin = (KHO, "--cluster", address, "--certs", admin)
         run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
-        for command in ("collection create people --mode cas", "put people an Hanoi",
+        for command in ("collection create people", "put people an Hanoi",
                         "grant add tax people read --purpose assessment --until 1d",
                         "collection create evidence --hold on",
                         "grant add tax evidence write --purpose assessment --until 1d"):
@@ -409,7 +417,7 @@ def run_suite(clusters, drivers, large=True):
         suite = tomllib.load(file)
     data, nodes, failures = Data(suite), Nodes(clusters), []
     for name in {name.format(me=each.name) for name in suite["collections"] for each in drivers}:
-        nodes.cluster.kho("collection", "create", name, "--mode", "register")
+        nodes.cluster.kho("collection", "create", name)
     for case in suite["case"]:
         if case.get("large") and not large:
             continue

@@ -44,7 +44,6 @@ static void check_plan(const char *const lines[LINES], const struct kho_cluster_
     }
     KHO_ASSERT(lines[0] != NULL && plan.node_count >= 1);
     KHO_ASSERT(plan.replicas >= 1 && plan.replicas <= plan.node_count);
-    KHO_ASSERT(plan.write_quorum + plan.read_quorum > plan.replicas);
     for (uint32_t i = 0; i < plan.node_count; i++) {
         KHO_ASSERT(plan.nodes[i].name[0] != '\0' && plan.nodes[i].port != 0);
         for (uint32_t k = 0; k < i; k++)

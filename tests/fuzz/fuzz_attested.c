@@ -1,6 +1,6 @@
 /* fuzz_attested.c: a service that may only read sends an attested request with arbitrary entries.
- * The seeds have valid attestations for one record of each mode. Whatever is made of them, the
- * shard must store no other record, and sign no promise for another one.
+ * The seeds have valid attestations for one record. Whatever is made of them, the shard must store
+ * no other record, and sign no promise for another one.
  *
  * Input: the kind of request (1 byte), the number of entries (1 byte), and the body. For a
  * WRITE_LARGE, the second byte is instead how many bytes at the end form a DATA frame. */
@@ -98,11 +98,13 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     struct request_kind kind = kinds[n];
     struct serving *s = attested_ready();
     bool large = kind.type == WIRE_WRITE_LARGE;
-    struct record record = kind.flags == KHO_FRAME_COPY ? genuine(1, VERSION)
-                           : kind.type == WIRE_PREPARE  ? genuine(SERVING_CAS, VERSION)
-                                                        : genuine(SERVING_CAS, BALLOT);
+    struct record record = genuine(SERVING_CAS, kind.type == WIRE_PREPARE ? VERSION : BALLOT);
     frame_begin(&frame);
     for (int i = 0; i < (large ? 1 : 2); i++) {
+        if (kind.flags == KHO_FRAME_COPY) {
+            kho_store64(frame.bytes + frame.len, 0);
+            frame.len += WIRE_PURGE_GENERATION;
+        }
         if (kind.type == WIRE_READ)
             frame_add_read(&frame, s, 1, "key", KHO_READ_ATTESTED, i == 1);
         else if (kind.type == WIRE_PREPARE)

@@ -21,12 +21,12 @@ enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BOD
 enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
 /* If the second call is a verification, a deep verification follows it. */
 enum { SECOND_VERIFY = 10 };
-/* If the second byte is this, a feed of the cas collection follows the calls. */
-enum { SECOND_FEED = 246, CAS_COLLECTION = 3 };
+/* If the second byte is this, a feed of the collection "fed" follows the calls. */
+enum { SECOND_FEED = 246, FED_COLLECTION = 3 };
 /* If the second byte is this, the client is a service without `write`, and the replicas disagree.
  */
 enum { SECOND_SERVICE = 243 };
-/* A call on records with at least this salt goes to the cas collection. */
+/* A call on records with at least this salt goes to the collection "fed". */
 enum { SALT_CAS = 8 };
 
 enum response_mode {
@@ -116,9 +116,8 @@ static uint8_t *map_make(uint64_t epoch, size_t *ret_len)
         {.name = "people", .id = 1, .replicas = 3, .separator = KHO_NO_SEPARATOR, .since = 1},
         {.name = "events", .id = 2, .replicas = 3, .separator = '/', .since = 1},
         {.name = "fed",
-         .id = CAS_COLLECTION,
+         .id = FED_COLLECTION,
          .replicas = 3,
-         .mode = MAP_MODE_CAS,
          .separator = KHO_NO_SEPARATOR,
          .since = 1}};
     uint16_t table[PARTITIONS * NODES];
@@ -141,8 +140,6 @@ static uint8_t *map_make(uint64_t epoch, size_t *ret_len)
                               .seed = 77,
                               .partitions = PARTITIONS,
                               .replicas = 3,
-                              .write_quorum = 2,
-                              .read_quorum = 2,
                               .width = 3,
                               .node_count = NODES,
                               .collection_count = 3,
@@ -194,7 +191,6 @@ static size_t record_put(uint8_t *to, const struct wire_read_request *request, b
 {
     static const uint8_t lineage[KHO_LINEAGE_SIZE] = {1};
     struct record record = {.collection = request->collection,
-                            .flags = request->collection == CAS_COLLECTION ? KHO_RECORD_LINEAGE : 0,
                             .lineage = lineage,
                             .key_len = request->key_len > 0 ? request->key_len : 3,
                             .version = {1000 << 20, 5},
@@ -254,12 +250,12 @@ static size_t list_response(const uint8_t *body, uint8_t *to, uint16_t *ret_coun
     return used + WIRE_LIST_ENTRY + entry.record_len;
 }
 
-/* Lists the key of the cas collection, if it is in the range and above the cursor. */
+/* Lists the key of the collection "fed", if it is in the range and above the cursor. */
 static size_t changes_response(const uint8_t *body, uint8_t *to, uint16_t *ret_count)
 {
     struct wire_changes_request request;
     KHO_ASSERT(wire_changes_request_decode(body, &request));
-    struct key_hash hash = key_hash(CAS_COLLECTION, "key", 3, 77);
+    struct key_hash hash = key_hash(FED_COLLECTION, "key", 3, 77);
     struct wire_list_entry entry = {.partition = (uint32_t)hash.low % PARTITIONS,
                                     .version = {1000 << 20, 5},
                                     .fingerprint = key_fingerprint(hash),
@@ -844,8 +840,8 @@ static size_t seed_feed(unsigned n, uint8_t *to)
     return len;
 }
 
-/* The seeds of the cas collection differ in the call, and in which response is changed. In the
- * last ones, a service also reads a register collection. */
+/* The seeds of the collection "fed" differ in the call, and in which response is changed. In the
+ * last ones, a service also reads another collection. */
 enum { CAS_SEEDS = 72 };
 
 static size_t seed_cas(unsigned n, uint8_t *to)

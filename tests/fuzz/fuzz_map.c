@@ -42,9 +42,6 @@ static void read_all(const struct map *map)
         KHO_ASSERT(map_collection_by_id(map, c->id) == (int)i);
         KHO_ASSERT(map_collection_by_name(map, c->name) == (int)i);
         KHO_ASSERT(c->replicas >= 1 && c->replicas <= map->width);
-        uint32_t write = quorum_write(map, c->replicas), read = quorum_read(map, c->replicas);
-        KHO_ASSERT(write >= 1 && write <= c->replicas && read >= 1 && read <= c->replicas);
-        KHO_ASSERT(write + read > c->replicas);
     }
     for (uint32_t p = 0; p < map->partitions; p++)
         for (uint32_t k = 0; k < map->width; k++) {
@@ -70,8 +67,6 @@ static void encode_again(const struct map *map)
                               .changed_ms = map->changed_ms,
                               .partitions = map->partitions,
                               .replicas = map->replicas,
-                              .write_quorum = map->write_quorum,
-                              .read_quorum = map->read_quorum,
                               .width = map->width,
                               .authority = map->authority,
                               .node_count = map->node_count,
@@ -279,8 +274,6 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                               .epoch = 1,
                               .partitions = 8,
                               .replicas = width,
-                              .write_quorum = (uint8_t)(width / 2 + 1),
-                              .read_quorum = (uint8_t)(width / 2 + 1),
                               .width = width,
                               .node_count = 3,
                               .collection_count = 2,

@@ -90,7 +90,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                                 .parent = n,
                                 .number = n + 1,
                                 .collection = "people",
-                                .settings = {.mode = KHO_MODE_CAS, .separator = -1}};
+                                .settings = {.separator = -1}};
     struct point_writer writer;
     if (n > KHO_COUNT_OF(records) || max < 1024)
         return 0;

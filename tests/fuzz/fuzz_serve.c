@@ -299,7 +299,7 @@ static size_t seed_large(uint8_t *to)
                             .key = (const uint8_t *)"key-1",
                             .value = value};
     frame_begin(&f);
-    record_encode_header(&record, frame_add(&f, KHO_RECORD_HEADER + 5));
+    record_encode_header(&record, frame_add(&f, (uint32_t)record_prefix_size(&record)));
     size_t len = seed_frame(to, &f, WIRE_WRITE_LARGE, 0);
     for (int i = 0; i < 2; i++) {
         frame_begin(&f);

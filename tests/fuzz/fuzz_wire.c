@@ -558,7 +558,6 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 18: {
         static const uint8_t lineage[KHO_LINEAGE_SIZE] = {70};
         struct record record = *seed_record(false);
-        record.flags = KHO_RECORD_LINEAGE;
         record.lineage = lineage;
         record.expires_s = 1800000000;
         len = record_encode(&record, body);

@@ -43,7 +43,7 @@ static void node_init(struct site *site, uint8_t index)
 void site_init(struct site *site, const char *dir, const struct site_parties *parties)
 {
     static const struct map_collection collections[SITE_COLLECTIONS] = {
-        {.name = "people", .id = SITE_PEOPLE, .since = 1, .separator = '/', .mode = MAP_MODE_CAS},
+        {.name = "people", .id = SITE_PEOPLE, .since = 1, .separator = '/'},
         {.name = "cars", .id = SITE_CARS, .since = 2, .separator = '/'},
         {.name = "notes", .id = SITE_NOTES, .since = 3, .separator = KHO_NO_SEPARATOR}};
     memset(site, 0, sizeof *site);
@@ -94,8 +94,6 @@ void site_map(struct site *site)
                               .changed_ms = site->writer.now_ms,
                               .partitions = SITE_PARTITIONS,
                               .replicas = SITE_NODES,
-                              .write_quorum = 2,
-                              .read_quorum = 2,
                               .width = SITE_NODES,
                               .node_count = SITE_NODES,
                               .collection_count = site->collection_count,
@@ -135,8 +133,7 @@ struct audit_key site_locate(const struct site *site, uint32_t collection, const
     const struct key_scheme scheme = {.seed = SITE_SEED,
                                       .collection = collection,
                                       .partitions = SITE_PARTITIONS,
-                                      .separator = settings->separator,
-                                      .grouped = settings->mode == MAP_MODE_CAS};
+                                      .separator = settings->separator};
     struct key_hash hash;
     uint32_t partition = key_locate(&scheme, key, strlen(key), &hash);
     return (struct audit_key){.partition = (uint16_t)partition,

@@ -15,8 +15,8 @@
 #define SITE_START_MS UINT64_C(1767225600000) /* the start of 2026 */
 
 enum { SITE_NODES = 3, SITE_PARTITIONS = 4096 };
-/* The ids of the collections. "people" has the mode cas and "cars" the mode register, both with the
- * separator '/'. "notes" has no separator. */
+/* The ids of the collections. "people" and "cars" have the separator '/'. "notes" has no
+ * separator. */
 enum { SITE_PEOPLE = 1, SITE_CARS, SITE_NOTES, SITE_COLLECTIONS = SITE_NOTES };
 
 struct site_parties {

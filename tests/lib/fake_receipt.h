@@ -63,8 +63,6 @@ static inline void fake_receipt_init(struct fake_receipt *fake)
                            .changed_ms = FAKE_RECEIPT_MS,
                            .partitions = FAKE_RECEIPT_PARTITIONS,
                            .replicas = 2,
-                           .write_quorum = 2,
-                           .read_quorum = 1,
                            .width = 2,
                            .node_count = FAKE_RECEIPT_NODES,
                            .collection_count = 1,

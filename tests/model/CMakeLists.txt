@@ -6,7 +6,7 @@ target_compile_options(kho-models PRIVATE -O2)
 target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 
 # A model must hold with all its clauses, and must be violated if any one of them is disabled.
-foreach(model register limits damage watermarks mapchange authority ballots ballots-large copies
+foreach(model commits limits damage watermarks mapchange authority ballots ballots-large
     rewrites erasure erasure-groups clocks)
   kho_cpu_limited_test(model.${model} model 600 kho-models --model ${model})
 endforeach()

@@ -1,5 +1,5 @@
-/* attested_rewrite.c: models R11 in a cas collection. A hostile reader cannot forge a record, roll
- * it back, store two values under one ballot, or bring a record back after a delete.
+/* attested_rewrite.c: models R11. A hostile reader cannot forge a record, roll it back, store two
+ * values under one ballot, or bring a record back after a delete.
  *
  * Honest writers take any free ballot, collect promises, and propose a successor of the highest
  * record that those report (R8). The reader obtains an attestation of everything that a node ever

@@ -1,5 +1,5 @@
-/* ballots.c: models R8 and R9 for one key of a cas collection. A value has one successor, and the
- * change feed has delivered everything at or below its cursor.
+/* ballots.c: models R8 and R9 for one key. A value has one successor, and the change feed has
+ * delivered everything at or below its cursor.
  *
  * The protocol follows CASPaxos (Rystsov, arXiv 1802.07000), with the version as the ballot. Each
  * ballot has its own proposer, and they run in any order, so clocks are arbitrary. A message may
@@ -16,6 +16,7 @@
  * Modelled (ballots_write.c and ballots_repair.c):
  *
  * - conditional puts, plain puts, deletes, rewrites, copies, and a backfill from one source;
+ * - an append without promises, which other writers may follow with lower or higher ballots;
  * - commits in flight, and restarts;
  * - one replica that loses its record, its disk, the tail of its log or only a value, and its
  *   repair. Further suspects that have lost nothing would only remove votes;
@@ -38,7 +39,7 @@
  * The implementation is in:
  *
  * - node/store/: promises, fences, the promise mark, and which writes are accepted;
- * - client/cas/: writes, reads, rewrites and verdicts;
+ * - client/kv/: writes, reads, rewrites and verdicts;
  * - client/reconcile/ and client/repair/: copies, discards, and fences for repaired replicas;
  * - client/feed/: rounds and cursors. */
 #include "tests/model/ballots.h"
@@ -52,7 +53,7 @@ static const struct clause ballots_clauses[] = {
     [PROMISE_WAITS] = {"promise-waits", "no promise is given while a write of the key is in flight",
                        "commits", NULL},
     [PROMISE_MARK] = {"promise-mark", "promises survive a restart", "commits", NULL},
-    [READ_CHOSEN] = {"read-chosen", "a get returns only a version that W replicas have reported",
+    [READ_CHOSEN] = {"read-chosen", "a get returns only a version that Q replicas have reported",
                      "plain", NULL},
     [COPY_CHOSEN] = {"copy-chosen", "only chosen versions are copied", "plain", NULL},
     [VERDICT_ABOVE] = {"verdict-above",
@@ -100,7 +101,7 @@ static const struct clause ballots_clauses[] = {
                           "the stream of a backfill ends before the writes in flight", "backfill",
                           NULL},
     [BACKFILL_AGREED] = {"backfill-agreed",
-                         "W replicas report the source's digest after that end is fixed",
+                         "Q replicas report the source's digest after that end is fixed",
                          "backfill", NULL},
     [BACKFILL_BEFORE_END] = {"backfill-before-end",
                              "a backfill copies no record from after that end", "backfill", NULL},
@@ -127,6 +128,16 @@ static const struct clause ballots_clauses[] = {
                        "a repaired replica gets the promises and fences of the others", "feed-wipe",
                        NULL},
     [NOW_FENCES] = {"now-fences", "the cursor \"now\" needs a quorum of fences", "feed-now", NULL},
+    [APPEND_FRESH] = {"append-fresh", "only the first write of a key is unprepared", "append",
+                      NULL},
+    [APPEND_PARENT] = {"append-parent", "the parent of an unprepared write is its own ballot",
+                       "append", NULL},
+    [APPEND_FENCED] = {"append-fenced", "an unprepared write obeys promises and fences",
+                       "append-feed", NULL},
+    [APPEND_UNDAMAGED] = {"append-undamaged", "a damaged replica refuses an unprepared write",
+                          "append-wipe", NULL},
+    [APPEND_NOT_JOINT] = {"append-not-joint", "no write is unprepared during a rebalance",
+                          "append-move", NULL},
 };
 
 #define BOUNDS(...) (&(struct ballots_bounds){__VA_ARGS__})
@@ -182,6 +193,30 @@ static const struct scenario ballots_scenarios[] = {
      BOUNDS(.ballots = 1, .feed = true, .moves = 1, .loss = LOSS_TAIL)},
     {"feed-move2", "1 ballot, a consumer, two replicas move",
      BOUNDS(.ballots = 1, .feed = true, .moves = 2)},
+    {"append", "an append, 4 ballots", BOUNDS(.ballots = 4, .append = true)},
+    {"append-feed", "an append, 3 ballots, a consumer",
+     BOUNDS(.ballots = 3, .append = true, .feed = true)},
+    {"append-now", "an append, 2 ballots, a consumer, the cursor \"now\"",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .from_now = true)},
+    {"append-commits", "an append, 2 ballots, a consumer, commits in flight and restarts",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .commits = true)},
+    {"append-purge", "an append, 2 ballots, a consumer, deletes and a purge",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .deletes = true)},
+    {"append-damage", "an append, 2 ballots, a consumer, a replica loses the record",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .loss = LOSS_RECORD)},
+    {"append-wipe", "an append, 2 ballots, a consumer, a replica loses its disk",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .loss = LOSS_DISK)},
+    {"append-tail", "an append, 2 ballots, a consumer, a suspect loses its tail",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .loss = LOSS_TAIL)},
+    {"append-value", "an append, 2 ballots, a consumer, a replica loses the value",
+     BOUNDS(.ballots = 2, .append = true, .feed = true, .loss = LOSS_VALUE)},
+    {"append-move", "an append, 1 ballot, a consumer, one replica moves",
+     BOUNDS(.ballots = 1, .append = true, .feed = true, .moves = 1)},
+    {"append-move2", "an append, 1 ballot, a consumer, two replicas move",
+     BOUNDS(.ballots = 1, .append = true, .feed = true, .moves = 2)},
+    {"append-move-wipe",
+     "an append, 1 ballot, a consumer, one replica moves, a replica loses its disk",
+     BOUNDS(.ballots = 1, .append = true, .feed = true, .moves = 1, .loss = LOSS_DISK)},
 };
 
 static const struct scenario large_scenarios[] = {

@@ -46,7 +46,12 @@ enum ballots_clause {
     FEED_DAMAGED_SILENT,
     FEED_SUSPECT_NO_VOTE,
     REPAIR_FENCES,
-    NOW_FENCES
+    NOW_FENCES,
+    APPEND_FRESH,
+    APPEND_PARENT,
+    APPEND_FENCED,
+    APPEND_UNDAMAGED,
+    APPEND_NOT_JOINT
 };
 
 /* What a replica can lose. */
@@ -64,6 +69,7 @@ struct ballots_bounds {
     uint8_t moves; /* how many replicas a rebalance replaces */
     bool commits;  /* a write is in flight before it is durable, and replicas restart */
     bool deletes;  /* a write may be a delete, and one tombstone is purged */
+    bool append;   /* the first write is an append with an unprepared ballot */
     bool backfill; /* one replica's records are streamed to the others */
     bool feed;     /* a consumer runs any number of rounds */
     bool from_now; /* it starts with the cursor "now" */
@@ -142,6 +148,7 @@ struct state {
     uint8_t marker_new;   /* the damage marker was set in the current epoch */
     uint8_t chosen;       /* the versions that a client may know to be chosen */
     uint8_t newest;       /* the newest of their values */
+    uint8_t unprepared;   /* the ballot of the append, or 0 until it is sent */
     uint8_t violation;
     uint8_t node_names[NODES_MAX];
 };

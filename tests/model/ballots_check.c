@@ -27,6 +27,11 @@ void version_choose(struct state *s, uint32_t version)
 {
     uint8_t value = s->ballots[version].value;
     s->chosen |= set_of(version);
+    /* An append has no condition, so it follows the values that lower ballots choose while it runs.
+     */
+    uint8_t *replaced = &s->ballots[s->unprepared].predecessor;
+    if (version < s->unprepared && value_descends(s, value, *replaced))
+        *replaced = value;
     if (value_descends(s, value, s->newest))
         s->newest = value;
     else if (!value_descends(s, s->newest, value))

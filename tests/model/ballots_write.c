@@ -48,6 +48,21 @@ static void send_steps(struct search *search, const struct state *s, uint32_t b,
         send_step(search, s, b, deletion, i, "a delete of");
 }
 
+/* The append is sent without promises. Afterwards anyone may know its key, and use any ballot. */
+static void append_step(struct search *search, const struct state *s, uint8_t b)
+{
+    if (s->ballots[b].phase != UNUSED ||
+        (s->rebalance == JOINT && search_enabled(search, APPEND_NOT_JOINT)))
+        return;
+    struct state next = *s;
+    next.unprepared = b;
+    next.ballots[b] = (struct ballot){.phase = SENT,
+                                      .value = b,
+                                      .origin = b,
+                                      .parent = search_enabled(search, APPEND_PARENT) ? b : 0};
+    search_step(search, &next, "an append is sent under ballot %d", b);
+}
+
 static bool has_promises(struct search *search, const struct state *s, uint32_t b)
 {
     uint32_t votes = 0, responded = 0;
@@ -128,12 +143,21 @@ static void acknowledge(struct search *search, struct state *s, uint32_t i, uint
         s->nodes[i].reported |= set_of(b);
 }
 
+static bool refuses(struct search *search, const struct state *s, uint32_t b,
+                    const struct node *node)
+{
+    if (b != s->unprepared)
+        return b < node->promise && search_enabled(search, PROMISE_REFUSES);
+    return (b < node->promise && search_enabled(search, APPEND_FENCED)) ||
+           (node->health == DAMAGED && search_enabled(search, APPEND_UNDAMAGED));
+}
+
 static void accept_step(struct search *search, const struct state *s, uint32_t b, uint32_t i)
 {
     const struct ballots_bounds *bounds = search_bounds(search);
     const struct node *node = &s->nodes[i];
     bool stores = would_store(node, b);
-    if (node->in_flight != 0 || (b < node->promise && search_enabled(search, PROMISE_REFUSES)) ||
+    if (node->in_flight != 0 || refuses(search, s, b, node) ||
         (!stores && set_has(s->chosen | node->reported, b)))
         return;
     struct state next = *s;
@@ -215,6 +239,12 @@ static void backfill_steps(struct search *search, const struct state *s)
 void write_steps(struct search *search, const struct state *s)
 {
     const struct ballots_bounds *bounds = search_bounds(search);
+    if (bounds->append && s->unprepared == 0) {
+        for (uint8_t b = 1; b <= bounds->ballots; b++)
+            append_step(search, s, b);
+        if (search_enabled(search, APPEND_FRESH))
+            return;
+    }
     for (uint32_t i = 0; i < node_count(s); i++) {
         if (!is_replica(s, i))
             continue;

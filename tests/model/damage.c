@@ -15,7 +15,7 @@
  *
  * Not modelled:
  *
- * - commits in flight (register.c);
+ * - commits in flight (commits.c);
  * - late messages of an older epoch, and placement changes (mapchange.c);
  * - a lost value whose version is known. That replica votes normally, a reader that needs the value
  *   waits, and a version that was never acknowledged may be discarded
@@ -32,7 +32,7 @@
  * - client/repair/repair_partition.c: proves that a replica's versions are at least as new as those
  *   of other replicas, which it then "dominates";
  * - client/repair/repair.c: raises the epoch;
- * - client/register/register.c and client/kv/read.c: a suspect's response is not a vote.
+ * - client/kv/ballot.c and client/kv/read.c: a suspect's response is not a vote.
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
  * both others. */

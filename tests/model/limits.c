@@ -15,8 +15,8 @@
  * put and a delete alike.
  *
  * The implementation is in include/proto/version.h and node/store/store_write.c (the limits of a
- * counter), client/register/register.c (resending as a copy), and node/store/store_purge.c (the age
- * of a tombstone). */
+ * counter), client/kv/ballot.c (`insist`, which gives a ballot the limits of a copy), and
+ * node/store/store_purge.c (the age of a tombstone). */
 #include "tests/model/models.h"
 
 #include <base/base.h>

@@ -22,10 +22,9 @@
 #define STATES_MAX 30000000u
 
 static const struct model *const models[] = {
-    &model_register,      &model_limits,           &model_damage,  &model_watermarks,
-    &model_mapchange,     &model_authority,        &model_ballots, &model_ballots_large,
-    &model_attested_copy, &model_attested_rewrite, &model_erasure, &model_erasure_groups,
-    &model_clocks};
+    &model_commits,          &model_limits,    &model_damage,         &model_watermarks,
+    &model_mapchange,        &model_authority, &model_ballots,        &model_ballots_large,
+    &model_attested_rewrite, &model_erasure,   &model_erasure_groups, &model_clocks};
 
 static struct {
     const char *model, *disabled, *json;

@@ -23,10 +23,10 @@
  *
  * The implementation is in:
  *
- * - client/base/quorum.h, used by client/register/register.c and client/kv/read.c: majorities in
+ * - client/base/quorum.h, used by client/kv/ballot.c and client/kv/read.c: majorities in
  *   both placements;
  * - client/rpc/epoch.c: chooses the epoch that a client works in;
- * - client/kv/kv_call.c and client/register/register.c: restart an operation with the same version;
+ * - client/kv/kv_call.c: restarts an operation;
  * - node/server/dispatch.c: refuses requests of another epoch;
  * - node/server/data/handle_write.c: does not acknowledge a write accepted in a lower epoch;
  * - client/repair/repair_partition.c: proves which replicas were listed, which have all the data

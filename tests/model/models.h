@@ -5,7 +5,7 @@
 
 #include "tests/model/engine.h"
 
-extern const struct model model_register;
+extern const struct model model_commits;
 extern const struct model model_limits;
 extern const struct model model_damage;
 extern const struct model model_watermarks;
@@ -13,7 +13,6 @@ extern const struct model model_mapchange;
 extern const struct model model_authority;
 extern const struct model model_ballots;
 extern const struct model model_ballots_large;
-extern const struct model model_attested_copy;
 extern const struct model model_attested_rewrite;
 extern const struct model model_erasure;
 extern const struct model model_erasure_groups;

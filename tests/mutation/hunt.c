@@ -76,16 +76,12 @@ static bool scenario_run(const struct hunt *hunt)
 static bool seed_run(struct hunt_state *state, uint64_t seed, const struct limits *limits)
 {
     struct sim sim;
-    struct plan plan;
-    struct cluster_options options;
     struct workload *workload = calloc(1, sizeof *workload);
     KHO_ASSERT(workload != NULL);
     state->seed = seed;
     state->tried++;
     clock_start();
     sim_init(&sim, seed, false);
-    plan_from_seed(&sim, limits->mode, &plan, &options);
-    state->mode = plan.mode;
     state->security =
         limits->security != RUN_SECURITY_OF_SEED ? limits->security : security_of_seed(&sim);
     workload_run_limited(workload, &sim, limits);

@@ -15,8 +15,7 @@ enum { HUNT_SEED_SECONDS = 20 }; /* CPU time limit per seed */
 /* State shared with the child process. */
 struct hunt_state {
     uint64_t seed; /* the running seed, or the one that detected the mutation; 0 for a scenario */
-    enum run_mode mode;         /* of that seed's run */
-    enum run_security security; /* likewise */
+    enum run_security security; /* of that seed's run */
     uint64_t tried;             /* seeds tried, including the running one */
     uint64_t cpu_ns;
     bool found;

@@ -3,8 +3,7 @@
  *   kho-mutations [--bug NAME] [--seeds N] [--from SEED] [--jobs N]
  *                                tries seeds 1 to N for each mutation
  *   kho-mutations --known        first tries the seed that is known to detect it (seeds.h)
- *   kho-mutations --mode MODE    runs the seeds in this mode, and no scenario
- *   kho-mutations --security S   does the same for the setting off or on
+ *   kho-mutations --security S   runs the seeds with the setting off or on, and no scenario
  *   kho-mutations --markdown     prints the results as a Markdown table
  *   kho-mutations --table        prints a new seeds.h
  *   kho-mutations --json FILE    writes the results as JSON
@@ -45,8 +44,7 @@ static const char *const descriptions[] = {"nothing is wrong",
 
 static void hunt_prepare(struct hunt *hunt, const struct options *o)
 {
-    bool only_seeds =
-        o->limits.mode != RUN_MODE_OF_SEED || o->limits.security != RUN_SECURITY_OF_SEED;
+    bool only_seeds = o->limits.security != RUN_SECURITY_OF_SEED;
     hunt->limits = o->limits;
     for (size_t i = 0; i < KHO_COUNT_OF(known_scenarios) && !only_seeds; i++)
         if (known_scenarios[i].bug == hunt->bug)
@@ -54,7 +52,6 @@ static void hunt_prepare(struct hunt *hunt, const struct options *o)
     for (size_t i = 0; i < KHO_COUNT_OF(known_seeds) && o->known; i++)
         if (known_seeds[i].bug == hunt->bug) {
             hunt->known = known_seeds[i].seed;
-            hunt->known_limits.mode = run_mode_by_name(known_seeds[i].mode);
             hunt->known_limits.security = run_security_by_name(known_seeds[i].security);
         }
 }
@@ -150,12 +147,12 @@ static void table(const struct hunt *hunts, size_t count)
         "#ifndef KHO_TESTS_MUTATION_SEEDS_H\n#define KHO_TESTS_MUTATION_SEEDS_H\n\n"
         "#include <base/mutation.h>\n\n#include <stdint.h>\n\n"
         "static const struct known_seed {\n    int bug;\n    uint64_t seed;\n"
-        "    const char *mode, *security;\n"
+        "    const char *security;\n"
         "} known_seeds[] = {\n");
     for (size_t i = 0; i < count; i++)
         if (hunts[i].bug != MUTATION_none && hunts[i].state->found && hunts[i].state->seed != 0)
-            printf("    {MUTATION_%s, %llu, \"%s\", \"%s\"},\n", names[hunts[i].bug],
-                   (unsigned long long)hunts[i].state->seed, run_mode_name(hunts[i].state->mode),
+            printf("    {MUTATION_%s, %llu, \"%s\"},\n", names[hunts[i].bug],
+                   (unsigned long long)hunts[i].state->seed,
                    run_security_name(hunts[i].state->security));
     printf("};\n\n#endif\n");
 }
@@ -163,7 +160,7 @@ static void table(const struct hunt *hunts, size_t count)
 static int usage(void)
 {
     fprintf(stderr, "usage: kho-mutations [--bug NAME] [--from SEED] [--seeds N] [--control N] "
-                    "[--mode MODE] [--security off|on] [--known] "
+                    "[--security off|on] [--known] "
                     "[--jobs N] [--json FILE] "
                     "[--markdown] [--table]\n");
     return 2;
@@ -196,8 +193,6 @@ static bool options_take(int argc, char **argv, struct options *o)
             o->control = number;
         else if (strcmp(name, "--jobs") == 0)
             o->jobs = number;
-        else if (strcmp(name, "--mode") == 0 && run_mode_by_name(argv[i]) != RUN_MODE_OF_SEED)
-            o->limits.mode = run_mode_by_name(argv[i]);
         else if (strcmp(name, "--security") == 0 &&
                  run_security_by_name(argv[i]) != RUN_SECURITY_OF_SEED)
             o->limits.security = run_security_by_name(argv[i]);

@@ -90,7 +90,7 @@ static int records_differ(struct client *client, const struct record *a, const s
 {
     if (a->flags != b->flags || a->raw_len != b->raw_len || a->expires_s != b->expires_s ||
         !bytes_equal(a->key, a->key_len, b->key, b->key_len) ||
-        !bytes_equal(a->lineage, lineage_size(a->flags), b->lineage, lineage_size(b->flags)))
+        memcmp(a->lineage, b->lineage, KHO_LINEAGE_SIZE) != 0)
         return 1;
     if (a->codec == b->codec && bytes_equal(a->value, a->stored_len, b->value, b->stored_len))
         return 0;

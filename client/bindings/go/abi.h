@@ -28,9 +28,6 @@ enum {
 
     ABI_IF_VERSION = 1,
     ABI_IF_ABSENT = 2,
-    ABI_MODE_DEFAULT = 0,
-    ABI_MODE_REGISTER = 1,
-    ABI_MODE_CAS = 2,
     ABI_COMPRESSION_LZ4 = 0,
     ABI_COMPRESSION_ZSTD = 1,
     ABI_FEED_FROM_START = 0,
@@ -54,14 +51,12 @@ enum {
     ABI_ECOLLECTIONNAME = -1009,
     ABI_ENOCOLLECTION = -1010,
     ABI_ECOLLECTIONEXISTS = -1011,
-    ABI_ESTALE = -1023,
     ABI_ECONFLICT = -1025,
     ABI_EBUSY = -1030,
     ABI_ECANCELED = -1031,
     ABI_ECLOSED = -1032,
     ABI_ETOKEN = -1035,
     ABI_ECHANGED = -1071,
-    ABI_EMODE = -1072,
     ABI_ECURSOR = -1073,
     ABI_EUNDECIDABLE = -1075,
     ABI_ENOEXPIRY = -1076,
@@ -129,7 +124,6 @@ struct abi_collection_info {
     uint32_t id;
     unsigned replicas;
     int separator;
-    int mode;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     int expiry;
@@ -167,7 +161,6 @@ struct abi_request {
     uint64_t scan;
     const char *separator;
     const struct abi_feed_cursor *feed_cursor;
-    int mode;
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;

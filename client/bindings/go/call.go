@@ -39,16 +39,6 @@ var opNames = [...]string{
 	opFeed: "feed", opListGroup: "list",
 }
 
-// A Mode says how a collection orders its writes. It is chosen at creation.
-type Mode int
-
-// These are the modes of a collection.
-const (
-	ModeDefault  Mode = C.ABI_MODE_DEFAULT  // At creation: ModeCAS, or ModeRegister if the cluster cannot have it.
-	ModeRegister Mode = C.ABI_MODE_REGISTER // It has the fastest writes.
-	ModeCAS      Mode = C.ABI_MODE_CAS      // It has conditions, expiry and a feed.
-)
-
 // A call is a request and its response. From when it is enqueued until the signal on completed, it
 // belongs to the queue.
 type call struct {
@@ -136,7 +126,6 @@ func (c *call) complete(from *C.struct_abi_completion) {
 			collection := Collection{
 				Name:        C.GoString(info.name),
 				Replicas:    int(info.replicas),
-				Mode:        Mode(info.mode),
 				Expiry:      info.expiry != 0,
 				Retention:   time.Duration(info.retention_s) * time.Second,
 				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,

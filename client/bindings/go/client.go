@@ -141,9 +141,8 @@ type Collection struct {
 	// partition.
 	Separator string
 	Replicas  int // 0 selects the cluster's default
-	Mode      Mode
 	// QuotaBytes is the approximate size of the records at which puts begin to fail with
-	// [ErrQuota]. It applies in both modes, and 0 means no quota.
+	// [ErrQuota]. 0 means no quota.
 	QuotaBytes uint64
 	// Unaudited leaves accesses to the records out of a secured cluster's audit log.
 	Unaudited bool
@@ -153,7 +152,7 @@ type Collection struct {
 	// Compression can be changed later with 'kho collection set'.
 	Compression Compression
 
-	// These need ModeCAS. The periods are rounded up to seconds.
+	// The periods are rounded up to seconds.
 	Expiry      bool          // whether an Item may set Expires
 	Retention   time.Duration // records expire this long after they were written; 0 is never
 	KeepDeletes time.Duration // how long a feed's cursor stays valid; 0 is the minimum, one day
@@ -169,9 +168,6 @@ func (c *Client) CreateCollection(ctx context.Context, collection Collection) er
 	if collection.Replicas < 0 || collection.Replicas > math.MaxInt32 {
 		return errorf(ErrInvalid, "invalid number of replicas %d: use 0 for the cluster's default",
 			collection.Replicas)
-	}
-	if collection.Mode < ModeDefault || collection.Mode > ModeCAS {
-		return errorf(ErrInvalid, "invalid mode %d: use ModeRegister or ModeCAS", collection.Mode)
 	}
 	for _, period := range []time.Duration{collection.Retention, collection.KeepDeletes} {
 		if period < 0 || period > math.MaxUint32*time.Second {

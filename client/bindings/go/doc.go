@@ -26,7 +26,7 @@
 //
 // # Conditions, expiry and the feed
 //
-// In a collection of [ModeCAS], an [Item] may have a [Condition] and an expiry time.
+// An [Item] may have a [Condition] and an expiry time.
 // [Client.Update] changes a value safely among concurrent writers, and [Client.Feed] follows the
 // collection's changes.
 //

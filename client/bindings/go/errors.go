@@ -28,11 +28,9 @@ const (
 	ErrCollectionName   Code = C.ABI_ECOLLECTIONNAME   // A name has 1 to 64 of a-z 0-9 . _ -
 	ErrNoCollection     Code = C.ABI_ENOCOLLECTION     // The collection does not exist.
 	ErrCollectionExists Code = C.ABI_ECOLLECTIONEXISTS // A collection already has this name.
-	ErrStale            Code = C.ABI_ESTALE            // The token has expired.
 	ErrConflict         Code = C.ABI_ECONFLICT         // Another value has the same version.
 	ErrToken            Code = C.ABI_ETOKEN            // The token belongs to another write.
 	ErrChanged          Code = C.ABI_ECHANGED          // Every ChangedError matches it.
-	ErrMode             Code = C.ABI_EMODE             // The call needs a collection of ModeCAS.
 	ErrNoExpiry         Code = C.ABI_ENOEXPIRY         // The collection's Expiry is off.
 	ErrCursor           Code = C.ABI_ECURSOR           // The feed's cursor is invalid or too old.
 	ErrNotApplied       Code = C.ABI_ENOTAPPLIED       // The write in doubt never takes effect.

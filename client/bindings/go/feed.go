@@ -42,7 +42,7 @@ type Feed struct {
 	options FeedOptions
 }
 
-// Feed prepares to follow a collection of [ModeCAS]. [Feed.Next] reports any error. The caller must
+// Feed prepares to follow a collection. [Feed.Next] reports any error. The caller must
 // close the feed.
 func (c *Client) Feed(collection string, options FeedOptions) *Feed {
 	if options.Parts == 0 {

@@ -381,7 +381,7 @@ func setCondition(item *C.struct_shim_item, version Version) {
 
 // setSettings copies the settings of a collection, which CreateCollection has checked.
 func setSettings(request *C.struct_shim_request, from *Collection) {
-	request.replicas, request.mode = C.unsigned(from.Replicas), C.int(from.Mode)
+	request.replicas = C.unsigned(from.Replicas)
 	request.retention_s = C.uint32_t((from.Retention + time.Second - 1) / time.Second)
 	request.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
 	request.quota_bytes = C.uint64_t(from.QuotaBytes)

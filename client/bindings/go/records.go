@@ -17,7 +17,6 @@ type Item struct {
 	Key   []byte // 1 to 1,024 bytes
 	Value []byte // 0 to 16 MiB
 
-	// These need a collection of ModeCAS, or else the write fails with ErrMode.
 	If Condition
 	// Expires is when the record expires, rounded up to seconds. The zero value is never, and any
 	// other must be between 1970 and 2106. It needs the collection's Expiry. An expired record stays

@@ -44,13 +44,12 @@ var writeOpcodes = map[Operation]opcode{OpPut: opPut, OpAppend: opAppend, OpDele
 // pauses, and succeeds if the write is applied. If the context has no deadline, Resolve gives up
 // after 10 seconds.
 //
-// In a collection of [ModeRegister], this repeats the write with its version, so it takes effect
-// only once and never replaces a newer write. With [ModeCAS], it only asks for a verdict. After
+// It only asks for a verdict, and never repeats the write. After
 // [ErrNotApplied], the write never will be applied, and the original call may be repeated.
 //
 // If the context ends first, the error is again an [*InDoubtError], and Resolve may be repeated.
 // The error has that type too if retries cannot help. After [ErrClosed], use another client. After
-// [ErrStale], [ErrConflict] or [ErrUndecidable], read the key and decide whether to write it again.
+// [ErrConflict] or [ErrUndecidable], read the key and decide whether to write it again.
 // Any other error, such as [ErrToken], means that the argument is not a write that was in doubt.
 func (c *Client) Resolve(ctx context.Context, write *InDoubtError) (Record, error) {
 	if ctx == nil || write == nil || writeOpcodes[write.Operation] == 0 {
@@ -96,7 +95,7 @@ var DeleteRecord = errors.New("kho: delete this record")
 // Update replaces a value by the result of f, without losing other writes. It reads the key, calls
 // f, and writes the result if the record has not changed. After a conflict or a retryable error, it
 // pauses and starts again. So f may run several times, but at most one of its results is applied.
-// The collection needs [ModeCAS]. If the context has no deadline, Update gives up after 10 seconds.
+// If the context has no deadline, Update gives up after 10 seconds.
 //
 // The result has the new value. The record keeps its expiry time.
 //

@@ -90,7 +90,6 @@ struct shim_request {
     uint64_t scan;
     size_t item_count;
     struct abi_feed_cursor feed_cursor;
-    int mode;
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
@@ -128,7 +127,6 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .scan = from->scan,
                                   .separator = from->has_separator ? &from->separator : NULL,
                                   .feed_cursor = &from->feed_cursor,
-                                  .mode = from->mode,
                                   .expiry = from->expiry,
                                   .retention_s = from->retention_s,
                                   .keep_deletes_s = from->keep_deletes_s,

@@ -2,6 +2,7 @@
  *
  * Every text in an entry comes from a node, and is escaped. If a volume cannot be read, the other
  * results are printed, and the command fails. */
+#include <errno.h>
 #include <inttypes.h>
 #include <time.h>
 
@@ -299,7 +300,7 @@ static int targets_add(struct search *search, const struct args *args)
         status = search_add(search, collection,
                             (struct crypto_bytes){(const uint8_t *)argument, strlen(argument)},
                             group != NULL);
-    if (status == KHO_EMODE)
+    if (status == -EINVAL)
         return report_error(status,
                             "the collection %s has no separator, so it has no groups; give "
                             "a KEY instead of --group",

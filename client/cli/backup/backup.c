@@ -1,9 +1,8 @@
 /* backup.c: `kho backup` adds a point per collection to a directory, or checks the points there.
  *
- * A point of a cas collection is one round of its feed: from the previous point's cursor if that
- * chain can continue, and otherwise from the start. A point of a register collection is a scan. The
- * point is written to a temporary file, which is synced and renamed. Then a report in kho.health
- * tells `kho status` about it.
+ * A point is one round of its feed: from the previous point's cursor if that chain can continue,
+ * and otherwise from the start. The point is written to a temporary file, which is synced and
+ * renamed. Then a report in kho.health tells `kho status` about it.
  *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
  * one collection fails, the others are still backed up. */
@@ -87,7 +86,7 @@ static int write_records(struct backup *backup, struct point_writer *writer, boo
     unsigned failures = 0;
     int rc = 0;
     progress_init(&progress, point->collection, 0);
-    pages_init(&pages, &backup->remote, point->collection, point->settings.mode, &point->from);
+    pages_init(&pages, &backup->remote, point->collection, &point->from);
     for (bool done = false; rc == 0 && !done;) {
         struct page page;
         rc = pages_next(&pages, -1, &page);
@@ -229,7 +228,7 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     point.id |= 1;
     memcpy(point.cluster, backup->remote.cluster, sizeof point.cluster);
     snprintf(point.collection, sizeof point.collection, "%s", collection->name);
-    if (last != NULL && !backup->full && collection->mode == KHO_MODE_CAS)
+    if (last != NULL && !backup->full)
         rc = continue_chain(backup, last, &point);
     if (rc == 0)
         rc = write_point(backup, &point);
@@ -387,8 +386,8 @@ const struct command command_backup = {
     .summary = "Back up collections to a directory.",
     .details =
         "Adds one backup point to DIR for each named collection, or for all collections. The "
-        "first point is a full one. Later points hold only the changes, unless the collection's "
-        "mode is register or the changes are no longer known.\n\n"
+        "first point is a full one. Later points hold only the changes, unless they "
+        "are no longer known.\n\n"
         "A point has every write that was acknowledged before its backup began. It may have later "
         "ones, so it is not a snapshot. A backup that fails or is killed leaves the earlier points "
         "intact. The files are compressed. With a master key, they are also encrypted.",

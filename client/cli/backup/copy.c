@@ -27,15 +27,14 @@ static size_t select_items(const struct copy *copy, bool deleted, struct kho_ite
         if ((record->deleted != 0) != deleted || (deleted && record->version.counter == 0))
             continue;
         struct kho_item *item = &items[count++];
-        *item = (struct kho_item){.key = record->key, .key_len = record->key_len};
+        *item = (struct kho_item){.key = record->key,
+                                  .key_len = record->key_len,
+                                  .condition = KHO_IF_NEWER,
+                                  .version = record->version};
         if (!deleted) {
             item->value = record->value;
             item->value_len = record->value_len;
             item->expires_s = record->expires_s;
-        }
-        if (copy->mode == KHO_MODE_CAS) {
-            item->condition = KHO_IF_NEWER;
-            item->version = record->version;
         }
     }
     return count;
@@ -85,7 +84,7 @@ int copy_wait(struct copy *copy)
 bool copy_is_transient(int status)
 {
     /* After KHO_ECOLLECTIONGONE the name belongs to another collection. After -ENOMEM, all later
-     * pages of a scan may fail. */
+     * pages may fail. */
     if (status == KHO_ECOLLECTIONGONE || status == -ENOMEM)
         return false;
     return kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE || status == KHO_EPROMISED;

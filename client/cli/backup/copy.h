@@ -1,8 +1,7 @@
 /* copy.h: writes a batch of another collection's records and deletions into a copy of it.
  *
- * In the mode cas, they keep their versions (KHO_IF_NEWER), so batches may overlap, and may be
- * repeated in any order. In the mode register they get new versions, so each key must occur only
- * once. In both modes, a batch that has failed is simply written again as a whole. */
+ * They keep their versions (KHO_IF_NEWER), so batches may overlap, and may be repeated in any
+ * order. A batch that has failed is simply written again as a whole. */
 #ifndef KHO_CLIENT_CLI_BACKUP_COPY_H
 #define KHO_CLIENT_CLI_BACKUP_COPY_H
 
@@ -12,7 +11,6 @@ struct copy {
     /* The caller zeroes the struct and sets these members. The pointers are borrowed. */
     struct remote *remote;
     const char *collection;
-    enum kho_mode mode;
     const struct kho_result *records;
     size_t count;
     double read_s; /* when the records were read, by copy_now_s() */

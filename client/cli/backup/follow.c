@@ -165,10 +165,6 @@ static int inspect_source(struct mirror *mirror)
     int rc = remote_find(call(mirror, &mirror->source), mirror->name, &found);
     if (rc != 0 || found.id == 0)
         return rc != 0 ? rc : KHO_ENOCOLLECTION;
-    if (found.mode != KHO_MODE_CAS)
-        return refuse(mirror, KHO_EMODE,
-                      "only a collection of mode cas has a feed; convert it with 'kho backup' and "
-                      "'kho restore --to-cas'");
     mirror->settings = mirror->claim.state.settings = found;
     return 0;
 }
@@ -307,7 +303,6 @@ static int copy_page(struct mirror *mirror, const struct page *page)
     const struct mirror_state *state = &mirror->claim.state;
     struct copy copy = {.remote = call(mirror, &mirror->target),
                         .collection = state->staging[0] != '\0' ? state->staging : mirror->name,
-                        .mode = KHO_MODE_CAS,
                         .records = page->completion.records,
                         .count = page->completion.count,
                         .read_s = page->requested_s};
@@ -426,8 +421,7 @@ static int follow_feed(struct mirror *mirror)
     int rc = prepare(mirror);
     if (rc != 0)
         return rc;
-    pages_init(&pages, &mirror->source.remote, mirror->name, KHO_MODE_CAS,
-               &mirror->claim.state.cursor);
+    pages_init(&pages, &mirror->source.remote, mirror->name, &mirror->claim.state.cursor);
     rc = copy_pages(mirror, &pages);
     pages_fini(&pages);
     return rc;

@@ -140,7 +140,7 @@ const struct command command_mirror = {
     .arguments = "NAME",
     .summary = "Keep a copy of a collection in another cluster.",
     .details =
-        "Copies a collection of mode cas to the target cluster, and then follows its changes "
+        "Copies a collection to the target cluster, and then follows its changes "
         "until SIGTERM. The copy gets the same name once it is complete, and its records keep "
         "their versions. Services may read the copy, but must not write to it before it is "
         "promoted.\n\n"

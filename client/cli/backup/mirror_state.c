@@ -58,8 +58,7 @@ static int state_decode(const struct kho_result *record, const char *name,
         .copied_until_ms = member_count(json, "copied_until_ms"),
         .staging_id = (uint32_t)member_count(json, "staging_id"),
         .staging_since_ms = member_count(json, "staging_since_ms"),
-        .settings = {.mode = KHO_MODE_CAS,
-                     .retention_s = (uint32_t)member_count(json, "retention_s"),
+        .settings = {.retention_s = (uint32_t)member_count(json, "retention_s"),
                      .keep_deletes_s = (uint32_t)member_count(json, "keep_deletes_s"),
                      .expiry = member_flag(json, "expiry"),
                      .held = member_flag(json, "held")},
@@ -164,7 +163,7 @@ int mirror_claim_load(struct mirror_claim *claim)
 static int create_collection(struct mirror_claim *claim)
 {
     struct kho_collection_info found;
-    const struct kho_collection_info settings = {.mode = KHO_MODE_CAS, .separator = -1};
+    const struct kho_collection_info settings = {.separator = -1};
     int rc = remote_find(claim->target, STATE_COLLECTION, &found);
     if (rc != 0 || found.id != 0)
         return rc;

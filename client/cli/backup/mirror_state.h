@@ -1,7 +1,7 @@
 /* mirror_state.h: what a mirror stores in the target cluster: which collection is its copy, how far
  * the copy has come, and which process maintains it.
  *
- * The state is a JSON object in the reserved cas collection kho.mirror, under the name of the
+ * The state is a JSON object in the reserved collection kho.mirror, under the name of the
  * mirrored collection. Every write of it is conditional, so only one process can continue from a
  * given state. That process is the holder. It rewrites the state regularly to show that it lives.
  */

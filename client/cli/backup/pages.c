@@ -7,14 +7,13 @@
 #include "client/cli/backup/copy.h"
 
 void pages_init(struct pages *pages, struct remote *remote, const char *collection,
-                enum kho_mode mode, const struct kho_feed_cursor *from)
+                const struct kho_feed_cursor *from)
 {
-    bool feed = mode == KHO_MODE_CAS;
     *pages = (struct pages){.remote = remote,
-                            .request = {.operation = feed ? KHO_OP_FEED : KHO_OP_SCAN,
+                            .request = {.operation = KHO_OP_FEED,
                                         .collection = collection,
                                         .scan = ++remote->last_tag,
-                                        .feed_cursor = feed ? &pages->cursor : NULL},
+                                        .feed_cursor = &pages->cursor},
                             .cursor = *from};
 }
 
@@ -39,8 +38,7 @@ int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page)
         kho_completions_release(&page, 1);
         return rc;
     }
-    if (page.feed_cursor != NULL)
-        pages->cursor = *page.feed_cursor;
+    pages->cursor = *page.feed_cursor;
     *ret_page = (struct page){.completion = page, .requested_s = pages->requested_s};
     if (!page.done)
         (void)request_page(pages); /* if this fails, the next call tries again */

@@ -1,5 +1,5 @@
-/* pages.h: reads a collection page by page: through its feed if its mode is cas, and otherwise
- * through a scan. The next page is fetched while the caller processes the current one. */
+/* pages.h: reads a collection page by page through its feed. The next page is fetched while the
+ * caller processes the current one. */
 #ifndef KHO_CLIENT_CLI_BACKUP_PAGES_H
 #define KHO_CLIENT_CLI_BACKUP_PAGES_H
 
@@ -14,17 +14,17 @@ struct pages {
 };
 
 struct page {
-    /* The records. `done` is set on the last page of a scan, or of a round of the feed. */
+    /* The records. `done` is set on the last page of a round of the feed. */
     struct kho_completion completion;
     double requested_s; /* by copy_now_s() */
 };
 
 /* `collection` is borrowed until pages_fini(). `from` is the feed's cursor, and is copied. */
 void pages_init(struct pages *pages, struct remote *remote, const char *collection,
-                enum kho_mode mode, const struct kho_feed_cursor *from);
+                const struct kho_feed_cursor *from);
 /* Waits at most `timeout_ms` for the next page. Returns 1 with a page whose completion the caller
- * releases, 0 if none has arrived yet, or an error. After KHO_EDAMAGED, a record has been skipped.
- * After any other error, the caller may continue and misses nothing. */
+ * releases, 0 if none has arrived yet, or an error. After an error, the caller may continue and
+ * misses nothing. */
 int pages_next(struct pages *pages, int timeout_ms, struct page *ret_page);
 void pages_fini(struct pages *pages);
 

@@ -75,7 +75,6 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
     kho_store32(to + 28, settings->id);
     memcpy(to + 32, point->cluster, 16);
     memcpy(to + 48, point->collection, strlen(point->collection));
-    to[112] = (uint8_t)settings->mode;
     to[113] = (uint8_t)settings->replicas;
     kho_store16(to + 114, settings->separator < 0 ? NO_SEPARATOR : (uint16_t)settings->separator);
     kho_store32(to + 116, settings->retention_s);
@@ -98,7 +97,6 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
         .parent = kho_load64(from + 16),
         .number = kho_load32(from + 24),
         .settings = {.id = kho_load32(from + 28),
-                     .mode = from[112],
                      .replicas = from[113],
                      .separator = separator == NO_SEPARATOR ? -1 : separator,
                      .retention_s = kho_load32(from + 116),
@@ -113,9 +111,7 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
     memcpy(point->from.bytes, from + 152, 48);
     memcpy(point->to.bytes, from + 200, 48);
     return point->id != 0 && point->number != 0 && point->settings.separator <= UINT8_MAX &&
-           collection_name_valid(point->collection, strlen(point->collection)) &&
-           (point->settings.mode == KHO_MODE_CAS ||
-            (point->settings.mode == KHO_MODE_REGISTER && point->parent == 0));
+           collection_name_valid(point->collection, strlen(point->collection));
 }
 
 /* --- Writing ---------------------------------------------------------------------------------- */

@@ -14,7 +14,7 @@
  *    28   4 collection_id
  *    32  16 cluster         the id of the cluster
  *    48  64 collection      the name, NUL-padded
- *   112   1 mode            enum kho_mode
+ *   112   1 reserved        0
  *   113   1 replicas
  *   114   2 separator       0xFFFF for none
  *   116   4 retention_s
@@ -24,7 +24,7 @@
  *   136   8 records         including deletions
  *   144   8 size            of the whole file
  *   152  48 from            the feed cursor before this point; zero in a full point
- *   200  48 to              the feed cursor after it; zero if the mode is register
+ *   200  48 to              the feed cursor after it
  *   248   8 checksum        XXH3-64 of the preceding bytes
  *
  *   off len block

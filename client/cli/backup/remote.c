@@ -181,7 +181,6 @@ int remote_create_copy(struct remote *remote, const char *name,
         return rc;
     const struct kho_collection_info copy = {
         .name = name,
-        .mode = settings->mode,
         .replicas = settings->replicas < info.replicas ? settings->replicas : 0,
         .separator = settings->separator,
         .keep_deletes_s = settings->keep_deletes_s,
@@ -195,8 +194,6 @@ int remote_enable_expiry(struct remote *remote, const char *name,
 {
     struct waited_status waited = {.done = false};
     struct kho_collection_info named = *settings;
-    if (settings->mode != KHO_MODE_CAS)
-        return 0;
     named.name = name;
     const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY |
                            (settings->held ? KHO_SET_HOLD : 0);
@@ -228,7 +225,7 @@ int remote_prepare_reports(struct remote *remote)
     if (rc != 0 || health.id != 0)
         return rc;
     admin_client(remote);
-    rc = connection_create_collection(remote->connection, HEALTH_COLLECTION, KHO_MODE_REGISTER);
+    rc = connection_create_collection(remote->connection, HEALTH_COLLECTION);
     return rc == 0 ? remote_find(remote, HEALTH_COLLECTION, &health) : rc;
 }
 

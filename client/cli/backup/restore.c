@@ -93,7 +93,6 @@ static void slot_start(struct restore *restore, struct slot *slot)
 {
     slot->copy = (struct copy){.remote = &restore->remote,
                                .collection = restore->staging,
-                               .mode = restore->settings.mode,
                                .records = slot->block.records,
                                .count = slot->block.count,
                                .read_s = copy_now_s()};
@@ -282,8 +281,6 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
     if (rc == 0 && restore->keyring.count > 0 && !restore->chain.encrypted)
         rc = refuse_unencrypted(last);
     restore->settings = restore->chain.point.settings;
-    if (args_flag(args, "to-cas"))
-        restore->settings.mode = KHO_MODE_CAS;
     if (rc != 0 || !args_flag(args, "erased"))
         return exit_code_for_status(rc);
     const struct erased_collection source = {collection, restore->chain.point.cluster,
@@ -330,7 +327,6 @@ static const struct option_spec restore_options[] = {
     {"take-over", NULL,
      "If a collection has the name, rename that one to NAME.ID at the moment when the restored one "
      "is complete."},
-    {"to-cas", NULL, "Give the restored collection the mode cas, even if the original had not."},
     {"erased", "DIR", "Leave out the records that the receipts in DIR have erased."},
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
@@ -342,8 +338,8 @@ const struct command command_restore = {
     .summary = "Restore a collection from a backup.",
     .details = "Verifies the backup, and fills a new collection that gets its name only when it is "
                "complete. It never writes to an existing collection. The new collection has the "
-               "settings of the original, except that it is audited and compressed with LZ4. In "
-               "the mode cas, its records also keep their versions and expiry times.\n\n"
+               "settings of the original, except that it is audited and compressed with LZ4. Its "
+               "records keep their versions and expiry times.\n\n"
                "If the command crashes, it leaves a collection named NAME.restoring-..., which you "
                "can drop.",
     .examples = "kho restore /srv/backup people\n"

@@ -476,12 +476,10 @@ bool connection_collection_held(struct connection *connection, const char *colle
     return false;
 }
 
-int connection_create_collection(struct connection *connection, const char *collection,
-                                 enum kho_mode mode)
+int connection_create_collection(struct connection *connection, const char *collection)
 {
     const struct kho_collection_info settings = {.name = collection,
                                                  .separator = -1,
-                                                 .mode = mode,
                                                  .unaudited =
                                                      strcmp(collection, HEALTH_COLLECTION) == 0};
     struct waited_status waited = {.done = false};

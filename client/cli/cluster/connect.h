@@ -94,10 +94,8 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
 /* Returns true if the client's map has this collection, and it is under a legal hold. */
 bool connection_collection_held(struct connection *connection, const char *collection);
 /* Creates a collection with the default settings, unless it exists. Returns 0 or an error code.
- * kho.health and kho.imports have the mode register. kho.health
- * is not audited, because it has no personal data and the probes would fill the log. */
-int connection_create_collection(struct connection *connection, const char *collection,
-                                 enum kho_mode mode);
+ * kho.health is not audited, because it has no personal data and the probes would fill the log. */
+int connection_create_collection(struct connection *connection, const char *collection);
 /* Runs the event loop until *done is true. */
 void connection_wait(struct connection *connection, const bool *done);
 /* Makes the first Ctrl-C call `cb` instead of ending the process. A second Ctrl-C ends the

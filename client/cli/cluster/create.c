@@ -158,7 +158,7 @@ static unsigned zone_failures_tolerated(const struct preview *preview,
 /* The caller frees the result's nodes. */
 static struct preview measure_preview(const struct kho_map *map)
 {
-    unsigned spare = map->replicas - (unsigned)kho_max(map->write_quorum, map->read_quorum);
+    unsigned spare = (map->replicas - 1) / 2;
     struct preview_node *nodes = exit_if_null(calloc(map->node_count, sizeof *nodes));
     struct preview preview = {.nodes = nodes, .node_failures = spare, .zone_failures = spare};
     for (uint32_t i = 0; i < map->node_count; i++) {
@@ -195,11 +195,10 @@ static json_t *preview_json(const struct kho_map *map, const struct preview *pre
                              "partitions", (int)entry->partitions, "share",
                              (double)entry->partitions / map->partitions));
     }
-    return json_pack("{s:i, s:i, s:i, s:i, s:i, s:i, s:i, s:o, s:O}", "partitions",
-                     (int)map->partitions, "replicas", map->replicas, "write_quorum",
-                     map->write_quorum, "read_quorum", map->read_quorum, "zones", preview->zones,
-                     "node_failures_tolerated", preview->node_failures, "zone_failures_tolerated",
-                     preview->zone_failures, "nodes", nodes, "warnings", warnings);
+    return json_pack("{s:i, s:i, s:i, s:i, s:i, s:o, s:O}", "partitions", (int)map->partitions,
+                     "replicas", map->replicas, "zones", preview->zones, "node_failures_tolerated",
+                     preview->node_failures, "zone_failures_tolerated", preview->zone_failures,
+                     "nodes", nodes, "warnings", warnings);
 }
 
 static void print_preview_nodes(const struct kho_map *map, const struct preview *preview)
@@ -242,9 +241,8 @@ void cluster_print_preview(const struct kho_map *map, json_t *warnings, bool as_
     if (as_json) {
         print_json_result(preview_json(map, &preview, warnings), true);
     } else {
-        printf("nodes %u  zones %u  partitions %s  replicas %u (write %u, read %u)\n\n",
-               map->node_count, preview.zones, human_count(map->partitions, &count), map->replicas,
-               map->write_quorum, map->read_quorum);
+        printf("nodes %u  zones %u  partitions %s  replicas %u\n\n", map->node_count, preview.zones,
+               human_count(map->partitions, &count), map->replicas);
         print_preview_nodes(map, &preview);
         putchar('\n');
         print_tolerance(preview.node_failures, "node");

@@ -91,12 +91,10 @@ static int create_cluster(const struct args *args, const struct kho_cluster_plan
 
 static int init_run(const struct args *args)
 {
-    uint64_t partitions = 0, replicas = 0, write_quorum = 0, read_quorum = 0;
+    uint64_t partitions = 0, replicas = 0;
     uint32_t deadline_ms = 10000;
     if (!args_number(args, "partitions", 1, 8192, &partitions) ||
         !args_number(args, "replicas", 1, 7, &replicas) ||
-        !args_number(args, "write-quorum", 1, 7, &write_quorum) ||
-        !args_number(args, "read-quorum", 1, 7, &read_quorum) ||
         !args_duration(args, "deadline", &deadline_ms))
         return EXIT_USAGE;
     /* Check the etcd options first, so that a mistake in them creates no cluster. */
@@ -115,8 +113,6 @@ static int init_run(const struct args *args)
         .zones = args_text(args, "zones"),
         .partitions = (uint32_t)partitions,
         .replicas = (unsigned)replicas,
-        .write_quorum = (unsigned)write_quorum,
-        .read_quorum = (unsigned)read_quorum,
         .options = options,
     };
     struct kho_map preview;
@@ -143,10 +139,6 @@ static const struct option_spec init_options[] = {
      "Zones (racks or sites that can fail as a whole), one per address (default: each node is in "
      "its own zone)."},
     {"replicas", "R", "Nodes that hold each record (default: 3, or all nodes if there are fewer)."},
-    {"write-quorum", "W", "Replicas that must acknowledge a write (default: a majority)."},
-    {"read-quorum", "Q",
-     "Replicas that must respond to a read (default: the fewest that overlap with every write "
-     "quorum)."},
     {"partitions", "P",
      "Number of partitions: a power of two that cannot be changed later (default: 4096)."},
     {"map", "FILE", "File for a copy of the first map (default: kho.map)."},

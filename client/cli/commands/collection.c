@@ -1,8 +1,8 @@
 /* collection.c: the commands `collection create`, `set`, `rename`, `drop` and `ls`.
  *
- * The replica count, the separator and the mode of a collection determine how its records are
- * stored, so they cannot be changed. Instead, the admin copies the records to a new collection,
- * which then takes over the name with `rename --take-over`. */
+ * The replica count and the separator of a collection determine how its records are stored, so they
+ * cannot be changed. Instead, the admin copies the records to a new collection, which then takes
+ * over the name with `rename --take-over`. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,8 +29,6 @@ static bool majority_responded(struct kho *client)
 }
 
 /* --- Create and set --------------------------------------------------------------------------- */
-
-static const char *const mode_names[] = {[KHO_MODE_REGISTER] = "register", [KHO_MODE_CAS] = "cas"};
 
 static const char *const compression_names[] = {
     [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd"};
@@ -104,7 +102,7 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
 /* Reads the options that are fixed at creation. */
 static bool parse_layout(const struct args *args, struct kho_collection_info *settings)
 {
-    const char *separator = args_text(args, "separator"), *mode = args_text(args, "mode");
+    const char *separator = args_text(args, "separator");
     uint64_t replicas = 0;
     if (!args_number(args, "replicas", 1, 7, &replicas))
         return false;
@@ -112,30 +110,9 @@ static bool parse_layout(const struct args *args, struct kho_collection_info *se
         report_message("--separator takes one byte, not '%s'", separator);
         return false;
     }
-    for (enum kho_mode m = KHO_MODE_REGISTER; mode != NULL && m <= KHO_MODE_CAS; m++)
-        if (strcmp(mode, mode_names[m]) == 0)
-            settings->mode = m;
-    if (mode != NULL && settings->mode == KHO_MODE_DEFAULT) {
-        report_message("--mode takes 'cas' or 'register', not '%s'", mode);
-        return false;
-    }
     settings->replicas = (unsigned)replicas;
     settings->separator = separator != NULL ? (unsigned char)*separator : -1;
     return true;
-}
-
-/* Returns true if the client's map has a collection of this mode, and of this name unless that is
- * NULL. */
-static bool map_has_mode(struct kho *client, const char *name, enum kho_mode mode)
-{
-    struct kho_cluster_info info;
-    if (kho_cluster(client, &info) != 0)
-        return false;
-    for (size_t i = 0; i < info.collection_count; i++)
-        if (info.collections[i].mode == mode &&
-            (name == NULL || strcmp(info.collections[i].name, name) == 0))
-            return true;
-    return false;
 }
 
 static void report_create_error(int rc, const struct kho_collection_info *settings)
@@ -145,14 +122,6 @@ static void report_create_error(int rc, const struct kho_collection_info *settin
         report_error(
             rc, "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
             name, settings->replicas);
-    else if (rc == KHO_EMAP && settings->mode != KHO_MODE_REGISTER)
-        report_error(rc,
-                     "%s: the mode cas needs a write quorum and a read quorum that are both "
-                     "majorities; 'kho status' shows the cluster's quorums, and --mode register "
-                     "works with any",
-                     name);
-    else if (rc == KHO_EMODE)
-        report_error(rc, "%s: --retention, --expiry and --keep-deletes need --mode cas", name);
     else
         report_error(rc, "%s: %s", name, kho_strerror(rc));
 }
@@ -175,11 +144,6 @@ static int create_run(const struct args *args)
         connection_wait(connection, &waited.done);
         rc = waited.status;
     }
-    if (rc == 0 && settings.mode == KHO_MODE_DEFAULT &&
-        map_has_mode(connection->client, settings.name, KHO_MODE_REGISTER))
-        report_message("%s has the mode register, because the mode cas needs quorums that are "
-                       "majorities",
-                       settings.name);
     if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing") &&
         (connection->refresh_error == 0 || majority_responded(connection->client)))
         rc = 0;
@@ -438,7 +402,6 @@ static json_t *collection_json(const struct kho_collection_info *info)
     json_object_set_new(json, "replicas", json_integer(info->replicas));
     json_object_set_new(json, "separator",
                         info->separator < 0 ? json_null() : text_json(separator, 1));
-    json_object_set_new(json, "mode", json_string(mode_names[info->mode]));
     json_object_set_new(json, "retention_s",
                         info->retention_s == 0 ? json_null() : json_integer(info->retention_s));
     json_object_set_new(json, "expiry", json_boolean(info->expiry));
@@ -452,18 +415,6 @@ static json_t *collection_json(const struct kho_collection_info *info)
     return json;
 }
 
-/* Adds the settings that only a cas collection has. */
-static void table_add_settings(struct table *table, const struct kho_collection_info *info)
-{
-    struct small_text text;
-    bool cas = info->mode == KHO_MODE_CAS;
-    table_add(table, !cas                     ? "-"
-                     : info->retention_s == 0 ? "off"
-                                              : period_text(info->retention_s, &text));
-    table_add(table, !cas ? "-" : info->expiry ? "on" : "off");
-    table_add(table, !cas ? "-" : period_text(keep_deletes_s(info), &text));
-}
-
 /* The last four columns appear only if some collection differs from the default. Without them, the
  * table fits into 80 characters. */
 struct optional_columns {
@@ -473,10 +424,9 @@ struct optional_columns {
 static struct optional_columns collection_table_init(struct table *table,
                                                      const struct kho_cluster_info *info)
 {
-    const char *titles[TABLE_COLUMNS_MAX] = {"COLLECTION", ">ID",         ">REPLICAS",
-                                             "SEPARATOR",  "MODE",        "RETENTION",
-                                             "EXPIRY",     "KEEP-DELETES"};
-    size_t count = 8;
+    const char *titles[TABLE_COLUMNS_MAX] = {"COLLECTION", ">ID",    ">REPLICAS",   "SEPARATOR",
+                                             "RETENTION",  "EXPIRY", "KEEP-DELETES"};
+    size_t count = 7;
     struct optional_columns shown = {false};
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
@@ -502,15 +452,16 @@ static void table_add_collection(struct table *table, const struct kho_collectio
 {
     uint8_t byte = (uint8_t)info->separator;
     struct key_text separator;
-    struct small_text quota;
+    struct small_text text;
     table_add(table, info->name);
     table_addf(table, "%u", info->id);
     table_addf(table, "%u", info->replicas);
     table_add(table, info->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
-    table_add(table, mode_names[info->mode]);
-    table_add_settings(table, info);
+    table_add(table, info->retention_s == 0 ? "off" : period_text(info->retention_s, &text));
+    table_add(table, info->expiry ? "on" : "off");
+    table_add(table, period_text(keep_deletes_s(info), &text));
     if (shown.quota)
-        table_add(table, info->quota_bytes == 0 ? "off" : human_bytes(info->quota_bytes, &quota));
+        table_add(table, info->quota_bytes == 0 ? "off" : human_bytes(info->quota_bytes, &text));
     if (shown.audit)
         table_add(table, info->unaudited ? "off" : "on");
     if (shown.hold)
@@ -560,9 +511,6 @@ static const struct option_spec create_options[] = {
     {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},
-    {"mode", "MODE",
-     "'cas' (the default) has conditional writes, the change feed and expiry, and is needed for "
-     "the next three options. 'register' has the fastest writes."},
     {"retention", "TIME",
      "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
     {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
@@ -588,11 +536,9 @@ const struct command command_collection_create = {
     .arguments = "NAME",
     .summary = "Create a collection.",
     .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'. Names that "
-               "start with 'kho.' are reserved for kho itself.\n\n"
-               "Without --mode, a collection gets the mode register if a quorum is not a majority.",
+               "start with 'kho.' are reserved for kho itself.",
     .examples = "kho collection create notes\n"
                 "kho collection create permits --retention 5y\n"
-                "kho collection create readings --mode register\n"
                 "kho collection create orders --separator / --if-missing",
     .options = create_options,
     .words_min = 1,
@@ -625,8 +571,7 @@ const struct command command_collection_set = {
     .arguments = "NAME",
     .summary = "Change the settings of a collection.",
     .details = "Settings that are not given keep their values; 'kho collection ls' shows them. "
-               "--retention, --expiry and --keep-deletes need the mode cas. A "
-               "retention also applies to the records that already exist. The repair daemon "
+               "A retention also applies to the records that already exist. The repair daemon "
                "deletes expired records once per hour. A year has 365.25 days.\n\n"
                "After a change of --compression, each node rewrites its small records once, while "
                "its load is low.",
@@ -655,8 +600,7 @@ const struct command command_collection_rename = {
     .details =
         "The rename is atomic: a service that reads NEW switches in one step to the records of "
         "OLD. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
-        "The replica count, the separator and the mode of a collection cannot be changed. Instead, "
-        "create "
+        "The replica count and the separator of a collection cannot be changed. Instead, create "
         "another collection, stop the writers, copy the records with 'kho export --format records' "
         "and 'kho import', and rename the copy with --take-over.",
     .examples = "kho collection rename drafts notes\n"

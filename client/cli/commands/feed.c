@@ -265,8 +265,8 @@ const struct command command_feed = {
     .arguments = "COLLECTION",
     .summary = "Print the changes of a collection.",
     .details = "Prints the current state of each key that has changed, as one JSON object per "
-               "line: the members of 'kho get --json', and \"deleted\". The collection must have "
-               "the mode cas. Without --follow, the command ends when it has printed every write "
+               "line: the members of 'kho get --json', and \"deleted\". "
+               "Without --follow, the command ends when it has printed every write "
                "that was acknowledged before it began.\n\n"
                "A change may be printed more than once, but a key never goes back to an older "
                "version. The cursor is stored only after the lines before it have been written, so "

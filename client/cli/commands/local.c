@@ -359,7 +359,7 @@ static void create_health_collection(const struct local *local)
     struct connection *connection =
         connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
     if (connection != NULL && !connection_has_collection(connection, HEALTH_COLLECTION))
-        (void)connection_create_collection(connection, HEALTH_COLLECTION, KHO_MODE_REGISTER);
+        (void)connection_create_collection(connection, HEALTH_COLLECTION);
     connection_close(connection);
 }
 

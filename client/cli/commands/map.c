@@ -81,15 +81,10 @@ static void print_nodes(const struct kho_map *map)
     table_fini(&table);
 }
 
-static const char *mode_name(const struct kho_map_collection *collection)
-{
-    return collection->mode == KHO_MODE_CAS ? "cas" : "register";
-}
-
 static void print_collections(const struct kho_map *map)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID",    ">REPLICAS", "SEPARATOR",
-                                         "MODE",       ">SINCE", "AUDIT",     "HOLD"};
+    static const char *const titles[] = {"COLLECTION", ">ID",   ">REPLICAS", "SEPARATOR",
+                                         ">SINCE",     "AUDIT", "HOLD"};
     struct table table;
     struct key_text text;
     bool secured = rules_counts(map).level != KHO_SECURITY_OFF;
@@ -101,7 +96,6 @@ static void print_collections(const struct kho_map *map)
         table_addf(&table, "%u", collection.id);
         table_addf(&table, "%u", collection.replicas);
         table_add(&table, separator_text(collection.separator, &text));
-        table_add(&table, mode_name(&collection));
         table_addf(&table, "%llu", (unsigned long long)collection.since);
         table_add(&table, !secured ? "-" : collection.unaudited ? "off" : "on");
         table_add(&table, collection.held ? "on" : "off");
@@ -121,10 +115,8 @@ static void print_map(const struct kho_map *map)
     struct small_text time, partitions;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
     printf("cluster %s  map authority %s\n", cluster, authority_name(map, &authority));
-    printf("epoch %llu of %s\npartitions %s  replicas %u (write %u, read %u)\n\n",
-           (unsigned long long)map->epoch, version_time(changed, &time),
-           human_count(map->partitions, &partitions), map->replicas, map->write_quorum,
-           map->read_quorum);
+    printf("epoch %llu of %s\npartitions %s  replicas %u\n\n", (unsigned long long)map->epoch,
+           version_time(changed, &time), human_count(map->partitions, &partitions), map->replicas);
     print_nodes(map);
     print_collections(map);
     policy_print(map);
@@ -164,11 +156,11 @@ static json_t *collections_json(const struct kho_map *map)
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
             list, exit_if_null(json_pack(
-                      "{s:s, s:I, s:i, s:o, s:s, s:I, s:b, s:b}", "name", collection.name, "id",
+                      "{s:s, s:I, s:i, s:o, s:I, s:b, s:b}", "name", collection.name, "id",
                       (json_int_t)collection.id, "replicas", collection.replicas, "separator",
-                      collection.separator < 0 ? json_null() : text_json(&byte, 1), "mode",
-                      mode_name(&collection), "since", (json_int_t)collection.since, "audit",
-                      !collection.unaudited, "hold", collection.held)));
+                      collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
+                      (json_int_t)collection.since, "audit", !collection.unaudited, "hold",
+                      collection.held)));
     }
     return list;
 }
@@ -197,14 +189,13 @@ json_t *map_json(const struct kho_map *map)
     char cluster[33];
     struct kho_map_node authority;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
-    return exit_if_null(json_pack(
-        "{s:s, s:I, s:I, s:s, s:b, s:i, s:i, s:i, s:I, s:o, s:o, s:o, s:o}", "cluster", cluster,
-        "epoch", (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "authority",
-        authority_name(map, &authority), "in_etcd", map->in_etcd, "replicas", map->replicas,
-        "write_quorum", map->write_quorum, "read_quorum", map->read_quorum,
-        "partitions_rebalancing", (json_int_t)map->partitions_rebalancing, "nodes", nodes_json(map),
-        "collections", collections_json(map), "security", policy_json(map), "partitions",
-        partitions_json(map)));
+    return exit_if_null(
+        json_pack("{s:s, s:I, s:I, s:s, s:b, s:i, s:I, s:o, s:o, s:o, s:o}", "cluster", cluster,
+                  "epoch", (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms,
+                  "authority", authority_name(map, &authority), "in_etcd", map->in_etcd, "replicas",
+                  map->replicas, "partitions_rebalancing", (json_int_t)map->partitions_rebalancing,
+                  "nodes", nodes_json(map), "collections", collections_json(map), "security",
+                  policy_json(map), "partitions", partitions_json(map)));
 }
 
 /* --- The command ------------------------------------------------------------------------------ */

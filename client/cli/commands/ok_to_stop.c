@@ -154,7 +154,7 @@ static int prove_writes(const struct args *args, struct connection *connection,
                         struct answer *answer)
 {
     if (!connection_has_collection(connection, HEALTH_COLLECTION) &&
-        connection_create_collection(connection, HEALTH_COLLECTION, KHO_MODE_REGISTER) != 0 &&
+        connection_create_collection(connection, HEALTH_COLLECTION) != 0 &&
         !connection_has_collection(connection, HEALTH_COLLECTION)) {
         answer->probe_failed = true;
         return 0;

@@ -77,8 +77,8 @@ static void report_failure(struct request *request, const struct kho_result *res
     const char *key = key_escape(result->key, result->key_len, &text);
     if (request->writes && ++request->failed > REPORTED_MAX)
         return;
-    /* With these, no retry can ever tell the outcome, so none is suggested. */
-    bool final = result->status == KHO_ESTALE || result->status == KHO_EUNDECIDABLE;
+    /* If no retry can ever tell the outcome, none is suggested. */
+    bool final = result->status == KHO_EUNDECIDABLE;
     if (result->status == KHO_ECHANGED)
         report_changed(request, key, result->version);
     else if (request->writes && result->outcome == KHO_IN_DOUBT && !final)
@@ -459,7 +459,7 @@ static int get_run(const struct args *args)
             "on'."                                                                                 \
     }
 #define CONDITION_RULE                                                                             \
-    "--if-version and --if-absent need a collection of mode cas. 'kho stat' and 'kho get --json' " \
+    "'kho stat' and 'kho get --json' "                                                             \
     "show a record's version. If the condition is false, nothing is written, the error gives the " \
     "current version, and the exit code is 9.\n\n"
 #define KEY_RULE                                                                                   \
@@ -485,14 +485,12 @@ const struct command command_put = {
     .words = "put",
     .arguments = "COLLECTION KEY VALUE|-|@FILE",
     .summary = "Store a record.",
-    .details =
-        "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
-        "The command prints nothing once a quorum of replicas has stored the record.\n\n"
-        "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
-        "To retry it safely, run the same command with the printed --token; the write is "
-        "applied only once. In a collection of mode cas, that only reports whether the write was "
-        "applied; if it was not, run the command again without the token.\n\n" CONDITION_RULE
-            KEY_RULE,
+    .details = "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
+               "The command prints nothing once a quorum of replicas has stored the record.\n\n"
+               "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
+               "Run the same command with the printed --token to learn whether the write was "
+               "applied; if it was not, run the command again without the token.\n\n" CONDITION_RULE
+                   KEY_RULE,
     .examples = "kho put notes greeting 'hello, world'\n"
                 "kho put photos cat.jpg @cat.jpg\n"
                 "date | kho put notes today -\n"

@@ -40,8 +40,7 @@ static int report_advance_error(struct check *check, const char *path, int statu
     else if (status == KHO_ERECEIPT)
         cause =
             "too few of the current nodes have signed it, so it may be forged; if it is genuine, "
-            "repeat it with 'kho erase --from-receipt', or in a register collection with the "
-            "original 'kho erase'";
+            "repeat it with 'kho erase --from-receipt'";
     else if (status == -E2BIG)
         cause = "its groups have more keys than fit into it; run 'kho erase' again";
     return report_error(status, "cannot advance %s: %s", path, cause);

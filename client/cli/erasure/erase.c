@@ -300,12 +300,6 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     struct kho_collection_info target = find_collection(erase, cluster);
     if (target.id == 0)
         return report_no_collection(erase->collection);
-    if (target.mode != KHO_MODE_CAS)
-        return report_error(KHO_EMODE,
-                            "'%s' has the mode register, so --from-receipt cannot keep its newer "
-                            "records; list the keys with 'kho receipt check --show-keys', and "
-                            "erase them with --keys",
-                            erase->collection);
     int code = EXIT_OK;
     size_t used = 0;
     for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {

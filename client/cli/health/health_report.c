@@ -163,8 +163,6 @@ static void add_map(json_t *snapshot, const struct kho_cluster_info *info)
     member_set_count(snapshot, "partitions", info->partitions);
     member_set_count(snapshot, "replicas", info->replicas);
     member_set_count(snapshot, "collections", collections);
-    member_set_count(snapshot, "write_quorum", info->write_quorum);
-    member_set_count(snapshot, "read_quorum", info->read_quorum);
     json_object_set_new(snapshot, "authority", json_string(authority != NULL ? authority : "-"));
     json_object_set_new(snapshot, "in_etcd", json_boolean(info->in_etcd));
 }

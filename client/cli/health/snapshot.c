@@ -188,7 +188,7 @@ static int ensure_collection(struct collector *collector)
         member_find(json_object_get(snapshot, "problems"), "code", "map_conflict") != NULL)
         return KHO_ENOCOLLECTION;
     const struct kho_collection_info settings = {
-        .name = HEALTH_COLLECTION, .separator = -1, .mode = KHO_MODE_REGISTER, .unaudited = 1};
+        .name = HEALTH_COLLECTION, .separator = -1, .unaudited = 1};
     /* After the commit, the call waits for a while until every node has the new map. */
     int rc =
         kho_collection_create_with(connection->client, &settings,

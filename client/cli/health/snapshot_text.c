@@ -653,12 +653,10 @@ static void print_settings(const json_t *snapshot)
            member_text(snapshot, "authority"),
            member_is(json_object_get(snapshot, "security"), "level", "off") ? "  security off"
                                                                             : "");
-    printf("epoch %llu  partitions %s  replicas %u (write %u, read %u)  collections %u\n",
+    printf("epoch %llu  partitions %s  replicas %u  collections %u\n",
            (unsigned long long)member_count(snapshot, "epoch"),
            human_count(member_count(snapshot, "partitions"), &partitions),
            (unsigned)member_count(snapshot, "replicas"),
-           (unsigned)member_count(snapshot, "write_quorum"),
-           (unsigned)member_count(snapshot, "read_quorum"),
            (unsigned)member_count(snapshot, "collections"));
 }
 

@@ -133,7 +133,7 @@ static int store(struct connection *connection, const char *collection,
 {
     int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
                  ? 0
-                 : connection_create_collection(connection, LAYOUT_COLLECTION, KHO_MODE_REGISTER);
+                 : connection_create_collection(connection, LAYOUT_COLLECTION);
     uint8_t *value = encode(layout);
     if (rc == 0)
         rc = call_and_wait(connection, collection, value, FIXED_LEN + layout->header_len, NULL);

@@ -105,7 +105,7 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
 {
     struct key_text key;
     bool first_stop = batch_error_stops_import(slot->status) && !im->stopping;
-    bool refuses_expiry = slot->status == KHO_EMODE || slot->status == KHO_ENOEXPIRY;
+    bool refuses_expiry = slot->status == KHO_ENOEXPIRY;
     if (!may_report(im) && !first_stop)
         return;
     report_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
@@ -635,7 +635,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     if (options->regular)
         look_ahead(im);
     if (im->exit == 0 && options->create) {
-        int rc = connection_create_collection(connection, options->collection, KHO_MODE_DEFAULT);
+        int rc = connection_create_collection(connection, options->collection);
         if (rc != 0)
             report_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
         im->exit = exit_code_for_status(rc);

@@ -149,7 +149,6 @@ int exit_code_for_status(int status)
     case KHO_ECOLLECTIONNAME:
     case KHO_ETOKEN:
     case KHO_EADDRESS:
-    case KHO_EMODE:
     case KHO_ENOEXPIRY:
     case -EINVAL:
         return EXIT_USAGE;

@@ -73,7 +73,7 @@ missing.
 	Read records, or only their lengths, versions and hashes.
 
 *kho_feed_open*(), *kho_feed_next*()
-	Follow the changes of a collection of mode cas, from a cursor that the
+	Follow the changes of a collection, from a cursor that the
 	program stores. See _kho/feed.h_.
 
 *kho_erase*(), *kho_receipt_advance*()

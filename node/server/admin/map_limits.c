@@ -67,8 +67,6 @@ static const char *collections_refusal(const struct map *current, const struct m
         if (same && collection.separator != before.separator)
             return "it changes the key separator of a collection, which would make its records "
                    "unreachable";
-        if (same && collection.mode != before.mode)
-            return "it changes the mode of a collection, whose records have that mode's format";
     }
     return NULL;
 }
@@ -126,9 +124,8 @@ static const char *fields_refusal(const struct map *current, const struct map *n
         reason = legal_hold_refusal(current, next, trust);
     if (reason != NULL || current == NULL)
         return reason;
-    if (next->replicas != current->replicas || next->width != current->width ||
-        next->write_quorum != current->write_quorum || next->read_quorum != current->read_quorum)
-        return "it changes the number of replicas or a quorum";
+    if (next->replicas != current->replicas || next->width != current->width)
+        return "it changes the number of replicas";
     return trust != MAP_COMMITTED ? replica_since_refusal(current, next) : NULL;
 }
 

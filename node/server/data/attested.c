@@ -1,9 +1,9 @@
-/* attested.c: the node's part in attested write-backs and rewrites (R11).
+/* attested.c: the node's part in attested rewrites (R11).
  *
  * A node signs the records that it returns and the promises that it gives, if the client asks for
- * that. It stores a record from a client without the right to write only if other replicas have
- * signed for it: one for a copy, and a quorum for a rewrite. Each statement is derived from the
- * request and the current map, so a signature for another record, key or epoch does not match.
+ * that. It stores a record from a client without the right to write only if a quorum has signed
+ * promises for it. Each statement is derived from the request and the current map, so a signature
+ * for another record, key or epoch does not match.
  *
  * A proof is refused as a whole if any of its attestations is invalid. */
 #include "node/server/data/attested.h"
@@ -105,20 +105,14 @@ static int verify(struct server *server, uint32_t replicas,
                               attestation);
 }
 
-static int check_record(struct server *server, uint32_t replicas,
-                        const struct attestation_subject *subject, const uint8_t *attestation)
-{
-    if (attestation_kind(attestation) != ATTESTATION_RECORD)
-        return KHO_ESIGNATURE;
-    return verify(server, replicas, subject, attestation);
-}
-
 int attested_check_prepare(struct conn *conn, const struct access_policy *policy,
                            const struct wire_attested_prepare *prepare)
 {
     if (KHO_MUTATION(rewrite_unattested))
         return 0;
-    return check_record(server_of(conn), policy->replicas, &prepare->record, prepare->attestation);
+    if (attestation_kind(prepare->attestation) != ATTESTATION_RECORD)
+        return KHO_ESIGNATURE;
+    return verify(server_of(conn), policy->replicas, &prepare->record, prepare->attestation);
 }
 
 int attested_check_clocks(struct conn *conn, const uint8_t statement[WIRE_CLOCK_STATEMENT])
@@ -164,7 +158,7 @@ static bool placement_has_promised(const struct map *map, uint32_t partition, co
     for (uint32_t k = 0; k < replicas; k++)
         promise_count_add(&count, proof,
                           row != NULL ? map_row_replica(row, k) : map_replica(map, partition, k));
-    uint32_t quorum = KHO_MUTATION(rewrite_quorum) ? 1 : quorum_read(map, replicas);
+    uint32_t quorum = KHO_MUTATION(rewrite_quorum) ? 1 : quorum_of(replicas);
     return count.votes >= quorum || count.signers == replicas;
 }
 
@@ -194,15 +188,11 @@ int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof)
 {
     struct attestation_subject subject;
-    /* In a cas collection, a copy could revive a record that a later ballot has overruled (R8.8).
-     */
-    if (copy == policy->cas && !KHO_MUTATION(attested_mode))
+    /* A copy could revive a record that a later ballot has overruled (R8.8). */
+    if (copy && !KHO_MUTATION(attested_copy))
         return KHO_EDENIED;
-    if (copy && proof.count != 1)
-        return KHO_ESIGNATURE;
     int status = subject_of(conn, record, &subject);
     if (status != 0)
         return status;
-    return copy ? check_record(server_of(conn), policy->replicas, &subject, proof.bytes)
-                : check_promises(server_of(conn), policy->replicas, &subject, proof);
+    return check_promises(server_of(conn), policy->replicas, &subject, proof);
 }

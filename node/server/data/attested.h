@@ -22,8 +22,8 @@ int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare 
  * Returns 0, KHO_ESIGNATURE or -ENOMEM. */
 int attested_check_prepare(struct conn *conn, const struct access_policy *policy,
                            const struct wire_attested_prepare *prepare);
-/* Checks that `proof` allows the record to be stored, as a copy or else as a rewrite. `policy` is
- * that of its collection. Returns 0, KHO_EDENIED (the wrong mode), KHO_ESIGNATURE or -ENOMEM. */
+/* Checks that `proof` allows the record to be stored as a rewrite. `policy` is that of its
+ * collection. Returns 0, KHO_EDENIED (for a copy), KHO_ESIGNATURE or -ENOMEM. */
 int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof);
 /* Returns 0 if the node may sign statements under its map. Otherwise it returns KHO_EUNSIGNED,

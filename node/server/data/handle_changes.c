@@ -29,7 +29,7 @@ static int changes_check(struct conn *conn, const struct wire_list_request *rang
     if (range->partition_from > range->partition_to ||
         range->partition_to > store_map(conn->shared->store)->partitions)
         return KHO_EMALFORMED;
-    return policy->cas ? 0 : KHO_EMODE;
+    return 0;
 }
 
 enum frame_result handle_changes(struct conn *conn, const struct wire_header *header,

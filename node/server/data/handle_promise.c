@@ -73,7 +73,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     for (uint32_t i = 0; i < count; i++) {
         struct wire_prepare_response response = {.probe = probes[i],
                                                  .refusal = WIRE_REFUSED_UNABLE};
-        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0 && policy->cas)
+        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0)
             store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
                           &response);
         if (response.refusal == WIRE_PROMISED)
@@ -99,7 +99,7 @@ static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy
                                       .rewrites = &entry.record.version};
     handle_probe_keys(conn, policy, ACCESS_READ, &plain.key, 1, &probe);
     struct wire_prepare_response response = {.probe = probe, .refusal = WIRE_REFUSED_UNABLE};
-    if (access_policy(conn, policy, plain.key.collection, ACCESS_READ) == 0 && policy->cas &&
+    if (access_policy(conn, policy, plain.key.collection, ACCESS_READ) == 0 &&
         attested_check_prepare(conn, policy, &entry) == 0)
         store_promise(server->store, &plain, &proposer, &probe, server->shared.now, &response);
     if (response.refusal == WIRE_PROMISED &&

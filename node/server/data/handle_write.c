@@ -65,10 +65,10 @@ static int write_decode(struct server *server, const struct wire_header *header,
                                                                    : KHO_EMALFORMED;
 }
 
-/* Checks a first-hand write to a collection under a legal hold. A read may have to rewrite a record
- * of a cas collection, and the node cannot tell a rewrite from a new value by its lineage. A
- * restricted client must therefore attest its rewrites, and those do not come here. Any other
- * client could bypass the hold with a copy anyway, so its lineage is trusted. */
+/* Checks a first-hand write to a collection under a legal hold. A read may have to rewrite a
+ * record, and the node cannot tell a rewrite from a new value by its lineage. A restricted client
+ * must therefore attest its rewrites, and those do not come here. Any other client could bypass the
+ * hold with a copy anyway, so its lineage is trusted. */
 static int check_legal_hold(struct conn *conn, const struct store_entry *entry)
 {
     const struct record *record = &entry->record;

@@ -31,11 +31,10 @@ static uint32_t partitions_held(struct server *server, uint32_t replicas)
     return shares->partitions[replicas];
 }
 
-/* Returns true if the record repeats an earlier value of a cas collection under a new ballot. */
+/* Returns true if the record repeats an earlier value under a new ballot. */
 static bool claims_rewrite(const struct record *record)
 {
-    return lineage_size(record->flags) > 0 &&
-           version_compare(lineage_decode(record->lineage).origin, record->version) != 0;
+    return version_compare(record_origin(record), record->version) != 0;
 }
 
 static struct wire_probe_response stored_state(const struct server *server,

@@ -2,13 +2,11 @@
  * can erase them without the right to read or list anything else (R14).
  *
  * The index has no keys, so a job reads each record that may belong to the group, and compares its
- * placement key. Those are the records in one short range of fingerprints, or in the whole
- * partition if the keys of a group are not adjacent (key.h).
+ * placement key. Those are the records in one short range of fingerprints (key.h).
  *
  * The client must learn nothing about other groups, and a short key can be guessed from its
  * fingerprint. The returned cursor is therefore never derived from another group's fingerprint. A
- * page ends after a key of the group, or at a *fixed point*: one of the 256 fingerprints in which
- * only the first byte may be nonzero. A record that cannot be read may belong to any group. It ends
+ * page ends after a key of the group. A record that cannot be read may belong to any group. It ends
  * the listing with an entry that has neither a fingerprint nor a version. If a read fails only for
  * lack of memory, the request fails with -ENOMEM instead. */
 #include "node/server/erasure/handle_group.h"
@@ -17,11 +15,6 @@
 
 #include <errno.h>
 
-/* After this many records, a page ends at the next fixed point, so that the client sees progress.
- */
-enum { GROUP_PAGE_READS = 4096 };
-#define FIXED_POINT_MASK (UINT64_C(0xFF) << 56)
-
 /* Restricts the query to the group's partition and fingerprints, and returns the highest of those.
  * A cursor that has left the range makes it empty. */
 static uint64_t restrict_range(struct wire_list_request *query, const struct key_scheme *keys,
@@ -29,11 +22,10 @@ static uint64_t restrict_range(struct wire_list_request *query, const struct key
 {
     struct key_hash hash;
     uint32_t partition = key_locate(keys, group, group_len, &hash);
-    bool adjacent = keys->grouped || keys->separator == KHO_NO_SEPARATOR;
-    struct key_fingerprint first = {.high = adjacent ? hash.high & KHO_GROUP_MASK : 0};
+    struct key_fingerprint first = {.high = hash.high & KHO_GROUP_MASK};
     if (query->partition_from < partition || query->fingerprint.high < first.high)
         query->fingerprint = first;
-    uint64_t last_high = adjacent ? hash.high | ~KHO_GROUP_MASK : UINT64_MAX;
+    uint64_t last_high = hash.high | ~KHO_GROUP_MASK;
     bool past = query->partition_from > partition || query->fingerprint.high > last_high;
     query->partition_from = past ? partition + 1 : partition;
     query->partition_to = partition + 1;
@@ -202,11 +194,7 @@ static bool group_next(struct request *request, struct wire_list_entry *ret_entr
         cursor_end(cursor);
         return false;
     }
-    uint64_t point = ret_entry->fingerprint.high & FIXED_POINT_MASK;
-    if (request->page_batches < GROUP_PAGE_READS || point <= cursor->fingerprint.high)
-        return true;
-    cursor->fingerprint = (struct key_fingerprint){.high = point};
-    return false;
+    return true;
 }
 
 static bool group_read(struct request *request, const struct wire_list_entry *entry,
@@ -247,7 +235,6 @@ enum job_result handle_group_run(struct request *request)
             break;
         if (!group_read(request, &entry, &why))
             return why;
-        request->page_batches++;
         cursor_after(&request->query, &entry);
     }
     if (status != 0) {

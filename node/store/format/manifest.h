@@ -34,8 +34,7 @@
  *                         listed ones; starts at 0
  *    144  16 base_checksum  header checksum of the last intact commit up to `base`, which is the
  *                         predecessor of the first listed commit
- *    160   8 promise_mark a counter above every ballot that the shard has promised (R8). It is 0
- *                         until a map has a cas collection, and never again afterwards
+ *    160   8 promise_mark a counter above every ballot that the shard has promised (R8)
  *    168  24 reserved
  *    192   8 rewrite_below  all segments below this id are being replaced, or have been
  *                         (rewrite.h); at most `next_segment`
@@ -131,7 +130,6 @@ struct shard_env;
 enum {
     MANIFEST_HEADER = 256,
     MANIFEST_FORMAT = 8,
-    MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
     MANIFEST_MARKER = 32,

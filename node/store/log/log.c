@@ -262,7 +262,6 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
         .value_bytes = record->raw_len,
         .block = (uint16_t)block,
         .tombstone = record_is_tombstone(record),
-        .lineage = lineage_size(record->flags) > 0,
         .reserved = reserved,
     };
     c->logical_bytes += usage_logical_size(record->raw_len);

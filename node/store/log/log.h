@@ -54,7 +54,6 @@ struct pending_record {
     uint16_t block;
     bool copy;
     bool tombstone;
-    bool lineage;  /* it belongs to a cas collection */
     bool reserved; /* memory for an index entry was reserved */
     /* Its partition or collection has since been discarded, so it must not be applied. */
     bool dead;

@@ -60,7 +60,7 @@ static bool apply_entry(struct log *log, const struct commit *c, const struct pe
         if (exists && old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
             log->shared->damaged_values--;
     }
-    if (put == 1 && p->lineage)
+    if (put == 1)
         recent_add(&log->shared->recent, p->collection, p->partition, p->fingerprint,
                    p->version.counter);
     if (p->reserved)

@@ -97,7 +97,6 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         map_drop(map_install);
         return error;
     }
-    state_handle_cas(shared, &map_install->map);
     state_handle_compression(shared, &map_install->map);
     state_handle_new_partitions(shared, &map_install->map);
     shared->manifest_dirty |= !state_erasure_generation_durable(shared);

@@ -68,8 +68,6 @@ void promises_separate(struct promises *promises, const struct map *map)
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
         map_collection(map, i, &collection);
-        if (collection.mode != MAP_MODE_CAS)
-            continue;
         moved |= promises->regions[count] != collection.id;
         promises->regions[count++] = collection.id;
     }

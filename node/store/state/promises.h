@@ -7,7 +7,7 @@
  * - the fence of the key's collection (R9), which collections may share;
  * - the key's entry in a hash table, or the lowest entry of its bucket if it has none.
  *
- * With a signed map, each cas collection has its own region of the table, so that the ballots of
+ * With a signed map, each collection has its own region of the table, so that the ballots of
  * one collection cannot disturb the writers of another (R11).
  *
  * This module keeps nothing on disk. store_promise.c makes the promises survive a restart. */
@@ -61,7 +61,7 @@ void promises_fini(struct promises *promises);
 /* Replaces the built-in table with one of `bucket_count` buckets, which is a higher power of two.
  * No promise falls. Returns 0, or -ENOMEM without changing anything. */
 int promises_grow(struct promises *promises, uint32_t bucket_count);
-/* Gives each cas collection of a signed map its own region. If that moves keys, the floor rises to
+/* Gives each collection of a signed map its own region. If that moves keys, the floor rises to
  * the ceiling, so that no promise falls. */
 void promises_separate(struct promises *promises, const struct map *map);
 

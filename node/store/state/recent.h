@@ -1,5 +1,5 @@
-/* recent.h: a ring of the latest writes to a shard's cas collections. It tells the feed which keys
- * may have changed, so that a round need not sweep the index (R9).
+/* recent.h: a ring of the latest writes to a shard. It tells the feed which keys may have changed,
+ * so that a round need not sweep the index (R9).
  *
  * The writes of each partition form a chain, from the newest to the oldest. Each link knows an
  * upper bound on the counters of all older writes in the partition, including those that have left

@@ -140,14 +140,6 @@ uint32_t state_locate(const struct store_state *shared, const struct record *rec
     return key_locate(&scheme, record->key, record->key_len, ret_hash);
 }
 
-void state_handle_cas(struct store_state *shared, const struct map *map)
-{
-    if (!map->has_cas || shared->manifest.promise_mark != 0)
-        return;
-    shared->manifest.promise_mark = MANIFEST_MARK_MIN;
-    shared->manifest_dirty = true;
-}
-
 static bool compression_changes(const struct map *before, const struct map *after)
 {
     for (uint32_t i = 0; i < before->collection_count; i++) {

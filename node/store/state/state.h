@@ -66,7 +66,7 @@ struct store_state {
      * Writes are then checked against both. */
     bool watermark_above_map;
     struct index *index;       /* created with the first map */
-    struct recent recent;      /* the latest writes to cas collections, for the feed */
+    struct recent recent;      /* the latest writes, for the feed */
     struct zstd_decoder *zstd; /* for block_unpack() */
     bool no_space;             /* the disk had no space for the next segment */
     bool no_space_logged;      /* that was logged; reset when a segment is created */
@@ -145,8 +145,6 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
  * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
-/* If the map has a cas collection, gives the manifest a promise mark unless it has one. */
-void state_handle_cas(struct store_state *shared, const struct map *map);
 /* If the map changes the compression of a collection of the current map, marks all
  * segments as loose (usage.h), because it is not known which of them hold that collection. */
 void state_handle_compression(struct store_state *shared, const struct map *map);

@@ -33,9 +33,6 @@ static const struct verb {
     {"delete_if", "delete_if_batch", KHO_OP_DEL, kho_blocking_del, true, true, true, true},
 };
 
-static const char *const modes[] = {
-    [KHO_MODE_DEFAULT] = "default", [KHO_MODE_REGISTER] = "register", [KHO_MODE_CAS] = "cas"};
-
 static struct kho_blocking *client;
 static struct kho_queue *queue;
 static uint32_t deadline_ms;
@@ -115,15 +112,6 @@ static struct kho_item read_item(const struct verb *verb)
     if (verb->has_options)
         read_options(&item);
     return item;
-}
-
-static enum kho_mode read_mode(void)
-{
-    const char *name = read_word();
-    enum kho_mode mode = KHO_MODE_DEFAULT;
-    while (strcmp(name, modes[mode]) != 0)
-        require(++mode <= KHO_MODE_CAS, "a known mode");
-    return mode;
 }
 
 static const struct verb *verb_find(const char *name)
@@ -259,7 +247,6 @@ static void run_create(void)
     struct kho_collection_info settings = {.name = read_collection()};
     settings.separator = (int)read_number();
     settings.replicas = (unsigned)read_number();
-    settings.mode = read_mode();
     settings.expiry = (int)read_number();
     settings.retention_s = (uint32_t)read_number();
     settings.keep_deletes_s = (uint32_t)read_number();
@@ -430,9 +417,8 @@ static void run_collections(void)
         const struct kho_collection_info *collection = &completion.collections[i];
         fputs("collection", stdout);
         print_bytes(collection->name, strlen(collection->name));
-        printf(" %d %u %s %d %" PRIu32 " %" PRIu32 "\n", collection->separator,
-               collection->replicas, modes[collection->mode], collection->expiry,
-               collection->retention_s, collection->keep_deletes_s);
+        printf(" %d %u %d %" PRIu32 " %" PRIu32 "\n", collection->separator, collection->replicas,
+               collection->expiry, collection->retention_s, collection->keep_deletes_s);
     }
     print_final(status, kho_blocking_detail());
     kho_completions_release(&completion, 1);

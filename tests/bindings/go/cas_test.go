@@ -1,4 +1,4 @@
-// This file tests Update, the feed, and the arguments that only collections of mode cas take.
+// This file tests Update, the feed, and expiry times.
 
 package tests
 
@@ -14,7 +14,7 @@ import (
 
 func setUpCAS(t *testing.T) (*kho.Client, string) {
 	client, name := setUp(t)
-	collection := kho.Collection{Name: name + ".cas", Mode: kho.ModeCAS, Expiry: true}
+	collection := kho.Collection{Name: name + ".cas", Expiry: true}
 	expect(t, client.CreateCollection(background, collection), nil)
 	return client, collection.Name
 }
@@ -121,18 +121,13 @@ func TestUpdateEndsInDoubt(t *testing.T) {
 	t.Fatal("no update ended in doubt")
 }
 
-func TestUpdateNeedsModeCAS(t *testing.T) {
-	client, collection := setUp(t)
-	expect(t, errorOf(client.Update(background, collection, key, increment)), kho.ErrMode)
-}
-
 func TestTimesOutOfRangeAreRejected(t *testing.T) {
 	client, collection := setUpCAS(t)
 	for _, seconds := range []int64{-1, 0, 1 << 32} {
 		item := kho.Item{Key: key, Expires: time.Unix(seconds, 0)}
 		expect(t, errorOf(client.PutItem(background, collection, item)), kho.ErrInvalid)
 	}
-	negative := kho.Collection{Name: "negative", Mode: kho.ModeCAS, Retention: -time.Hour}
+	negative := kho.Collection{Name: "negative", Retention: -time.Hour}
 	expect(t, client.CreateCollection(background, negative), kho.ErrInvalid)
 }
 

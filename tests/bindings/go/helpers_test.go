@@ -58,7 +58,7 @@ func setUp(t *testing.T, options ...kho.Option) (*kho.Client, string) {
 	client := connect(options...)
 	t.Cleanup(func() { client.Close() })
 	name := fmt.Sprintf("go.%d", time.Now().UnixNano())
-	expect(t, client.CreateCollection(background, kho.Collection{Name: name, Mode: kho.ModeRegister}), nil)
+	expect(t, client.CreateCollection(background, kho.Collection{Name: name}), nil)
 	must(client.Put(background, name, key, value)) // This also waits for the connections.
 	expect(t, client.Flush(background), nil)
 	return client, name

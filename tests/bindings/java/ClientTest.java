@@ -65,10 +65,8 @@ final class ClientTest {
             client.putAsync(args[1], KEY, VALUE);
             return;
         }
-        client.createCollection(
-                COLLECTION, CollectionSettings.DEFAULT.withMode(CollectionSettings.Mode.REGISTER));
-        client.createCollection(
-                CAS, CollectionSettings.DEFAULT.withMode(CollectionSettings.Mode.CAS).withExpiry(true));
+        client.createCollection(COLLECTION, CollectionSettings.DEFAULT);
+        client.createCollection(CAS, CollectionSettings.DEFAULT.withExpiry(true));
         run("the offsets match the headers", ClientTest::layout);
         run("wrong arguments are rejected", ClientTest::wrongArguments);
         run("deadlines are rounded, capped or already over", ClientTest::deadlines);
@@ -228,7 +226,6 @@ final class ClientTest {
         check(seen.size() == 3, "an error of the function is not retried");
         check(client.update(CAS, KEY, value -> null).isDeleted(), "the result is a deletion");
         check(client.get(CAS, KEY).isEmpty(), "null deletes the record");
-        fails("EMODE", () -> client.update(COLLECTION, KEY, ClientTest::increment));
     }
 
     private static void feed() {

@@ -127,8 +127,7 @@ final class Driver {
             }
             case "collections" -> client().collections().forEach((name, settings) -> out.println(
                     "collection " + hex(name.getBytes(UTF_8)) + " "
-                            + settings.separator().orElse(-1) + " " + settings.replicas() + " "
-                            + settings.mode().name().toLowerCase(Locale.ROOT)
+                            + settings.separator().orElse(-1) + " " + settings.replicas()
                             + (settings.hasExpiry() ? " 1 " : " 0 ") + settings.retention().getSeconds()
                             + " " + settings.keepDeletes().getSeconds()));
             case "counters" -> client().counters().forEach((name, value) -> out.println(
@@ -156,10 +155,9 @@ final class Driver {
     private void create(String[] w) {
         CollectionSettings settings = CollectionSettings.DEFAULT
                 .withReplicas(Integer.parseInt(w[3]))
-                .withMode(CollectionSettings.Mode.valueOf(w[4].toUpperCase(Locale.ROOT)))
-                .withExpiry(w[5].equals("1"))
-                .withRetention(Duration.ofSeconds(Long.parseLong(w[6])))
-                .withKeepDeletes(Duration.ofSeconds(Long.parseLong(w[7])));
+                .withExpiry(w[4].equals("1"))
+                .withRetention(Duration.ofSeconds(Long.parseLong(w[5])))
+                .withKeepDeletes(Duration.ofSeconds(Long.parseLong(w[6])));
         int separator = Integer.parseInt(w[2]);
         client().createCollection(
                 text(w[1]), separator == -1 ? settings : settings.withSeparator(separator));

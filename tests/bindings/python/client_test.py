@@ -42,8 +42,8 @@ def setUpModule():
     logging.getLogger("kho").addHandler(logging.NullHandler())
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     with kho.connect(CLUSTER) as client:
-        client.create_collection(NOTES, mode="register")
-        client.create_collection(CAS, mode="cas", expiry=True)
+        client.create_collection(NOTES)
+        client.create_collection(CAS, expiry=True)
         client.create_collection(PAGED)
         client.put_batch(PAGED, {key: key for key in PAGED_KEYS})
 
@@ -264,7 +264,6 @@ class ClientTest(Checks, unittest.TestCase):
             (ValueError, lambda: client.list(NOTES, cursor=b"short")),
             (ValueError, lambda: client.list(NOTES, page_size=-1)),
             (ValueError, lambda: client.create_collection("c", separator="ế")),
-            (ValueError, lambda: client.create_collection("c", mode="fast")),
             (ValueError, lambda: client.put(CAS, "key", "", expires=0)),
             (ValueError, lambda: client.put(CAS, "key", "", expires=2**32)),
             (ValueError, lambda: client.feed(CAS, cursor=bytes(16))),
@@ -370,8 +369,6 @@ class ClientTest(Checks, unittest.TestCase):
         with self.assert_fails("EDEADLINE"):
             self.client.update(CAS, "failing", function)
         function.assert_called_once()
-        with self.assert_fails("EMODE"):
-            self.client.update(NOTES, "absent", increment)
 
     def test_an_update_in_doubt_is_repeated_only_if_it_was_not_applied(self):
         def in_doubt(code=_native.EINDOUBT):

@@ -92,14 +92,13 @@ class Driver:
     async def deadline(self, ms):
         self.options = {"timeout": int(ms) / 1000} if int(ms) else {}
 
-    async def create(self, collection, separator, replicas, mode, *rest):
+    async def create(self, collection, separator, replicas, *rest):
         expiry, retention, keep_deletes = map(int, rest)
         await self.call(
             "create_collection",
             decode(collection).decode(),
             separator=None if separator == "-1" else bytes([int(separator)]),
             replicas=int(replicas),
-            mode=None if mode == "default" else mode,
             expiry=bool(expiry),
             retention=retention or None,
             keep_deletes=keep_deletes or None,
@@ -203,7 +202,7 @@ class Driver:
         for found in await self.call("collections"):
             separator = found.separator[0] if found.separator else -1
             name = encode(found.name.encode())
-            print("collection", name, separator, found.replicas, found.mode,
+            print("collection", name, separator, found.replicas,
                   int(found.expiry), found.retention or 0,
                   found.keep_deletes or 0)
 

@@ -284,7 +284,7 @@ void cluster_rig_write_rejected(struct cluster_rig *t)
     struct raw raw;
     struct wire_header header;
     const uint8_t *response;
-    uint8_t body[KHO_RECORD_HEADER + 64];
+    uint8_t body[KHO_RECORD_PREFIX_MAX];
     struct record record = {
         .collection = 99,
         .key_len = 4,

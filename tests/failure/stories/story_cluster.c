@@ -51,13 +51,12 @@ void story_cluster_records(void)
     cluster_rig_end(t);
 }
 
-/* Writes and reads records of a cas collection. One node misses two writes, and gets rewrite them
- * while another node is down. */
+/* Writes and reads records. One node misses two writes, and gets rewrite them while another node is
+ * down. */
 void story_cluster_ballots(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[0] = options.cas[1] = true;
     struct cluster_rig *t = cluster_rig_begin(&options);
     failure_begin();
     uint32_t one = cluster_rig_put(t, "one", 100);
@@ -84,7 +83,6 @@ void story_cluster_attested(void)
     static struct fake_crypto service;
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[1] = true;
     options.level = KHO_SECURITY_ENFORCED;
     struct cluster_rig *t = cluster_rig_begin(&options);
     for (uint32_t collection = 1; collection <= CLUSTER_COLLECTIONS; collection++)
@@ -254,7 +252,6 @@ void story_cluster_feed(void)
     struct kho_feed *feed = NULL;
     uint32_t seen = 0;
     cluster_options_init(&options);
-    options.cas[0] = true;
     struct cluster_rig *t = cluster_rig_begin(&options);
     cluster_rig_write_many(t, CLIENT_DEL, cluster_rig_put(t, "0", 100), 1, 0);
     cluster_rig_put(t, "1", 100);

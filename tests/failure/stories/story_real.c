@@ -226,18 +226,17 @@ static void scan(const struct real *r, struct kho_blocking *client, uint32_t dea
             failure_violation("a scan returned record %d %d times", i, seen[i]);
 }
 
-/* Follows a cas collection with one record, and continues after one failed page. If the feed
+/* Follows a collection with one record, and continues after one failed page. If the feed
  * catches up, it must have delivered the record. */
 static void follow(struct kho_blocking *client, uint32_t deadline_ms, bool must)
 {
-    const struct kho_collection_info settings = {
-        .name = "fed", .separator = -1, .mode = KHO_MODE_CAS};
+    const struct kho_collection_info settings = {.name = "fed", .separator = -1};
     const struct kho_item item = {.key = "k", .key_len = 1, .value = "v", .value_len = 1};
     struct kho_blocking_feed *feed = NULL;
     size_t delivered = 0;
     bool done = false;
     failure_check_status(kho_blocking_collection_create_with(client, &settings, deadline_ms),
-                         "creating a cas collection");
+                         "creating a collection");
     if (kho_blocking_put(client, "fed", &item, deadline_ms, NULL) == 0)
         failure_check_status(kho_blocking_feed_open(client, "fed", NULL, &feed), "opening a feed");
     for (int failures = 0; feed != NULL && !done && failures < 2;) {

@@ -374,7 +374,7 @@ static void end(struct fixture *d)
 void story_store_starts(void)
 {
     struct fixture *d = begin();
-    d->rig.cas = true;
+    d->rig.third_collection = true;
     failure_begin();
     restart(d, false);
     fill(d, 2, 500);

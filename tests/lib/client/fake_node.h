@@ -34,6 +34,7 @@ struct fake_record {
     uint32_t stored_len;
     uint8_t codec;
     struct kho_id hash;
+    uint8_t lineage[KHO_LINEAGE_SIZE];
 };
 
 struct fake_node {
@@ -63,7 +64,7 @@ struct fake_node {
     bool lists_large_records;                /* LIST also includes large records */
     uint64_t stats[FAKE_SHARDS][STAT_COUNT]; /* statistics that each shard reports */
     /* Counters of what the node has received. */
-    uint32_t writes, copies, reads, probes, lists, hellos;
+    uint32_t writes, copies, reads, probes, prepares, lists, hellos;
     uint32_t blocks;      /* compressed write blocks */
     struct kho_id packed; /* running hash of those blocks */
     struct fake_record records[FAKE_RECORDS];
@@ -87,7 +88,7 @@ struct fake_conn {
     size_t out_len;
     /* The large value that is being received. */
     struct record large;
-    uint8_t large_key[KHO_KEY_MAX];
+    uint8_t large_key[KHO_KEY_MAX + KHO_LINEAGE_SIZE];
     uint64_t large_id;
     uint64_t refused_id; /* request whose large value was refused at its first frame */
     bool large_copy;
@@ -174,8 +175,6 @@ static uint8_t *fake_map(uint64_t epoch, const struct fake_cluster *cluster, siz
         .seed = 77,
         .partitions = FAKE_PARTITIONS,
         .replicas = 3,
-        .write_quorum = 2,
-        .read_quorum = 2,
         .width = 3,
         .authority = cluster->authority,
         .etcd_id = cluster->etcd_id,
@@ -303,6 +302,7 @@ static int fake_store(struct fake_node *node, const struct record *record, bool 
     at->stored_len = record->stored_len;
     at->codec = record->codec;
     at->hash = record->hash;
+    record_encode_lineage(record, at->lineage);
     if (record->stored_len > 0)
         memcpy(at->value, record->value, record->stored_len);
     node->durable++;
@@ -321,8 +321,25 @@ static struct record fake_record_of(const struct fake_record *from)
         .stored_len = from->stored_len,
         .hash = from->hash,
         .key = from->key,
+        .lineage = from->lineage,
         .value = from->value,
     };
+}
+
+static struct wire_probe_response fake_look_up(struct fake_node *node,
+                                               const struct wire_probe_request *key)
+{
+    struct wire_probe_response response = {.state = WIRE_ABSENT, .watermark = node->watermark};
+    struct fake_record *record = fake_find_hash(node, key->collection, key->hash);
+    if (record != NULL) {
+        response.version = record->version;
+        response.state = record->state;
+    }
+    if (node->values_lost && response.state == WIRE_PRESENT)
+        response.state = WIRE_VALUE_UNKNOWN;
+    if (node->unknown)
+        response.state = WIRE_UNKNOWN;
+    return response;
 }
 
 static void fake_probe(struct fake_cluster *cluster, struct fake_conn *conn,
@@ -334,20 +351,36 @@ static void fake_probe(struct fake_cluster *cluster, struct fake_conn *conn,
     for (uint32_t i = 0; i < header->count; i++) {
         struct wire_probe_request request;
         wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &request);
-        struct wire_probe_response response = {.state = WIRE_ABSENT, .watermark = node->watermark};
-        struct fake_record *record = fake_find_hash(node, request.collection, request.hash);
-        if (record != NULL) {
-            response.version = record->version;
-            response.state = record->state;
-        }
-        if (node->values_lost && response.state == WIRE_PRESENT)
-            response.state = WIRE_VALUE_UNKNOWN;
-        if (node->unknown)
-            response.state = WIRE_UNKNOWN;
+        struct wire_probe_response response = fake_look_up(node, &request);
         wire_probe_response_encode(&response, responses + (size_t)i * WIRE_PROBE_RESPONSE);
     }
     fake_respond(cluster, conn, header, header->type, 0, header->count, 0, responses,
                  (size_t)header->count * WIRE_PROBE_RESPONSE);
+    free(responses);
+}
+
+/* There is only one client, so a node does not remember its promises. */
+static void fake_prepare(struct fake_cluster *cluster, struct fake_conn *conn,
+                         const struct wire_header *header, const uint8_t *body)
+{
+    struct fake_node *node = &cluster->nodes[conn->node];
+    uint8_t *responses = (uint8_t *)malloc((size_t)header->count * WIRE_PREPARE_RESPONSE);
+    for (uint32_t i = 0; i < header->count; i++) {
+        struct wire_prepare_request request = {0};
+        wire_prepare_request_decode(body + (size_t)i * WIRE_PREPARE_REQUEST, &request);
+        struct wire_prepare_response response = {.probe = fake_look_up(node, &request.key)};
+        node->prepares += !request.release;
+        response.promise = kho_max(response.probe.version.counter, node->watermark);
+        if (node->unknown || request.release)
+            response.refusal = WIRE_REFUSED_UNABLE;
+        else if (request.ballot.counter <= response.promise)
+            response.refusal = WIRE_REFUSED_BALLOT;
+        else
+            response.promise = request.ballot.counter;
+        wire_prepare_response_encode(&response, responses + (size_t)i * WIRE_PREPARE_RESPONSE);
+    }
+    fake_respond(cluster, conn, header, header->type, 0, header->count, 0, responses,
+                 (size_t)header->count * WIRE_PREPARE_RESPONSE);
     free(responses);
 }
 
@@ -417,7 +450,7 @@ static void fake_read_large(struct fake_cluster *cluster, struct fake_conn *conn
                             const struct wire_read_response *response, const struct record *record,
                             bool more)
 {
-    uint8_t begin[WIRE_READ_RESPONSE + KHO_RECORD_HEADER + KHO_KEY_MAX];
+    uint8_t begin[WIRE_READ_RESPONSE + KHO_RECORD_PREFIX_MAX];
     uint32_t at = 0;
     wire_read_response_encode(response, begin);
     size_t len = WIRE_READ_RESPONSE + record_encode_header(record, begin + WIRE_READ_RESPONSE);
@@ -585,7 +618,8 @@ static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
         conn->large_copy = (header->flags & KHO_FRAME_COPY) != 0;
         size_t skip = conn->large_copy ? WIRE_PURGE_GENERATION : 0;
         assert_true(record_decode_header(body + skip, len - skip, &conn->large) > 0);
-        memcpy(conn->large_key, conn->large.key, conn->large.key_len);
+        memcpy(conn->large_key, conn->large.key, conn->large.key_len + KHO_LINEAGE_SIZE);
+        conn->large.lineage = conn->large_key + conn->large.key_len;
         conn->large.key = conn->large_key;
         conn->large_id = header->request;
         conn->large_received = 0;
@@ -694,6 +728,8 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
         fake_respond(cluster, conn, &header, header.type, 0, 0, KHO_EBEHIND, NULL, 0);
     else if (header.type == WIRE_PROBE)
         fake_probe(cluster, conn, &header, body);
+    else if (header.type == WIRE_PREPARE)
+        fake_prepare(cluster, conn, &header, body);
     else if (header.type == WIRE_WRITE)
         fake_write(cluster, conn, &header, body, len);
     else if (header.type == WIRE_WRITE_BLOCKS)
@@ -708,7 +744,7 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
               header.type == WIRE_AUDIT) &&
              cluster->source != NULL)
         cluster->source(cluster, conn, &header);
-    else if (header.type == WIRE_DIGEST)
+    else if (header.type == WIRE_DIGEST || header.type == WIRE_CLOCK)
         fake_respond(cluster, conn, &header, header.type, 0, 0, 0, NULL, 0);
     else
         fail_msg("the client sent unexpected request type %d", header.type);

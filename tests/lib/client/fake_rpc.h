@@ -109,8 +109,6 @@ static uint8_t *fake_rpc_map(struct client *client)
                               .seed = SEED,
                               .partitions = PARTITIONS,
                               .replicas = 1,
-                              .write_quorum = 1,
-                              .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
                               .collection_count = 1,

@@ -28,8 +28,8 @@ static inline void attested_map(struct serving *s)
     static const uint16_t table[] = {0, 1, 2};
     static const uint32_t since[] = {1, 1, 1};
     struct map_node nodes[3];
-    struct map_collection collections[] = {
-        {.name = "register", .id = 1}, {.name = "cas", .id = SERVING_CAS, .mode = MAP_MODE_CAS}};
+    struct map_collection collections[] = {{.name = "one", .id = 1},
+                                           {.name = "five", .id = SERVING_CAS}};
     uint8_t grants[2][MAP_GRANT];
     for (uint8_t i = 0; i < 3; i++) {
         nodes[i] = (struct map_node){.name = {(char)('a' + i)},
@@ -57,8 +57,6 @@ static inline void attested_map(struct serving *s)
         .changed_ms = s->now.wall_ms,
         .partitions = 1,
         .replicas = 3,
-        .write_quorum = 2,
-        .read_quorum = 2,
         .width = 3,
         .node_count = 3,
         .collection_count = 2,
@@ -98,7 +96,12 @@ static inline struct attestation_subject attested_subject(const struct serving *
                                                           const struct record *record)
 {
     struct attestation_subject subject;
-    assert_int_equal(attestation_subject_of(&attested_reader.crypto, &s->map, record, &subject), 0);
+    uint8_t lineage[KHO_LINEAGE_SIZE];
+    struct record stored = *record;
+    record_encode_lineage(record, lineage);
+    stored.lineage = lineage;
+    assert_int_equal(attestation_subject_of(&attested_reader.crypto, &s->map, &stored, &subject),
+                     0);
     return subject;
 }
 
@@ -111,19 +114,16 @@ static inline void attested_sign(const struct serving *s, uint32_t node, enum at
                      0);
 }
 
-/* Adds a valid entry of an attested WRITE: a rewrite if the record has a lineage, else a copy. */
+/* Adds a valid entry of an attested WRITE, which is a rewrite. */
 static inline void frame_add_attested_record(struct serving_frame *f, const struct serving *s,
                                              const struct record *record)
 {
     uint8_t proof[2][ATTESTATION_SIZE];
-    bool copy = lineage_size(record->flags) == 0;
-    struct attestations list = {proof[0], copy ? 1 : 2};
-    uint32_t before = copy ? WIRE_PURGE_GENERATION : 0;
+    struct attestations list = {proof[0], 2};
     for (uint32_t i = 0; i < list.count; i++)
-        attested_sign(s, 1 + i, copy ? ATTESTATION_RECORD : ATTESTATION_PROMISE, record, proof[i]);
-    uint8_t *to = frame_add(f, before + attestations_size(list) + (uint32_t)record_size(record));
-    memset(to, 0, before);
-    record_encode(record, to + before + attestations_encode(list, to + before));
+        attested_sign(s, 1 + i, ATTESTATION_PROMISE, record, proof[i]);
+    uint8_t *to = frame_add(f, attestations_size(list) + (uint32_t)record_size(record));
+    record_encode(record, to + attestations_encode(list, to));
 }
 
 /* Adds a valid entry of an attested PREPARE, and returns its bytes. */

@@ -71,8 +71,6 @@ static inline void audit_rig_set_auditors(struct audit_rig *rig, const char *let
         .epoch = rig->map.epoch + 1,
         .partitions = 1,
         .replicas = 1,
-        .write_quorum = 1,
-        .read_quorum = 1,
         .width = 1,
         .node_count = 1,
         .nodes = &node,

@@ -255,7 +255,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
         return store->failed;
     if (store->write_status != 0)
         return store->write_status;
-    if (!copy && lineage_size(record->flags) > 0 && record->version.counter < store->promised)
+    if (!copy && record->version.counter < store->promised)
         return KHO_EPROMISED;
     struct fake_record *r = &store->records[store->count++];
     r->bytes = malloc(record_size(record));

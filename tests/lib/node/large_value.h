@@ -28,7 +28,7 @@ static inline uint64_t large_begin(struct serving *s, int32_t conn, const char *
                             .hash = content_hash(large_value, len),
                             .key = (const uint8_t *)key};
     frame_begin(&frame);
-    record_encode_header(&record, frame_add(&frame, KHO_RECORD_HEADER + record.key_len));
+    record_encode_header(&record, frame_add(&frame, (uint32_t)record_prefix_size(&record)));
     return serving_send(s, conn, &frame, WIRE_WRITE_LARGE, len % 2 == 0 ? KHO_FRAME_MORE : 0);
 }
 

@@ -39,7 +39,7 @@ struct serving {
  * partitions are on the first three nodes. `authority` is the index of the map authority, and
  * `self` the index of the node under test (incarnation 11). `salt` becomes the time of the last
  * change, so different salts give different maps of one epoch. Collection 1 has no separator, and
- * collection 2 has the separator '/'. Collection SERVING_CAS is of mode cas. */
+ * collection 2 has the separator '/'. Collection SERVING_CAS has none either. */
 static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t authority, uint16_t self,
                                    size_t *ret_length)
 {
@@ -64,10 +64,9 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t autho
         collections[i].separator = i == 0 ? KHO_NO_SEPARATOR : '/';
         collections[i].since = 1;
     }
-    collections[2] = (struct map_collection){.name = "cas",
+    collections[2] = (struct map_collection){.name = "five",
                                              .id = SERVING_CAS,
                                              .replicas = 3,
-                                             .mode = MAP_MODE_CAS,
                                              .separator = KHO_NO_SEPARATOR,
                                              .since = 1};
     /* Partition 7 is on nodes 1, 2 and 3, so node 0 is not one of its replicas. */
@@ -81,8 +80,6 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t autho
                               .changed_ms = salt,
                               .partitions = SERVING_PARTITIONS,
                               .replicas = 3,
-                              .write_quorum = 2,
-                              .read_quorum = 2,
                               .width = 3,
                               .authority = authority,
                               .node_count = SERVING_NODES,
@@ -407,10 +404,9 @@ static inline struct serving *serving_ready(void)
 static inline struct key_hash serving_hash(const struct serving *s, uint32_t collection,
                                            const char *key, uint32_t *ret_partition)
 {
-    struct key_hash hash = key_hash(collection, key, strlen(key), s->map.seed);
-    *ret_partition =
-        key_partition(collection, key, strlen(key), s->map.seed,
-                      collection == 2 ? '/' : KHO_NO_SEPARATOR, s->map.partitions, hash);
+    const struct key_scheme scheme = map_key_scheme(&s->map, collection);
+    struct key_hash hash;
+    *ret_partition = key_locate(&scheme, key, strlen(key), &hash);
     return hash;
 }
 /* Writes the name of a key of collection 1 to `ret`. If `replica` is set, it is the n-th of the
@@ -426,21 +422,20 @@ static inline void serving_key(const struct serving *s, uint32_t n, bool replica
             return;
     }
 }
-/* Returns a record that borrows `key` and `value`. In the collection SERVING_CAS, it has a lineage
- * with the origin 2.3 and the parent 1.4. */
+/* Returns a record that borrows `key` and `value`. In the collection SERVING_CAS, it has the origin
+ * 2.3 and the parent 1.4. */
 static inline struct record serving_record(uint32_t collection, const char *key, uint64_t counter,
                                            const void *value, uint32_t len)
 {
     static const uint8_t lineage[KHO_LINEAGE_SIZE] = {[0] = 2, [8] = 3, [12] = 1, [20] = 4};
     return (struct record){.collection = collection,
-                           .flags = collection == SERVING_CAS ? KHO_RECORD_LINEAGE : 0,
                            .key_len = (uint16_t)strlen(key),
                            .version = {.counter = counter, .writer = 7},
                            .raw_len = len,
                            .stored_len = len,
                            .hash = content_hash(value, len),
                            .key = (const uint8_t *)key,
-                           .lineage = lineage,
+                           .lineage = collection == SERVING_CAS ? lineage : NULL,
                            .value = value};
 }
 static inline void frame_add_record(struct serving_frame *f, uint32_t collection, const char *key,

@@ -181,14 +181,9 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
     struct map_collection collections[RIG_COLLECTIONS_MANY] = {
         {.name = "one", .id = 1, .replicas = 1, .separator = KHO_NO_SEPARATOR, .since = 1},
         {.name = "two", .id = 2, .replicas = 1, .separator = '/', .since = 1},
-        {.name = "cas",
-         .id = RIG_CAS,
-         .replicas = 1,
-         .mode = MAP_MODE_CAS,
-         .separator = KHO_NO_SEPARATOR,
-         .since = 1}};
+        {.name = "three", .id = RIG_CAS, .replicas = 1, .separator = KHO_NO_SEPARATOR, .since = 1}};
     collections[0].zstd = rig->zstd;
-    uint32_t count = rig->one_collection ? 1 : 2u + rig->cas;
+    uint32_t count = rig->one_collection ? 1 : 2u + rig->third_collection;
     for (uint32_t id = RIG_CAS + 1; rig->many_collections && id <= RIG_COLLECTIONS_MANY; id++) {
         struct map_collection *collection = &collections[count++];
         *collection = collections[0];
@@ -205,8 +200,6 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
                               .seed = RIG_SEED,
                               .partitions = RIG_PARTITIONS,
                               .replicas = 1,
-                              .write_quorum = 1,
-                              .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
                               .collection_count = count,
@@ -275,14 +268,20 @@ void rig_ready(struct rig *rig)
     rig_run(rig);
 }
 
+void rig_key_locate(struct rig_key *key)
+{
+    const struct key_scheme scheme = {.seed = RIG_SEED,
+                                      .collection = key->collection,
+                                      .partitions = RIG_PARTITIONS,
+                                      .separator = key->collection == 2 ? '/' : KHO_NO_SEPARATOR};
+    key->partition = key_locate(&scheme, key->key, key->key_len, &key->hash);
+}
+
 struct rig_key rig_key(uint32_t collection, uint32_t number)
 {
     struct rig_key key = {.collection = collection};
     key.key_len = (uint16_t)snprintf((char *)key.key, sizeof key.key, "citizen-%u/card", number);
-    key.hash = key_hash(collection, key.key, key.key_len, RIG_SEED);
-    key.partition =
-        key_partition(collection, key.key, key.key_len, RIG_SEED,
-                      collection == 2 ? '/' : KHO_NO_SEPARATOR, RIG_PARTITIONS, key.hash);
+    rig_key_locate(&key);
     return key;
 }
 
@@ -298,13 +297,12 @@ uint8_t *rig_value(uint64_t seed, uint32_t len)
     return value;
 }
 
-/* Encodes the lineage of a record with this counter. Returns false if the key's records have none.
- */
-static bool rig_lineage(const struct rig *rig, const struct rig_key *key, uint64_t counter,
-                        uint8_t to[KHO_LINEAGE_SIZE])
+/* Encodes the lineage of a record with this counter, and returns `to`. */
+static const uint8_t *rig_lineage(const struct rig *rig, uint64_t counter,
+                                  uint8_t to[KHO_LINEAGE_SIZE])
 {
     lineage_encode((struct lineage){.origin = {counter, 5}, .parent = rig->parent}, to);
-    return rig->cas && key->collection == RIG_CAS;
+    return to;
 }
 
 int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,
@@ -322,10 +320,7 @@ int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64
                             .value = value};
     uint64_t sequence;
     uint8_t lineage[KHO_LINEAGE_SIZE];
-    if (rig_lineage(rig, key, counter, lineage)) {
-        record.flags |= KHO_RECORD_LINEAGE;
-        record.lineage = lineage;
-    }
+    record.lineage = rig_lineage(rig, counter, lineage);
     if (!tombstone)
         record.hash = content_hash(value, len);
     uint8_t *packed = NULL;
@@ -356,8 +351,7 @@ static bool rig_matches(const struct rig *rig, const struct store_read *read,
         memcmp(r->key, key->key, r->key_len) != 0)
         return false;
     uint8_t lineage[KHO_LINEAGE_SIZE];
-    if (rig_lineage(rig, key, counter, lineage) &&
-        (lineage_size(r->flags) == 0 || memcmp(r->lineage, lineage, sizeof lineage) != 0))
+    if (memcmp(r->lineage, rig_lineage(rig, counter, lineage), sizeof lineage) != 0)
         return false;
     if (tombstone)
         return true;

@@ -35,10 +35,9 @@ struct rig {
     /* If set, those maps also contain collections like the first one, with the ids after RIG_CAS up
      * to RIG_COLLECTIONS_MANY. */
     bool many_collections;
-    /* If set, those maps also contain the collection RIG_CAS, of mode cas. The origin of each of
-     * its records is the record's version, and the parent is `parent`. */
-    bool cas;
-    struct version parent;
+    /* If set, those maps also contain the collection RIG_CAS. */
+    bool third_collection;
+    struct version parent; /* of each record, whose origin is its version */
     uint8_t map[16384];
     size_t map_bytes;
     char last_event[320]; /* The last warning or error message. */
@@ -77,6 +76,8 @@ struct rig_key {
     uint16_t key_len;
 };
 struct rig_key rig_key(uint32_t collection, uint32_t number);
+/* Sets the hash and the partition of a key. */
+void rig_key_locate(struct rig_key *key);
 /* Returns a value of `len` bytes generated from `seed`. The caller frees it. */
 uint8_t *rig_value(uint64_t seed, uint32_t len);
 /* Writes rig_value(seed, len), or a tombstone if `len` is RIG_TOMBSTONE, with the version counter

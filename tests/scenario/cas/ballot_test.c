@@ -1,6 +1,6 @@
 /* ballot_test.c: writes that lose a ballot, meet a new epoch or end in doubt, and the reads that
  * follow them (R8). */
-#include "client/cas/settle.h"
+#include "client/reconcile/settle.h"
 #include "tests/scenario/cas/cas_story.h"
 
 /* Begins a story in which all replicas have the value "old". */
@@ -204,8 +204,8 @@ static void test_token_before_loss(void **state)
     story_end(s);
 }
 
-/* A register collection takes over the name. A get follows it, but a token does not write there. */
-static void test_other_mode_takes_name(void **state)
+/* Another collection takes over the name. A get follows it, but a token does not write there. */
+static void test_other_collection_takes_name(void **state)
 {
     struct call_result rename = {0};
     (void)state;
@@ -215,7 +215,7 @@ static void test_other_mode_takes_name(void **state)
     assert_true(call_result_wait(&rename, s->client, 60 * SIM_S));
     assert_int_equal(rename.status, 0);
     call_result_fini(&rename);
-    expect_result(present(s, 0, "new", &lost), KHO_ETOKEN, KHO_IN_DOUBT);
+    expect_result(present(s, 0, "new", &lost), KHO_ENOTAPPLIED, KHO_NOT_APPLIED);
     expect_get(s, 2, ALL_NODES, NULL);
     story_end(s);
 }
@@ -489,7 +489,6 @@ static void test_version_at_limit(void **state)
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[0] = true;
     struct story *s = story_begin(&options, 74);
     story_put(s, "k", "one");
     s->nodes[1].skew_ms = s->nodes[2].skew_ms = -200;
@@ -507,7 +506,6 @@ static void test_clocks_set_back(void **state)
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[0] = true;
     struct story *s = story_begin(&options, 74);
     story_put(s, "k", "one");
     story_flush(s);
@@ -594,7 +592,7 @@ int main(void)
         cmocka_unit_test(test_token_of_copy),
         cmocka_unit_test(test_token_below_watermark),
         cmocka_unit_test(test_token_before_loss),
-        cmocka_unit_test(test_other_mode_takes_name),
+        cmocka_unit_test(test_other_collection_takes_name),
         cmocka_unit_test(test_verdict_in_call),
         cmocka_unit_test(test_own_success),
         cmocka_unit_test(test_slow_writer),

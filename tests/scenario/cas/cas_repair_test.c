@@ -1,4 +1,4 @@
-/* cas_repair_test.c: listings and repairs of a cas collection. They return and copy only chosen
+/* cas_repair_test.c: listings and repairs of a collection. They return and copy only chosen
  * versions, pass on the promises, and record what makes a feed cursor invalid (R8, R9). */
 #include "tests/scenario/cas/cas_story.h"
 
@@ -14,7 +14,6 @@ static struct cluster_options cas_options(uint32_t nodes)
     struct cluster_options options;
     cluster_options_init(&options);
     options.nodes = nodes;
-    options.cas[0] = options.cas[1] = true;
     return options;
 }
 

@@ -1,9 +1,9 @@
-/* cas_story.h: helpers for stories in which the collection "records" has the mode cas. Most of
- * these stories are about the key "k". A set of nodes is a bit mask. */
+/* cas_story.h: helpers for stories about ballots. Most of these stories are about the key "k". A
+ * set of nodes is a bit mask. */
 #ifndef KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 #define KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 
-#include "client/cas/proposer.h"
+#include "client/kv/proposer.h"
 #include "tests/scenario/lib/story.h"
 
 enum { N0 = 1, N1 = 2, N2 = 4, ALL_NODES = 0xFF };
@@ -25,7 +25,6 @@ static inline struct story *cas_begin(unsigned nodes, unsigned clients)
     cluster_options_init(&options);
     options.nodes = nodes;
     options.clients = clients;
-    options.cas[0] = true;
     options.net.connections_max = 2 * VNET_CLIENTS_MAX;
     struct story *s = story_begin(&options, 7);
     for (unsigned i = 0; i < clients; i++) {

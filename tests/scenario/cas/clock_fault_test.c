@@ -26,7 +26,6 @@ static void begin(void)
     cluster_options_init(&options);
     options.clients = 3;
     options.shards = 2;
-    options.cas[0] = options.cas[1] = true;
     options.level = KHO_SECURITY_ENFORCED;
     options.tombstone_ms = options.scrub_ms = 60000;
     options.keep_deletes_s = 3600;

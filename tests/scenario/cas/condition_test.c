@@ -170,8 +170,6 @@ static void test_wrong_collection(void **state)
     (void)state;
     expiring.expires_s = 1;
     struct story *s = cas_begin(3, 1);
-    expect_batch_refused(s, "events", item_if_absent("x"), KHO_EMODE);
-    expect_batch_refused(s, "events", expiring, KHO_EMODE);
     /* Turn expiry off in the client's own copy of the map. */
     ((uint8_t *)client_map(s->client->client)->collections)[92] = 0;
     expect_batch_refused(s, "records", expiring, KHO_ENOEXPIRY);

@@ -1,11 +1,10 @@
-/* hostile_reader_test.c: a service that may only read can finish a write-back or a rewrite, but
- * cannot forge a record, roll it back or stop a writer (R11). The service sends hand-made frames.
- */
+/* hostile_reader_test.c: a service that may only read can finish a rewrite, but cannot forge a
+ * record, roll it back or stop a writer (R11). The service sends hand-made frames. */
 #include "tests/scenario/lib/story.h"
 
 #include <proto/attestation.h>
 
-#include "client/cas/proposer.h"
+#include "client/kv/proposer.h"
 
 enum { LARGE_VALUE = 300000, DATA_MAX = 200000, PROOF_MAX = 4 };
 static const uint64_t SECOND = UINT64_C(1000) << KHO_COUNTER_TIME_BITS;
@@ -48,14 +47,12 @@ static void act_as(const struct fake_crypto *party)
     s->cluster->raw_crypto = &party->crypto;
 }
 
-static void begin_at(bool cas, enum kho_security level)
+static void begin_at(enum kho_security level)
 {
     struct cluster_options options;
     cluster_options_init(&options);
     options.nodes = 4;
     options.shards = 1;
-    options.cas[0] = cas;
-    options.cas[1] = true;
     options.level = level;
     fake_crypto_init(&reader, KHO_ROLE_SERVICE, "reader", 0);
     fake_crypto_init(&writer, KHO_ROLE_SERVICE, "writer", 0);
@@ -79,9 +76,9 @@ static void begin_at(bool cas, enum kho_security level)
         act_as(&reader);
 }
 
-static void begin(bool cas)
+static void begin(void)
 {
-    begin_at(cas, KHO_SECURITY_ENFORCED);
+    begin_at(KHO_SECURITY_ENFORCED);
 }
 
 /* Waits until all nodes have the map that the first client has committed. */
@@ -274,6 +271,18 @@ static struct record with_value(struct record record, const void *value, uint32_
     return record;
 }
 
+/* Gets the signed promises of two replicas for a record. They replace its attestation, and their
+ * ballot replaces its version. */
+static void get_promises(struct held *held)
+{
+    struct proof promises = {0};
+    uint64_t ballot = kho_max(clock_now(), held->record.version.counter + 1);
+    for (int k = 1; k < 3; k++)
+        assert_int_equal(reader_prepare(replicas[k], held, ballot, &promises), WIRE_PROMISED);
+    held->record.version = (struct version){ballot, UINT32_MAX};
+    held->proof = promises;
+}
+
 static void expect_version(struct node *node, uint64_t counter)
 {
     assert_int_equal(story_probe(s, node->index, "k").version.counter, counter);
@@ -286,47 +295,51 @@ static void end(const char *value)
     story_end(s);
 }
 
-/* --- Write-backs ------------------------------------------------------------------------------ */
+/* --- Forgeries -------------------------------------------------------------------------------- */
 
-/* A reader copies a record and a tombstone that only one replica has. */
-static void test_write_back(void **state)
+/* A reader rewrites a record and a tombstone that only one replica has. */
+static void test_value_and_tombstone(void **state)
 {
     (void)state;
-    begin(false);
+    begin();
     for (uint16_t key_len = 0; key_len < 2; key_len++) {
         uint64_t counter = clock_now();
         assert_int_equal(write_to(replicas[0], key_len == 0 ? "new" : NULL, counter), 0);
         fetch_by(replicas[0], key_len, &newer);
-        assert_int_equal(copy(replicas[1], &newer.record, &newer.proof), 0);
-        expect_version(replicas[1], counter);
+        get_promises(&newer);
+        for (int k = 1; k < 3; k++)
+            assert_int_equal(store(replicas[k], 0, &newer.record, &newer.proof), 0);
+        expect_version(replicas[1], newer.record.version.counter);
     }
     assert_int_equal(node_stat(replicas[0], STAT_attestations), 2);
-    assert_int_equal(node_stat(replicas[1], STAT_attestations), 2);
+    assert_int_equal(node_stat(replicas[1], STAT_attestations), 2 * (2 + 2));
     end(NULL);
 }
 
-/* No change to an attested record is stored, and neither is a copy without an attestation. */
-static void test_altered_copy(void **state)
+/* No change to an attested record is stored, and neither is a copy. */
+static void test_altered_rewrite(void **state)
 {
     (void)state;
-    begin(false);
+    begin();
     fetch(replicas[0], &older);
+    uint64_t before = older.record.version.counter;
+    get_promises(&older);
     struct record altered[] = {with_value(older.record, "bad", 3), older.record, older.record,
                                older.record, with_value(older.record, "", 0)};
     altered[1].version.counter++;
-    altered[2].version.writer++;
+    altered[2].version.writer--;
     altered[3].collection = 2;
     altered[4].flags = KHO_RECORD_TOMBSTONE;
     altered[4].hash = (struct kho_id){0};
     for (size_t i = 0; i < KHO_COUNT_OF(altered); i++)
-        assert_int_not_equal(copy(replicas[1], &altered[i], &older.proof), 0);
-    assert_int_equal(copy(replicas[1], &altered[1], &older.proof), KHO_ESIGNATURE);
-    assert_int_equal(copy(replicas[1], &altered[1], &(struct proof){0}), KHO_ESIGNATURE);
+        assert_int_not_equal(store(replicas[1], 0, &altered[i], &older.proof), 0);
+    assert_int_equal(store(replicas[1], 0, &altered[1], &older.proof), KHO_ESIGNATURE);
+    assert_int_equal(store(replicas[1], 0, &altered[1], &(struct proof){0}), KHO_ESIGNATURE);
     assert_int_equal(copy(replicas[1], &altered[1], NULL), KHO_EDENIED);
-    assert_int_equal(store(replicas[1], 0, &altered[1], &older.proof), KHO_EDENIED);
+    assert_int_equal(copy(replicas[1], &older.record, &older.proof), KHO_EDENIED);
     act_as(&writer);
     assert_int_equal(copy(replicas[1], &altered[1], NULL), KHO_EDENIED);
-    expect_version(replicas[1], older.record.version.counter);
+    expect_version(replicas[1], before);
     end("old");
 }
 
@@ -343,12 +356,12 @@ static void test_digest_covers_value(void **state)
     assert_memory_not_equal(digests[0], digests[1], CRYPTO_DIGEST_SIZE);
 }
 
-/* Only a replica's own key attests, and only a statement about a record allows a copy. */
+/* Only a replica's own key attests, and only a statement about a record earns a promise. */
 static void test_wrong_signer(void **state)
 {
     (void)state;
     struct proof proofs[5] = {0};
-    begin(false);
+    begin();
     fetch(replicas[0], &older);
     struct record record = with_value(older.record, "new", 3);
     record.version.counter++;
@@ -358,11 +371,13 @@ static void test_wrong_signer(void **state)
     sign_with(replicas[0]->crypto, replicas[0], ATTESTATION_RECORD, record, &proofs[3]);
     proofs[4] = proofs[3];
     kho_store16(proofs[3].bytes[0], UINT16_MAX);
-    for (int i = 0; i < 4; i++)
-        assert_int_equal(copy(replicas[1], &record, &proofs[i]), KHO_ESIGNATURE);
-    assert_int_equal(copy(replicas[1], &record, &proofs[4]), 0);
-    assert_int_equal(copy(replicas[2], &record, &proofs[4]), 0);
-    end("new");
+    newer.record = record;
+    for (int i = 0; i < 5; i++) {
+        newer.proof = proofs[i];
+        assert_int_equal(reader_prepare(replicas[1], &newer, clock_now(), &(struct proof){0}),
+                         i < 4 ? WIRE_REFUSED_UNABLE : WIRE_PROMISED);
+    }
+    end("old");
 }
 
 /* A copy of a replica's data directory that runs on another machine signs no promise. The reader
@@ -371,7 +386,7 @@ static void test_cloned_signer(void **state)
 {
     (void)state;
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     node_kill(outsider);
     node_dir_clone(outsider, replicas[0]);
@@ -384,44 +399,46 @@ static void test_cloned_signer(void **state)
     story_end(s);
 }
 
-/* An attestation of an older record rolls nothing back, and is void in the next epoch. */
-static void test_replayed_copy(void **state)
+/* The promises for an older record roll nothing back, and are void in the next epoch. */
+static void test_replayed_rewrite(void **state)
 {
     (void)state;
-    begin(false);
+    begin();
     fetch(replicas[0], &older);
+    get_promises(&older);
     story_put(s, "k", "new");
     story_flush(s);
     for (int k = 0; k < 3; k++)
-        assert_int_equal(copy(replicas[k], &older.record, &older.proof), 0);
+        assert_int_equal(store(replicas[k], 0, &older.record, &older.proof), KHO_EPROMISED);
     next_epoch();
-    assert_int_equal(copy(replicas[1], &older.record, &older.proof), KHO_ESIGNATURE);
+    assert_int_equal(store(replicas[1], 0, &older.record, &older.proof), KHO_ESIGNATURE);
     end("new");
 }
 
 /* A value that spans frames is attested and checked like any other, at each size at which the
  * attestation decides whether it fits in a frame. */
-static void test_large_copy(void **state)
+static void test_large_rewrite(void **state)
 {
     (void)state;
     static uint8_t value[LARGE_VALUE];
     const uint32_t fits = KHO_FRAME_MAX - KHO_FRAME_HEADER - WIRE_READ_RESPONSE - ATTESTATION_SIZE -
-                          KHO_RECORD_HEADER - 1;
+                          KHO_RECORD_HEADER - KHO_LINEAGE_SIZE - 1;
     const uint32_t sizes[] = {fits, fits + 1, LARGE_VALUE};
-    begin(false);
+    begin();
     fetch(replicas[0], &older);
     for (size_t i = 0; i < KHO_COUNT_OF(sizes); i++) {
         struct record record = with_value(older.record, value, sizes[i]);
-        record.version.counter += 1 + i;
+        record.version.counter = clock_now() + 2;
         act_as(&writer);
         assert_int_equal(store(replicas[0], 0, &record, NULL), 0);
         act_as(&reader);
         fetch(replicas[0], &newer);
+        get_promises(&newer);
         value[sizes[i] - 1] ^= 1;
-        record = with_value(record, value, sizes[i]);
-        assert_int_equal(copy(replicas[1], &record, &newer.proof), KHO_ESIGNATURE);
-        assert_int_equal(copy(replicas[1], &newer.record, NULL), KHO_EDENIED);
-        assert_int_equal(copy(replicas[1], &newer.record, &newer.proof), 0);
+        record = with_value(newer.record, value, sizes[i]);
+        assert_int_equal(store(replicas[1], 0, &record, &newer.proof), KHO_ESIGNATURE);
+        assert_int_equal(store(replicas[1], 0, &newer.record, NULL), KHO_EDENIED);
+        assert_int_equal(store(replicas[1], 0, &newer.record, &newer.proof), 0);
         expect_version(replicas[1], record.version.counter);
     }
     story_end(s);
@@ -431,7 +448,7 @@ static void test_large_copy(void **state)
 static void test_unsigned_map(void **state)
 {
     (void)state;
-    begin_at(false, KHO_SECURITY_OFF);
+    begin_at(KHO_SECURITY_OFF);
     struct record record = {.collection = 1, .key = body + 1000, .key_len = 1, .version = {1, 1}};
     record = with_value(record, "bad", 3);
     assert_int_equal(copy(replicas[0], &record, &(struct proof){.count = 1}), KHO_EUNSIGNED);
@@ -446,7 +463,7 @@ static void test_rewrite(void **state)
 {
     (void)state;
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[1], &older);
     assert_int_equal(write_to(replicas[0], "new", clock_now()), 0);
     fetch(replicas[0], &newer);
@@ -474,7 +491,7 @@ static void test_named_record(void **state)
 {
     (void)state;
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     uint64_t counter = clock_now();
     assert_int_equal(write_to(replicas[0], "new", counter), 0);
@@ -493,7 +510,7 @@ static void test_ballot_promised_once(void **state)
 {
     (void)state;
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     uint64_t ballot = clock_now();
     assert_int_equal(writer_prepare(replicas[0], ballot), WIRE_PROMISED);
@@ -513,7 +530,7 @@ static void test_kinds_of_promise(void **state)
 {
     (void)state;
     struct proof promises = {0}, records = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     struct record record = older.record;
     record.version.counter = clock_now();
@@ -536,7 +553,7 @@ static void test_both_placements(void **state)
     (void)state;
     struct call_result result = {0};
     struct proof in_old = {0}, in_new = {0};
-    begin(true);
+    begin();
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = replicas[0]->name};
     assert_int_equal(submit_node_change(&result, s->client, &change, 10000), 0);
@@ -566,7 +583,7 @@ static void test_readers_give_way(void **state)
 {
     (void)state;
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     struct node *node = replicas[0];
     uint64_t ballot = clock_now();
@@ -599,7 +616,7 @@ static void flood_of_prepares(uint32_t delay_ms)
     struct call_result result = {0};
     struct kho_item item = {.key = "k", .key_len = 1, .value = "new", .value_len = 3};
     struct raw raws[2];
-    begin(true);
+    begin();
     sim_client_restart_as(s->client, &writer.crypto);
     story_expect(s, "k", "old");
     fetch(replicas[0], &older);
@@ -647,7 +664,7 @@ static void test_flood_of_prepares(void **state)
 static void test_other_tenant(void **state)
 {
     (void)state;
-    begin(true);
+    begin();
     assert_int_equal(prepare_as(&tenant, 2, replicas[0], clock_now() + 30 * SECOND).refusal,
                      WIRE_PROMISED);
     assert_int_equal(writer_prepare(replicas[0], clock_now()), WIRE_PROMISED);
@@ -664,7 +681,7 @@ static void test_promise_survives_new_collection(void **state)
 {
     (void)state;
     struct call_result result = {0};
-    begin(true);
+    begin();
     uint64_t ballot = clock_now() + 20 * SECOND;
     assert_int_equal(writer_prepare(replicas[0], ballot), WIRE_PROMISED);
     assert_int_equal(submit_collection_create(&result, s->client, "third", 10000), 0);
@@ -686,7 +703,7 @@ static void test_limits_of_ballots(void **state)
 {
     (void)state;
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     struct node *node = replicas[0];
     uint64_t now = clock_now(), far = now + DAY / 2;
@@ -712,7 +729,7 @@ static void test_limits_of_ballots(void **state)
 static void test_two_far_promises(void **state)
 {
     (void)state;
-    begin(true);
+    begin();
     const struct fake_crypto *admin = &s->cluster->admin;
     assert_int_equal(prepare_as(admin, 1, replicas[0], clock_now() + DAY / 2).refusal, 0);
     assert_int_equal(prepare_as(admin, 1, replicas[1], clock_now() + 32 * SECOND).refusal, 0);
@@ -726,7 +743,7 @@ static void test_two_far_promises(void **state)
 static void test_far_promise_on_highest_version(void **state)
 {
     (void)state;
-    begin(true);
+    begin();
     assert_int_equal(write_to(replicas[1], "second", clock_now()), 0);
     assert_int_equal(write_to(replicas[0], "third", clock_now() + 1), 0);
     replicas[0]->skew_ms = KHO_COUNTER_AHEAD_MS / 2;
@@ -743,7 +760,7 @@ static void test_far_promise_on_highest_version(void **state)
 static void begin_with_unchosen_rewrite(void)
 {
     struct proof proof = {0};
-    begin(true);
+    begin();
     fetch(replicas[0], &older);
     uint64_t ballot = clock_now();
     for (int k = 0; k < 2; k++)
@@ -797,30 +814,16 @@ static void test_far_promise_on_chosen_version(void **state)
     }
 }
 
-/* A service cannot push a key of a register collection out of its other replicas' reach. */
-static void test_limit_of_counters(void **state)
-{
-    (void)state;
-    begin(false);
-    uint64_t far = clock_now() + DAY;
-    assert_int_equal(write_to(replicas[0], "far", far), 0);
-    assert_int_equal(write_to(replicas[0], "further", far + DAY), KHO_ETOOFAR);
-    sim_client_restart_as(s->client, &writer.crypto);
-    node_kill(replicas[2]);
-    story_put(s, "k", "new");
-    end("new");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_write_back),
-        cmocka_unit_test(test_altered_copy),
+        cmocka_unit_test(test_value_and_tombstone),
+        cmocka_unit_test(test_altered_rewrite),
         cmocka_unit_test(test_digest_covers_value),
         cmocka_unit_test(test_wrong_signer),
         cmocka_unit_test(test_cloned_signer),
-        cmocka_unit_test(test_replayed_copy),
-        cmocka_unit_test(test_large_copy),
+        cmocka_unit_test(test_replayed_rewrite),
+        cmocka_unit_test(test_large_rewrite),
         cmocka_unit_test(test_unsigned_map),
         cmocka_unit_test(test_rewrite),
         cmocka_unit_test(test_named_record),
@@ -835,7 +838,6 @@ int main(void)
         cmocka_unit_test(test_two_far_promises),
         cmocka_unit_test(test_far_promise_on_highest_version),
         cmocka_unit_test(test_far_promise_on_chosen_version),
-        cmocka_unit_test(test_limit_of_counters),
     };
     return cmocka_run_group_tests_name("hostile_reader", tests, NULL, NULL);
 }

@@ -298,8 +298,8 @@ static void test_two_lost_versions(void **state)
 }
 
 /* The newest value is corrupt on one of its two replicas. The other has the value but does not
- * vote, because it has lost a block and recovery cannot tell which versions were in it. A repair
- * still copies the value from there. */
+ * vote, because it has lost a block and recovery cannot tell which versions were in it. Accepting
+ * the loss still keeps that value. */
 static void test_source_has_damage_marker(void **state)
 {
     (void)state;
@@ -324,9 +324,9 @@ static void test_source_has_damage_marker(void **state)
     assert_int_equal(story_probe(s, 1, "r2").state, WIRE_UNKNOWN);
     assert_int_equal(story_repair(s, &repaired), KHO_EOVERLAP);
     assert_int_equal(repaired.records_lost, 0);
-    assert_int_equal(story_probe(s, 2, "r2").version.counter, version.counter);
     assert_int_equal(accept(s, true, &repaired, &loss), 0);
     assert_int_equal(repaired.records_accepted, 0);
+    assert_true(story_probe(s, 2, "r2").version.counter >= version.counter);
     story_fill_value("lost", 1, value);
     struct outcome o = story_read(s, s->client, CLIENT_GET, "r2", 5000);
     assert_int_equal(o.status, 0);
@@ -335,8 +335,9 @@ static void test_source_has_damage_marker(void **state)
     story_end(s);
 }
 
-/* Two of three replicas are wiped at once. A repair copies what the third has, but cannot prove
- * that nothing was lost. So the damage markers remain until an admin accepts the loss. */
+/* Two of three replicas are wiped at once. A repair cannot prove that the third one's records are
+ * chosen (R8.8), or that nothing was lost. So the damage markers remain until an admin accepts the
+ * loss. */
 static void test_overlapping_damage_markers(void **state)
 {
     (void)state;
@@ -351,13 +352,11 @@ static void test_overlapping_damage_markers(void **state)
     assert_int_equal(story_repair(s, &repaired), KHO_EOVERLAP);
     assert_int_equal(repaired.markers_cleared, 0);
     assert_true(repaired.markers_found > 0);
-    assert_int_equal(repaired.records_copied, 60);
-    /* All records have been copied, but the wiped replicas still do not vote. */
+    assert_int_equal(repaired.records_copied, 0);
     struct call_result a = {0};
     assert_int_equal(submit_verify(&a, s->client, CLIENT_VERIFY, "records", 30000), 0);
     assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    assert_int_equal(a.verify[0].partitions_differing, 0);
     assert_int_equal(a.verify[0].partitions_damaged, s->cluster->options.partitions);
     call_result_fini(&a);
     assert_int_equal(story_probe(s, 1, "r5").state, WIRE_UNKNOWN);
@@ -443,7 +442,7 @@ static void test_nothing_to_prove(void **state)
     node_kill(&s->nodes[2]);
     uint64_t before = s->sim.steps;
     assert_int_equal(story_repair(s, &result), KHO_EUNAVAILABLE);
-    assert_int_equal(result.records_copied, 30);
+    assert_int_equal(result.records_copied, 0); /* nothing is known to be chosen */
     assert_int_equal(result.markers_cleared, 0);
     assert_true(s->sim.steps - before < (uint64_t)options.filler_collections * options.partitions);
     story_start(s, 2);
@@ -591,6 +590,7 @@ static void test_settled(void **state)
     struct call_result a = {0};
     const struct kho_repair_options repair = {.settle_ms = 20};
     story_fill(s, "r", 10);
+    story_flush(s);
     node_kill(&s->nodes[1]);
     story_fill(s, "q", 30);
     sim_client_crash(s->client); /* its retained writes are lost */

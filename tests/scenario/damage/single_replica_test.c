@@ -9,7 +9,7 @@ static struct story *begin(uint32_t nodes, uint64_t seed)
     struct cluster_options options;
     cluster_options_init(&options);
     options.nodes = nodes;
-    options.replicas = options.write_quorum = options.read_quorum = 1;
+    options.replicas = 1;
     options.footer_entries = 1000;
     return story_begin(&options, seed);
 }

@@ -80,7 +80,7 @@ static struct call_result health(struct story *s, const char *stopping, uint32_t
     return finish(s, &a, submit_health(&a, s->client, &options, 8000));
 }
 
-static struct story *begin(uint64_t seed, uint8_t replicas, uint8_t write_quorum)
+static struct story *begin(uint64_t seed, uint8_t replicas)
 {
     struct cluster_options options;
     cluster_options_init(&options);
@@ -90,8 +90,6 @@ static struct story *begin(uint64_t seed, uint8_t replicas, uint8_t write_quorum
     options.scrub_ms = 10000;
     options.segment_bytes = 2u << 20;
     options.replicas = replicas;
-    options.write_quorum = write_quorum;
-    options.read_quorum = (uint8_t)(replicas - write_quorum + 1);
     struct story *s = story_begin(&options, seed);
     assert_int_equal(failing(s, CLIENT_PUT, "old"), 0);
     story_flush(s);
@@ -184,9 +182,8 @@ static unsigned partitions_of(const struct story *s, unsigned nodes)
 /* Gives each node a random fault or none, and starts a rebalance in every other run. */
 static struct story *begin_with_faults(unsigned seed)
 {
-    static const uint8_t quorums[][2] = {{3, 2}, {3, 2}, {3, 2}, {3, 3}, {4, 3}};
-    const uint8_t *quorum = quorums[seed % KHO_COUNT_OF(quorums)];
-    struct story *s = begin(seed, quorum[0], quorum[1]);
+    static const uint8_t replicas[] = {3, 3, 3, 3, 4};
+    struct story *s = begin(seed, replicas[seed % KHO_COUNT_OF(replicas)]);
     enum fault faults[NODES];
     for (unsigned i = 0; i < NODES; i++) {
         bool faulty = rng_below(&s->sim.rng, 5) < 2;
@@ -273,7 +270,7 @@ static struct kho_health_report expect(struct story *s, enum kho_verdict verdict
 static void test_kinds_of_damage(void **state)
 {
     (void)state;
-    struct story *s = begin(1, 3, 2);
+    struct story *s = begin(1, 3);
     assert_int_equal(failing(s, CLIENT_PUT, "lost"), 0);
     story_run_ms(s, 1000);
     lose_value(s, s->nodes[1].disk);
@@ -294,7 +291,7 @@ static void test_kinds_of_damage(void **state)
 static void test_last_intact_copy(void **state)
 {
     (void)state;
-    struct story *s = begin(9, 3, 2);
+    struct story *s = begin(9, 3);
     assert_int_equal(failing(s, CLIENT_PUT, "lost"), 0);
     story_run_ms(s, 1000);
     for (unsigned i = 0; i < NODES - 1; i++)
@@ -312,19 +309,19 @@ static void test_last_intact_copy(void **state)
     story_end(s);
 }
 
-/* A node whose clock is two days behind is no obstacle if the version query needs it, because the
- * version then follows its clock. */
+/* A node whose clock is two days behind refuses the ballots that follow the other clocks, so no
+ * other node may stop. */
 static void test_clock_behind(void **state)
 {
     (void)state;
-    struct story *s = begin(2, 3, 2);
+    struct story *s = begin(2, 3);
     s->nodes[1].skew_ms = -2 * DAY_MS;
     story_run_ms(s, 3000);
     expect(s, KHO_DEGRADED, "a");
     assert_false(health(s, NULL, 0).node_health[1].can_write);
-    assert_true(health(s, NULL, 0).node_health[2].safe_to_stop);
+    assert_false(health(s, NULL, 0).node_health[2].safe_to_stop);
     node_kill(&s->nodes[2]);
-    expect(s, KHO_DEGRADED, "b");
+    expect(s, KHO_UNAVAILABLE, "b");
     story_end(s);
 }
 
@@ -332,7 +329,7 @@ static void test_clock_behind(void **state)
 static void test_hung_disk(void **state)
 {
     (void)state;
-    struct story *s = begin(3, 3, 2);
+    struct story *s = begin(3, 3);
     vdisk_faults(s->nodes[1].disk)->hung_until_ns = s->sim.now_ns + 300 * SIM_S;
     assert_int_equal(failing(s, CLIENT_PUT, "a"), 0);
     story_run_ms(s, 15000);
@@ -347,7 +344,7 @@ static void test_outdated_map(void **state)
 {
     struct call_result a = {0};
     (void)state;
-    struct story *s = begin(4, 3, 2);
+    struct story *s = begin(4, 3);
     node_kill(&s->nodes[1]);
     assert_int_equal(finish(s, &a, submit_collection_create(&a, s->client, "c", 9000)).status, 0);
     sim_client_crash(s->client);
@@ -363,7 +360,7 @@ static void test_outdated_map(void **state)
 static void test_node_out(void **state)
 {
     (void)state;
-    struct story *s = begin(5, 3, 2);
+    struct story *s = begin(5, 3);
     drain(s, "n4");
     expect(s, KHO_HEALTHY, "a");
     assert_int_equal(story_repair(s, NULL), 0);
@@ -379,7 +376,7 @@ static void test_node_out(void **state)
 static void test_patience(void **state)
 {
     (void)state;
-    struct story *s = begin(6, 3, 2);
+    struct story *s = begin(6, 3);
     node_pause(&s->nodes[1], 60 * SIM_S);
     struct call_result result = health(s, NULL, 200);
     assert_int_equal(result.health.verdict, KHO_DEGRADED);
@@ -395,7 +392,7 @@ static void test_patience(void **state)
 static void test_unknown_node(void **state)
 {
     (void)state;
-    struct story *s = begin(7, 3, 2);
+    struct story *s = begin(7, 3);
     assert_int_equal(health(s, "n1,n", 0).status, -ENOENT);
     assert_int_equal(health(s, "n11", 0).status, -ENOENT);
     story_end(s);
@@ -408,7 +405,7 @@ static void test_map_changes(void **state)
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_REMOVE, .name = "n3"};
     (void)state;
-    struct story *s = begin(8, 3, 2);
+    struct story *s = begin(8, 3);
     drain(s, "n3");
     assert_int_equal(story_repair(s, NULL), 0);
     node_pause(&s->nodes[3], 60 * SIM_S);

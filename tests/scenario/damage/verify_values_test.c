@@ -9,12 +9,11 @@ enum { RECORDS = 300, VALUE = 256 };
 static struct story *s;
 static struct call_result found;
 
-static void begin(bool cas)
+static void begin(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
     options.shards = 1;
-    options.cas[0] = cas;
     s = story_begin(&options, 1);
     story_fill(s, "r", RECORDS);
     story_flush(s);
@@ -54,7 +53,6 @@ static void plant(unsigned node, const uint8_t value[VALUE], bool compressed, ui
     struct raw raw;
     struct record record = {.collection = 1,
                             .key_len = 1,
-                            .flags = s->cluster->options.cas[0] ? KHO_RECORD_LINEAGE : 0,
                             .codec = compressed ? KHO_CODEC_LZ4 : KHO_CODEC_NONE,
                             .version = {1000, 7},
                             .raw_len = VALUE,
@@ -94,9 +92,9 @@ static void test_forged_hash(void **state)
     forge(a, b);
     for (unsigned run = 0; run < 6; run++) {
         unsigned odd = run / 2;
-        begin(run % 2 == 1);
+        begin();
         for (unsigned node = 0; node < 3; node++)
-            plant(node, node == odd ? b : a, run == 0 && node == odd, 0);
+            plant(node, node == odd ? b : a, run % 2 == 0 && node == odd, 0);
         story_expect_verified(s);
         start(NULL, 0);
         expect(RECORDS + 1, 1, true);
@@ -122,7 +120,7 @@ static void test_what_counts(void **state)
     (void)state;
     const uint8_t value[VALUE] = {1};
     for (uint32_t expires_s = 0; expires_s < 2; expires_s++) {
-        begin(true);
+        begin();
         plant(0, value, false, 0);
         plant(1, value, true, expires_s);
         start("records", 0);
@@ -138,7 +136,7 @@ static void test_many_conflicts(void **state)
     (void)state;
     enum { CONFLICTS = KHO_VALUE_CONFLICTS_MAX + 20 };
     struct call_result change = {0};
-    begin(false);
+    begin();
     for (unsigned i = 0; i < CONFLICTS; i++) {
         char key[8];
         snprintf(key, sizeof key, "c%u", i);
@@ -165,7 +163,7 @@ static void test_large_values(void **state)
     enum { LARGE = 5, LARGE_BYTES = 1500000 };
     static uint8_t value[LARGE_BYTES];
     char key[16];
-    begin(false);
+    begin();
     for (unsigned i = 0, count = 0; count < LARGE; i++) {
         struct call_result put = {0};
         snprintf(key, sizeof key, "l%u", i);

@@ -150,7 +150,7 @@ static void test_verify_during_map_push(void **state)
     struct call_result a = {0};
     story_fill(s, "a", 20);
     story_flush(s);
-    vdisk_faults(s->nodes[2].disk)->write_ns = 50 * SIM_MS;
+    vdisk_faults(s->nodes[2].disk)->write_ns = 120 * SIM_MS;
     assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
     assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);

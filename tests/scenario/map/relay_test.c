@@ -255,14 +255,14 @@ static void test_refresh(void **state)
 }
 
 /* A write reaches only n0, and a get starts that may learn of this version from n0. Each run wipes
- * n0 once, after N simulator steps, for N from 0 to 59. The get must always succeed. If n0 is wiped
+ * n0 once, after N simulator steps, for 60 values of N. The get must always succeed. If n0 is wiped
  * too early to deliver the value, the get returns the older version from the other two replicas. */
 static void test_read_outlives_its_source(void **state)
 {
     (void)state;
     struct kho_item item = {.key = "k", .key_len = 1};
     unsigned restarted = 0;
-    for (unsigned steps = 0; steps < 60; steps++) {
+    for (unsigned steps = 0; steps < 300; steps += 5) {
         struct story *s = story_begin(NULL, 1);
         struct call_result a = {0};
         struct raw raw;

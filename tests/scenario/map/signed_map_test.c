@@ -644,7 +644,7 @@ static void test_grants_are_bounded(void **state)
 {
     (void)state;
     struct cluster_options options = enforcing();
-    options.nodes = options.replicas = options.write_quorum = options.read_quorum = 1;
+    options.nodes = options.replicas = 1;
     struct story *s = begin_with(options, 62);
     fill_with_grants(s);
     assert_int_equal(node_map(s, 0)->security.grant_count, 65536 / MAP_GRANT);
@@ -658,7 +658,6 @@ static void test_reserve_for_revocations(void **state)
     (void)state;
     struct cluster_options options = enforcing();
     options.nodes = options.replicas = 5;
-    options.write_quorum = options.read_quorum = 3;
     options.partitions = 8192;
     options.filler_collections = 80;
     struct story *s = begin_with(options, 64);
@@ -738,7 +737,6 @@ static void test_readmission_loses_directory(void **state)
     (void)state;
     struct cluster_options options = enforcing();
     options.nodes = options.replicas = 5;
-    options.write_quorum = options.read_quorum = 3;
     options.partitions = 8192;
     options.filler_collections = 80;
     struct story *s = begin_with(options, 66);

@@ -12,7 +12,7 @@ static struct sim_client *officer; /* a service with only the right `erase` */
 static struct fake_crypto officer_keys, other_keys;
 static struct kho_receipt *receipt; /* the latest one */
 
-static void begin(bool cas, uint32_t nodes)
+static void begin(uint32_t nodes)
 {
     struct cluster_options options;
     cluster_options_init(&options);
@@ -21,7 +21,6 @@ static void begin(bool cas, uint32_t nodes)
     options.clients = 2;
     options.has_separator = true;
     options.level = KHO_SECURITY_ENFORCED;
-    options.cas[0] = cas;
     s = story_begin(&options, 1);
     story_grant(s, "officer", RECORDS, KHO_RIGHT_ERASE);
     fake_crypto_init(&officer_keys, KHO_ROLE_SERVICE, "officer", 1);
@@ -96,9 +95,10 @@ static void bring_back(unsigned node)
     story_run_ms(s, 5000);
 }
 
-static void group_with_a_node_away(bool cas)
+static void a_service_erases_a_group_with_a_node_away(void **state)
 {
-    begin(cas, 3);
+    (void)state;
+    begin(3);
     story_put(s, "42/old", "x");
     story_flush(s);
     node_kill(&s->nodes[2]);
@@ -126,17 +126,10 @@ static void group_with_a_node_away(bool cas)
     end();
 }
 
-static void a_service_erases_a_group_with_a_node_away(void **state)
-{
-    (void)state;
-    group_with_a_node_away(false);
-    group_with_a_node_away(true);
-}
-
 static void a_complete_receipt_needs_no_node(void **state)
 {
     (void)state;
-    begin(true, 3);
+    begin(3);
     assert_int_equal(erase(s->client, "42/name", KHO_ERASE_NOW), 0);
     story_run_ms(s, REWRITE_MS);
     story_grant(s, "tax", RECORDS, KHO_RIGHT_READ); /* the boundaries outlive their epoch */
@@ -158,7 +151,7 @@ static bool plant_on(struct node *node, const char *group, const char *key)
 {
     uint8_t body[RAW_WRITE_MAX];
     uint64_t counter = version_counter_at(node_now(node).wall_ms);
-    size_t len = raw_write_encode(s->cluster, key, "late", counter, false, body);
+    size_t len = raw_write_encode(key, "late", counter, false, body);
     int status = raw_request(node, raw_partition(s->cluster, group), WIRE_WRITE, 0, body, len);
     story_run_ms(s, 100);
     return status == 0;
@@ -171,7 +164,7 @@ static void plant(const char *key)
 
 static void erase_without_the_planted_keys(void)
 {
-    begin(false, 3);
+    begin(3);
     plant("42/late");
     plant("42/rewritten");
     node_kill(&s->nodes[2]);
@@ -242,7 +235,7 @@ static void a_late_key_of_a_dropped_collection_needs_new_boundaries(void **state
 static void a_newer_record_in_doubt_is_settled_before_it_is_kept(void **state)
 {
     (void)state;
-    begin(true, 3);
+    begin(3);
     plant("42/late");
     node_kill(&s->nodes[2]);
     assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
@@ -267,7 +260,7 @@ static void a_late_key_that_is_written_during_the_check_is_kept(void **state)
     char keys[KEYS][16];
     bool written[KEYS];
     (void)state;
-    begin(true, 3);
+    begin(3);
     for (int i = 0; i < KEYS; i++) {
         snprintf(keys[i], sizeof keys[i], "42/late%d", i);
         plant(keys[i]);
@@ -294,7 +287,7 @@ static void a_late_key_that_is_written_during_the_check_is_kept(void **state)
 static struct receipt *receipt_to_edit(void)
 {
     struct receipt *real;
-    begin(true, 3);
+    begin(3);
     assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
     assert_int_equal(receipt_decode(NULL, receipt->bytes, receipt->len, &real), 0);
     return real;
@@ -377,7 +370,7 @@ static void a_receipt_without_a_majority_is_not_returned(void **state)
 {
     unsigned outsider = 0;
     (void)state;
-    begin(false, 4);
+    begin(4);
     while (map_is_replica_in_any_placement(client_map(s->client->client),
                                            raw_partition(s->cluster, "42"), 3, outsider))
         outsider++;
@@ -421,7 +414,7 @@ static void a_rebalance_and_a_lost_directory_reopen_the_work(void **state)
 {
     struct kho_security_change destroyed = {.action = KHO_SECURITY_DESTROYED};
     (void)state;
-    begin(true, 4);
+    begin(4);
     assert_int_equal(erase(s->client, "42", KHO_ERASE_GROUPS | KHO_ERASE_NOW), 0);
     drain();
     assert_int_equal(change_node(KHO_NODE_REMOVE, NULL), 0);
@@ -441,7 +434,7 @@ static void a_late_key_of_a_node_that_has_left_is_found(void **state)
     struct kho_security_change destroyed = {.action = KHO_SECURITY_DESTROYED};
     char group[16], key[32];
     (void)state;
-    begin(false, 4);
+    begin(4);
     struct node *leaving = &s->nodes[3];
     for (int i = 0; i == 0 || !plant_on(leaving, group, key); i++) {
         assert_true(i < 100);
@@ -466,7 +459,7 @@ static void a_late_key_of_a_node_that_has_left_is_found(void **state)
 static void a_drained_node_is_erased_alone(void **state)
 {
     (void)state;
-    begin(false, 4);
+    begin(4);
     const struct kho_erasure erasure = {.node = s->nodes[3].name, .flags = KHO_ERASE_NOW};
     assert_int_equal(erase_with(s->client, erasure), -EBUSY);
     assert_int_equal(erase_with(s->client, (struct kho_erasure){.node = "nobody"}), -ENOENT);
@@ -486,7 +479,7 @@ static void a_refused_erasure_deletes_nothing(void **state)
     struct call_result result = {0};
     const struct kho_collection_info held = {.name = "records", .held = 1};
     (void)state;
-    begin(true, 3);
+    begin(3);
     assert_int_equal(erase(officer, "421/name", KHO_ERASE_NOW), KHO_EDENIED);
     story_grant(s, "writer", RECORDS, KHO_RIGHT_WRITE);
     fake_crypto_init(&other_keys, KHO_ROLE_SERVICE, "writer", 1);
@@ -506,7 +499,7 @@ static void a_refused_erasure_deletes_nothing(void **state)
 static void a_group_needs_a_quorum(void **state)
 {
     (void)state;
-    begin(false, 3);
+    begin(3);
     node_kill(&s->nodes[1]);
     node_kill(&s->nodes[2]);
     assert_int_equal(erase(officer, "7", KHO_ERASE_GROUPS), KHO_EUNAVAILABLE);
@@ -522,7 +515,7 @@ static void a_large_group_is_erased_in_parts(void **state)
     struct kho_erasure erasure = {"records", &group, 1, .flags = KHO_ERASE_GROUPS};
     size_t erased = 0;
     (void)state;
-    begin(false, 3);
+    begin(3);
     story_fill(s, "7/", COUNT);
     assert_int_equal(erase_with(officer, erasure), -E2BIG);
     for (erasure.parts = 2; erasure.part < 2; erasure.part++) {
@@ -538,7 +531,7 @@ static void a_large_group_is_erased_in_parts(void **state)
 static void a_repeated_erasure_keeps_newer_records(void **state)
 {
     (void)state;
-    begin(true, 3);
+    begin(3);
     struct kho_version version = story_read(s, s->client, CLIENT_STAT, "421/name", 0).version;
     version.counter--;
     const struct kho_item items[] = {
@@ -562,7 +555,7 @@ static void a_put_that_follows_a_delete_in_doubt_is_kept(void **state)
 {
     struct call_result result = {0};
     (void)state;
-    begin(true, 3);
+    begin(3);
     const struct kho_item item = {"42/name", 7, .condition = KHO_IF_NEWER,
                                   .version = {counter_in(s, 1), 0}};
     const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
@@ -589,7 +582,7 @@ static void a_put_that_follows_a_delete_in_doubt_is_kept(void **state)
 static void a_repeated_erasure_of_a_group_keeps_newer_records(void **state)
 {
     (void)state;
-    begin(true, 3);
+    begin(3);
     story_run_ms(s, 10);
     uint64_t time_ms = node_now(&s->nodes[0]).wall_ms;
     story_run_ms(s, 10);
@@ -615,7 +608,7 @@ static void the_map_may_change_at_any_step(void **state)
     const struct kho_item group = {.key = "42", .key_len = 2};
     const struct kho_erasure erasure = {"records", &group, 1, .flags = KHO_ERASE_GROUPS};
     (void)state;
-    begin(false, 3);
+    begin(3);
     for (unsigned delay = 0; delay < 24; delay++) {
         struct call_result result = {0};
         int submitted = submit_erase(&result, officer, &erasure, 30000);

@@ -10,11 +10,10 @@ struct scene {
 };
 
 /* RECORDS has a separator. All keys share one partition, so that groups are mixed in it. */
-static void scene_begin(struct scene *scene, bool cas, uint32_t rights)
+static void scene_begin(struct scene *scene, uint32_t rights)
 {
     struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
     options.has_separator = true;
-    options.cas[0] = cas;
     options.partitions = 1;
     options.clients = 3;
     scene->s = story_begin(&options, 5);
@@ -84,7 +83,7 @@ static void a_node_signs_what_is_true(void **state)
 {
     struct scene scene;
     (void)state;
-    scene_begin(&scene, false, KHO_RIGHT_ERASE);
+    scene_begin(&scene, KHO_RIGHT_ERASE);
     struct message progress = erase_of((struct erasure_request){
         .kind = ERASURE_PROGRESS, .collection = RECORDS, .challenge = {7}});
     story_put(scene.s, "k", "secret");
@@ -148,45 +147,39 @@ static uint32_t check_page(struct scene *scene, struct message *m, bool *ret_don
     return count;
 }
 
-/* In both modes and with any page size, a listing has the group's keys and nothing else. */
+/* Returns a key of another group that lies in the same range of fingerprints as "ann". */
+static const char *neighbour_key(const struct story *s)
+{
+    static char key[24];
+    uint64_t range = locate(s, RECORDS, "ann").hash.high & KHO_GROUP_MASK;
+    unsigned number = 0;
+    do
+        snprintf(key, sizeof key, "ann%u/a", number++);
+    while ((locate(s, RECORDS, key).hash.high & KHO_GROUP_MASK) != range);
+    return key;
+}
+
+/* With any page size, a listing has the group's keys and nothing else. */
 static void a_group_reveals_only_its_keys(void **state)
 {
     static const char *const keys[] = {"ann", "ann/a", "ann/b", "ann/x", "anna/a", "an/n", "bob/a"};
     (void)state;
-    for (int cas = 0; cas < 2; cas++) {
-        struct scene scene;
-        scene_begin(&scene, cas, KHO_RIGHT_ERASE);
-        story_fill(scene.s, "other", 100);
-        for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
-            story_put(scene.s, keys[i], "secret");
-        delete_key(scene.s, "ann/x");
-        for (uint32_t limit = 0; limit < 4; limit++) {
-            struct message m = group_of(scene.s, RECORDS, "ann", limit);
-            uint32_t count = 0;
-            for (bool done = false; !done;)
-                count += check_page(&scene, &m, &done);
-            assert_int_equal(count, 4);
-        }
-        struct message m = group_of(scene.s, RECORDS, "ann/a", 0);
-        assert_int_equal(ask(&scene.raw, &m).header.status, KHO_EMALFORMED);
-        scene_end(&scene);
-    }
-}
-
-/* In a large partition, a page ends at a point that is no record's fingerprint. */
-static void a_long_listing_has_pages(void **state)
-{
     struct scene scene;
-    struct wire_list_header header;
-    (void)state;
-    scene_begin(&scene, false, KHO_RIGHT_ERASE);
-    for (char prefix[] = "a"; prefix[0] < 'j'; prefix[0]++)
-        story_fill(scene.s, prefix, 500);
-    struct message m = group_of(scene.s, RECORDS, "ann", 0);
-    wire_list_header_decode(ask(&scene.raw, &m).body, &header);
-    assert_false(header.done);
-    assert_true(header.next_fingerprint.high != 0 && header.next_fingerprint.high << 8 == 0 &&
-                header.next_fingerprint.low == 0);
+    scene_begin(&scene, KHO_RIGHT_ERASE);
+    story_fill(scene.s, "other", 100);
+    story_put(scene.s, neighbour_key(scene.s), "secret");
+    for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
+        story_put(scene.s, keys[i], "secret");
+    delete_key(scene.s, "ann/x");
+    for (uint32_t limit = 0; limit < 4; limit++) {
+        struct message m = group_of(scene.s, RECORDS, "ann", limit);
+        uint32_t count = 0;
+        for (bool done = false; !done;)
+            count += check_page(&scene, &m, &done);
+        assert_int_equal(count, 4);
+    }
+    struct message m = group_of(scene.s, RECORDS, "ann/a", 0);
+    assert_int_equal(ask(&scene.raw, &m).header.status, KHO_EMALFORMED);
     scene_end(&scene);
 }
 
@@ -197,10 +190,11 @@ static void an_unreadable_record_is_reported(void **state)
     static const uint8_t nothing[WIRE_LIST_ENTRY] = {[25] = WIRE_VALUE_UNKNOWN};
     struct scene scene;
     (void)state;
-    scene_begin(&scene, false, KHO_RIGHT_ERASE);
-    story_put(scene.s, "bob/a", "value");
+    scene_begin(&scene, KHO_RIGHT_ERASE);
+    const char *key = neighbour_key(scene.s);
+    story_put(scene.s, key, "value");
     story_flush(scene.s);
-    corrupt_record(scene.s, "bob/a");
+    corrupt_record(scene.s, key);
     struct message m = group_of(scene.s, RECORDS, "ann", 0);
     for (int known = 0; known < 2; known++) {
         struct reply reply = ask(&scene.raw, &m);
@@ -215,7 +209,7 @@ static void the_requests_are_audited(void **state)
 {
     struct scene scene;
     (void)state;
-    scene_begin(&scene, false, KHO_RIGHT_ERASE);
+    scene_begin(&scene, KHO_RIGHT_ERASE);
     const struct message requests[] = {
         erase_of((struct erasure_request){.kind = ERASURE_PROGRESS, .collection = RECORDS}),
         group_of(scene.s, RECORDS, "k", 0), boundary_for(scene.s, "k", delete_key(scene.s, "k"))};
@@ -241,7 +235,7 @@ static void a_hold_protects_records(void **state)
 {
     struct scene scene;
     (void)state;
-    scene_begin(&scene, false, KHO_RIGHTS_ALL);
+    scene_begin(&scene, KHO_RIGHTS_ALL);
     struct story *s = scene.s;
     story_put(s, "k", "evidence");
     struct message boundary = boundary_for(s, "gone", delete_key(s, "gone"));
@@ -270,14 +264,13 @@ static void a_hold_allows_only_true_rewrites(void **state)
     struct scene scene;
     uint8_t lineage[KHO_LINEAGE_SIZE];
     (void)state;
-    scene_begin(&scene, true, KHO_RIGHTS_ALL);
+    scene_begin(&scene, KHO_RIGHTS_ALL);
     struct story *s = scene.s;
     assert_int_equal(write_item(s, 1, item_of("old")).status, 0);
     leave_in_doubt(s, 1, item_of("evidence"), N0);
     set_hold(s, true);
     struct record forged = make_record(s, RECORDS, "k", "tampered");
     lineage_encode((struct lineage){.origin = story_probe(s, 0, "k").version}, lineage);
-    forged.flags = KHO_RECORD_LINEAGE;
     forged.lineage = lineage;
     assert_int_equal(write_status(&scene, forged), KHO_EHELD);
     sim_client_restart_as(client_of(s, 2), &scene.tax.crypto);
@@ -317,7 +310,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_signs_what_is_true),
         cmocka_unit_test(a_group_reveals_only_its_keys),
-        cmocka_unit_test(a_long_listing_has_pages),
         cmocka_unit_test(an_unreadable_record_is_reported),
         cmocka_unit_test(a_hold_protects_records),
         cmocka_unit_test(a_hold_allows_only_true_rewrites),

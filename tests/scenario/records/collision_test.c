@@ -17,7 +17,6 @@ static void test_collision_is_reported(void **state)
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[0] = true;
     options.has_separator = true;
     options.map_seed = 1;
     struct story *s = story_begin(&options, 1);

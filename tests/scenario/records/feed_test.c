@@ -26,7 +26,6 @@ static struct cluster_options cas_options(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[0] = options.cas[1] = true;
     options.clients = 2;
     options.tombstone_ms = 1000;
     return options;
@@ -373,7 +372,7 @@ static void test_write_in_flight(void **state)
     struct raw raws[2];
     uint8_t body[RAW_WRITE_MAX];
     follow_ms(c, 100);
-    size_t len = raw_write_encode(s->cluster, "k1", "slow", counter_ago(s, 0), false, body);
+    size_t len = raw_write_encode("k1", "slow", counter_ago(s, 0), false, body);
     for (unsigned n = 0; n < 2; n++) {
         struct raw *raw = &raws[n];
         assert_int_equal(raw_open(raw, &s->nodes[n], &s->cluster->id, 0), 0);
@@ -661,7 +660,7 @@ static void test_accepted_loss(void **state)
 }
 
 /* A cursor is valid only in its own cluster and collection, and not in a later collection of the
- * same name. A collection of mode register has no feed. */
+ * same name. */
 static void test_foreign_cursor(void **state)
 {
     (void)state;
@@ -680,18 +679,11 @@ static void test_foreign_cursor(void **state)
     assert_int_equal(submit_collection_drop(&call, s->client, "records", 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     assert_int_equal(page(c), KHO_ENOCOLLECTION);
-    struct kho_collection_info again = {.name = "records", .separator = -1, .mode = KHO_MODE_CAS};
+    struct kho_collection_info again = {.name = "records", .separator = -1};
     assert_int_equal(submit_collection_create_with(&call, s->client, &again, 0), 0);
     assert_int_equal(finish(s->client, &call), 0);
     story_run_ms(s, 2000);
     assert_int_equal(page(c), KHO_ECURSOR);
-    again =
-        (struct kho_collection_info){.name = "plain", .separator = -1, .mode = KHO_MODE_REGISTER};
-    assert_int_equal(submit_collection_create_with(&call, s->client, &again, 0), 0);
-    assert_int_equal(finish(s->client, &call), 0);
-    story_run_ms(s, 2000);
-    resume(c, "plain");
-    assert_int_equal(page(c), KHO_EMODE);
     for (size_t bit = 0; bit < 8 * sizeof c->cursor.bytes; bit++) {
         struct kho_feed_cursor damaged = c->cursor;
         struct kho_feed *feed;

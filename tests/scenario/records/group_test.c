@@ -1,5 +1,5 @@
-/* group_test.c: the listing of a group returns exactly the records of one placement key, in both
- * modes. In a cas collection it reads little else. */
+/* group_test.c: the listing of a group returns exactly the records of one placement key, and reads
+ * little else. */
 #include "tests/scenario/lib/story.h"
 
 #include <proto/key.h>
@@ -7,12 +7,11 @@
 enum { GROUPS = 60, SMALL = 5, LARGE = 700, VALUE_LEN = 64 };
 
 /* Creates a cluster with a single partition, so that all groups share one table. */
-static struct story *begin(enum kho_mode mode, int separator)
+static struct story *begin(int separator)
 {
     struct cluster_options options;
     struct call_result r = {0};
-    const struct kho_collection_info settings = {
-        .name = "records", .separator = separator, .mode = mode};
+    const struct kho_collection_info settings = {.name = "records", .separator = separator};
     cluster_options_init(&options);
     options.partitions = 1;
     struct story *s = story_begin(&options, 1);
@@ -78,9 +77,10 @@ static void expect_groups(struct story *s)
 }
 
 /* A group is complete after a restart, and when a replica lacks some of its records. */
-static void list_in_mode(enum kho_mode mode)
+static void test_complete(void **state)
 {
-    struct story *s = begin(mode, '/');
+    (void)state;
+    struct story *s = begin('/');
     fill(s);
     expect_groups(s);
     node_kill(&s->nodes[0]);
@@ -102,18 +102,6 @@ static void list_in_mode(enum kho_mode mode)
     story_end(s);
 }
 
-static void test_register(void **state)
-{
-    (void)state;
-    list_in_mode(KHO_MODE_REGISTER);
-}
-
-static void test_cas(void **state)
-{
-    (void)state;
-    list_in_mode(KHO_MODE_CAS);
-}
-
 static uint64_t records_read(struct story *s)
 {
     uint64_t count = 0;
@@ -122,11 +110,11 @@ static uint64_t records_read(struct story *s)
     return count;
 }
 
-/* In a cas collection, the nodes read a few of the partition's 1,000 records for a small group. */
+/* The nodes read a few of the partition's 1,000 records for a small group. */
 static void test_reads_little(void **state)
 {
     (void)state;
-    struct story *s = begin(KHO_MODE_CAS, '/');
+    struct story *s = begin('/');
     fill(s);
     uint64_t before = records_read(s);
     assert_int_equal(list_group(s, "4", "4/", 1000), SMALL);
@@ -138,7 +126,7 @@ static void test_reads_little(void **state)
 static void test_no_separator(void **state)
 {
     (void)state;
-    struct story *s = begin(KHO_MODE_REGISTER, -1);
+    struct story *s = begin(-1);
     story_fill(s, "4/", 50);
     assert_int_equal(list_group(s, "4/3", "4/", 100), 1);
     assert_int_equal(list_group(s, "4", "4/", 100), 0);
@@ -148,8 +136,7 @@ static void test_no_separator(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_register),
-        cmocka_unit_test(test_cas),
+        cmocka_unit_test(test_complete),
         cmocka_unit_test(test_reads_little),
         cmocka_unit_test(test_no_separator),
     };

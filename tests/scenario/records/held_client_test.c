@@ -29,13 +29,12 @@ static void expect_write(struct story *s, const char *key, const char *value, in
 }
 
 /* One replica lacks the record and would store a write. None is sent, so none is in doubt. */
-static void run_writes(bool cas, bool secured)
+static void run_writes(bool secured)
 {
     struct cluster_options options;
     struct fake_crypto service;
     cluster_options_init(&options);
     options.clients = 2;
-    options.cas[0] = cas;
     options.level = secured ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
     fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
     struct story *s = story_begin(&options, 1);
@@ -57,7 +56,7 @@ static void run_writes(bool cas, bool secured)
     expect_write(s, "new", "value", 0);
     expect_write(s, "new", "again", KHO_EHELD);
     expect_write(s, "deleted", "new", 0);
-    /* The two remaining replicas disagree, so each of these needs a rewrite or a write-back. */
+    /* The two remaining replicas disagree, so each of these needs a rewrite. */
     node_kill(&s->nodes[1]);
     story_expect(s, "read", "evidence");
     expect_write(s, "written", "forged", KHO_EHELD);
@@ -68,18 +67,11 @@ static void run_writes(bool cas, bool secured)
     story_end(s);
 }
 
-static void test_register_writes(void **state)
+static void test_writes(void **state)
 {
     (void)state;
-    run_writes(false, false);
-    run_writes(false, true);
-}
-
-static void test_cas_writes(void **state)
-{
-    (void)state;
-    run_writes(true, false);
-    run_writes(true, true);
+    run_writes(false);
+    run_writes(true);
 }
 
 /* A false condition is reported as usual, so that a mirror can skip what it has already copied. A
@@ -118,8 +110,7 @@ static void test_drop_and_take_over(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_register_writes),
-        cmocka_unit_test(test_cas_writes),
+        cmocka_unit_test(test_writes),
         cmocka_unit_test(test_conditions_and_verdicts),
         cmocka_unit_test(test_drop_and_take_over),
     };

@@ -214,18 +214,18 @@ static unsigned holders(struct story *s, const char *key, uint64_t counter)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < 3; i++)
-        count += story_probe(s, i, key).version.counter == counter;
+        count += story_probe(s, i, key).version.counter >= counter;
     return count;
 }
 
-/* If a listing returns a version that only one replica had, it first writes that version back to a
+/* If a listing returns a version that only one replica had, it first rewrites that version to a
  * majority. The same holds for deletes. */
 static void test_writes_back(void **state)
 {
     (void)state;
-    struct story *s = story_begin(NULL, 5);
     unsigned new_listed = 0, deletes_seen = 0;
     for (unsigned node = 0; node < 3; node++) {
+        struct story *s = story_begin(NULL, 5);
         char put[8], del[8];
         snprintf(put, sizeof put, "a%u", node);
         snprintf(del, sizeof del, "b%u", node);
@@ -236,12 +236,14 @@ static void test_writes_back(void **state)
         uint64_t del_counter = story_probe(s, 0, del).version.counter;
         write_to_one(s, node, put, "new", put_counter);
         write_to_one(s, node, del, NULL, del_counter);
+        node_kill(&s->nodes[(node + 1) % 3]);
         struct call_result a = {0};
         bool listed_del = false, listed_put = false;
         assert_int_equal(
             submit_list(&a, s->client, "records", NULL, 10, KHO_LIST_WITH_VALUES, 10000), 0);
         assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.status, 0);
+        story_start(s, (node + 1) % 3);
         for (size_t i = 0; i < a.count; i++) {
             const struct kho_result *r = &a.results[i];
             listed_del |= memcmp(r->key, del, 2) == 0;
@@ -259,10 +261,9 @@ static void test_writes_back(void **state)
             assert_true(holders(s, del, del_counter + 1) >= 2);
         deletes_seen += !listed_del;
         call_result_fini(&a);
+        story_end(s);
     }
-    /* A listing queries two of the three replicas, so it sees the new version at least once. */
-    assert_true(new_listed > 0 && deletes_seen > 0);
-    story_end(s);
+    assert_true(new_listed == 3 && deletes_seen == 3);
 }
 
 /* A record whose newest value is corrupt on all replicas is reported as damaged, not skipped. */
@@ -377,6 +378,7 @@ static void test_out_of_memory(void **state)
         struct story *s = story_begin(NULL, 7);
         story_fill(s, "r", 12);
         story_put(s, "late", "1");
+        story_flush(s);
         write_to_one(s, n % 3, "late", "2", story_probe(s, 0, "late").version.counter);
         struct kho_heap *heap = &s->client->client->heap;
         heap->allocate = failing_allocate;

@@ -5,7 +5,6 @@ static struct story *begin(void)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.cas[0] = true;
     return story_begin(&options, 1);
 }
 
@@ -87,7 +86,7 @@ static void test_write_in_flight(void **state)
     connect_to_key(s, &raw);
     assert_int_equal(prepare(s, &raw, ballot).refusal, WIRE_PROMISED);
     disk_hang(s);
-    size_t len = raw_write_encode(s->cluster, "k", "slow", ballot, false, body);
+    size_t len = raw_write_encode("k", "slow", ballot, false, body);
     raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
     story_run_ms(s, 100); /* the hold is over */
     assert_int_equal(prepare(s, &raw, ballot + 1).refusal, WIRE_REFUSED_WAIT);

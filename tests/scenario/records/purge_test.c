@@ -113,7 +113,7 @@ static void test_late_messages(void **state)
     story_flush(s);
     assert_int_equal(purge_tombstones(s), 1);
     for (unsigned n = 0; n < 3; n++) {
-        assert_int_equal(replay(s, n, version, false, false), KHO_ESTALE);
+        assert_int_equal(replay(s, n, version, false, false), KHO_EPROMISED);
         assert_int_equal(replay(s, n, version, true, true), KHO_EEPOCHOLD);
         assert_int_equal(replay(s, n, version, true, false), KHO_EPURGED);
     }

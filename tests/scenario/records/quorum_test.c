@@ -75,6 +75,7 @@ static void test_sent_write_is_in_doubt(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 6);
     story_put(s, "a", "1");
+    story_flush(s);
     struct call_result a = {0};
     struct kho_item item = {.key = "a", .key_len = 1, .value = "2", .value_len = 1};
     /* Two disks hang, so the write reaches the nodes but is not acknowledged. */
@@ -92,10 +93,10 @@ static void test_sent_write_is_in_doubt(void **state)
     struct kho_token token = a.results[0].token;
     struct kho_version version = a.results[0].version;
     call_result_fini(&a);
-    for (unsigned i = 0; i < 2; i++) {
+    for (unsigned i = 0; i < 2; i++)
         vdisk_faults(s->nodes[i].disk)->write_ns = 200 * SIM_US;
-        story_start(s, i);
-    }
+    /* Every quorum now includes the replica that has the write. */
+    story_start(s, 0);
     story_run_ms(s, 3000);
     struct outcome o = story_write(s, s->client, CLIENT_PUT, "a", "2", &token, 0);
     assert_int_equal(o.status, 0);
@@ -127,7 +128,9 @@ static void test_read_writes_back(void **state)
     sim_client_start(s->client);
     story_expect(s, "a", "2");
     story_run_ms(s, 100);
-    assert_int_equal(version_compare(story_probe(s, 2, "a").version, newest.version), 0);
+    struct version rewritten = story_probe(s, 2, "a").version;
+    assert_true(version_compare(rewritten, newest.version) > 0);
+    assert_int_equal(version_compare(story_probe(s, 0, "a").version, rewritten), 0);
     story_end(s);
 }
 
@@ -209,7 +212,7 @@ static void test_duplicate_in_flight(void **state)
     assert_int_equal(raw_open_shard(&raw, node, shard, NULL, 0), 0);
     vdisk_faults(node->shards[shard].disk)->write_ns = SIM_S;
     raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body,
-             raw_write_encode(s->cluster, "k", "one", counter, false, body));
+             raw_write_encode("k", "one", counter, false, body));
     assert_int_equal(raw_write(node, "k", "one", counter, false), 0);
     assert_int_equal(story_probe(s, 0, "k").version.counter, counter);
     raw_close(&raw);

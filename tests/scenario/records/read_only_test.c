@@ -15,7 +15,6 @@ enum { VALUE_MAX = 700000, DATA_MAX = 200000, DEADLINE_MS = 20000 };
 static struct story *s;
 static struct fake_crypto service;
 static struct sim_client *reader;
-static bool cas;
 /* The keys form one group, so they all have these replicas. */
 static struct node *newest, *down, *lagging;
 static char keys[KEYS][8];
@@ -74,7 +73,7 @@ static void interrupt_write(unsigned i)
     struct record record = {
         .collection = 1,
         .key_len = (uint16_t)strlen(keys[i]),
-        .flags = (i == DELETED ? KHO_RECORD_TOMBSTONE : 0) | (cas ? KHO_RECORD_LINEAGE : 0),
+        .flags = i == DELETED ? KHO_RECORD_TOMBSTONE : 0,
         .version = {version_counter_at(node_now(newest).wall_ms), 7},
         .raw_len = len,
         .stored_len = len,
@@ -119,14 +118,13 @@ static uint64_t total(enum wire_stat stat)
 }
 
 /* Creates a cluster in which all replicas have the old records, and the service has `rights`. */
-static void begin(bool is_cas, uint32_t rights)
+static void begin(uint32_t rights)
 {
     struct cluster_options options;
     cluster_options_init(&options);
     options.nodes = 4;
     options.clients = 2;
     options.shards = 1;
-    options.cas[0] = cas = is_cas;
     options.has_separator = true;
     options.level = KHO_SECURITY_ENFORCED;
     s = story_begin(&options, 1);
@@ -300,18 +298,16 @@ static void expect_finished(void)
     end();
 }
 
-static void in_both_modes(void (*read)(void), uint32_t rights, bool rebalance)
+static void finish_writes(void (*read)(void), uint32_t rights, bool rebalance)
 {
-    for (int mode = read == by_feed; mode < 2; mode++) {
-        begin(mode == 1, rights);
-        if (rebalance)
-            drain(newest);
-        interrupt_writes();
-        read();
-        /* A cas collection needs no attestations if the service may write. */
-        assert_int_equal(total(STAT_attestations) == 0, cas && (rights & KHO_RIGHT_WRITE) != 0);
-        expect_finished();
-    }
+    begin(rights);
+    if (rebalance)
+        drain(newest);
+    interrupt_writes();
+    read();
+    /* A rewrite needs no attestations if the service may write. */
+    assert_int_equal(total(STAT_attestations) == 0, (rights & KHO_RIGHT_WRITE) != 0);
+    expect_finished();
 }
 
 /* --- Stories ---------------------------------------------------------------------------------- */
@@ -319,59 +315,57 @@ static void in_both_modes(void (*read)(void), uint32_t rights, bool rebalance)
 static void test_gets(void **state)
 {
     (void)state;
-    in_both_modes(by_get, KHO_RIGHT_READ, false);
-    in_both_modes(by_stat, KHO_RIGHT_READ, false);
-    in_both_modes(by_get, KHO_RIGHT_WRITE, false);
+    finish_writes(by_get, KHO_RIGHT_READ, false);
+    finish_writes(by_stat, KHO_RIGHT_READ, false);
+    finish_writes(by_get, KHO_RIGHT_WRITE, false);
 }
 
 static void test_listings(void **state)
 {
     (void)state;
-    in_both_modes(by_listing, KHO_RIGHT_LIST, false);
-    in_both_modes(by_listing_keys, KHO_RIGHT_LIST, false);
-    in_both_modes(by_group, KHO_RIGHT_LIST, false);
-    in_both_modes(by_scan, KHO_RIGHT_LIST, false);
-    in_both_modes(by_feed, KHO_RIGHT_LIST, false);
+    finish_writes(by_listing, KHO_RIGHT_LIST, false);
+    finish_writes(by_listing_keys, KHO_RIGHT_LIST, false);
+    finish_writes(by_group, KHO_RIGHT_LIST, false);
+    finish_writes(by_scan, KHO_RIGHT_LIST, false);
+    finish_writes(by_feed, KHO_RIGHT_LIST, false);
 }
 
 static void test_rebalance(void **state)
 {
     (void)state;
-    in_both_modes(by_get, KHO_RIGHT_READ, true);
-    in_both_modes(by_get, KHO_RIGHT_WRITE, true);
-    in_both_modes(by_listing, KHO_RIGHT_LIST, true);
-    in_both_modes(by_feed, KHO_RIGHT_LIST, true);
+    finish_writes(by_get, KHO_RIGHT_READ, true);
+    finish_writes(by_get, KHO_RIGHT_WRITE, true);
+    finish_writes(by_listing, KHO_RIGHT_LIST, true);
+    finish_writes(by_feed, KHO_RIGHT_LIST, true);
 }
 
 /* If the replicas agree, a read costs no signature. */
 static void test_agreement_is_free(void **state)
 {
     (void)state;
-    for (int mode = 0; mode < 2; mode++) {
-        begin(mode == 1, KHO_RIGHT_LIST);
-        interrupt_writes();
-        assert_int_equal(story_read(s, s->client, CLIENT_GET, keys[0], 0).status, KHO_ENOTFOUND);
-        for (unsigned i = 1; i < KEYS; i++)
-            assert_int_equal(story_read(s, s->client, CLIENT_STAT, keys[i], 0).status, 0);
-        by_get();
-        by_listing();
-        by_scan();
-        assert_int_equal(total(STAT_attestations), 0);
-        end();
-    }
+    begin(KHO_RIGHT_LIST);
+    interrupt_writes();
+    assert_int_equal(story_read(s, s->client, CLIENT_GET, keys[0], 0).status, KHO_ENOTFOUND);
+    for (unsigned i = 1; i < KEYS; i++)
+        assert_int_equal(story_read(s, s->client, CLIENT_STAT, keys[i], 0).status, 0);
+    by_get();
+    by_listing();
+    by_scan();
+    assert_int_equal(total(STAT_attestations), 0);
+    end();
 }
 
 /* A new map voids the attestations that a get has collected, at whatever step it arrives. */
 static void test_epoch_change(void **state)
 {
     (void)state;
-    for (unsigned run = 0; run < 4; run++) {
+    for (unsigned run = 0; run < 2; run++) {
         struct call_result call, change = {0};
         uint64_t seen = 0;
-        begin(run % 2 == 1, KHO_RIGHT_READ);
+        begin(KHO_RIGHT_READ);
         interrupt_writes();
         batch_begin(&call, CLIENT_GET);
-        uint64_t signatures = 1 + run / 2 * (cas ? 2 * KEYS : KEYS / 2);
+        uint64_t signatures = 1 + run * 2 * KEYS;
         while (total(STAT_attestations) < signatures && !call.done)
             cluster_run(s->cluster, 20 * SIM_US);
         vnet_block(s->cluster->net, reader->index, lagging->index, true, true);
@@ -409,7 +403,7 @@ static void fence(struct node *node, uint64_t counter)
 static void test_far_promise(void **state)
 {
     (void)state;
-    begin(true, KHO_RIGHT_WRITE);
+    begin(KHO_RIGHT_WRITE);
     uint64_t now_ms = node_now(down).wall_ms, far = version_counter_at(now_ms + 3600000);
     fence(down, far);
     fence(lagging, version_counter_at(now_ms + 5000));

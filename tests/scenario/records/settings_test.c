@@ -1,11 +1,10 @@
-/* settings_test.c: the settings of a cas collection, and the time by which its records expire. */
+/* settings_test.c: the settings of a collection, and the time by which its records expire. */
 #include "tests/scenario/lib/story.h"
 
 enum { DAY_S = 86400, DAY_MS = 86400000 };
 
 static const struct kho_collection_info permits = {.name = "permits",
                                                    .separator = -1,
-                                                   .mode = KHO_MODE_CAS,
                                                    .retention_s = 90 * DAY_S,
                                                    .keep_deletes_s = 7 * DAY_S,
                                                    .expiry = 1};
@@ -40,7 +39,6 @@ static void expect_settings(struct story *s, const char *name, uint32_t retentio
     int index = map_collection_by_name(map, name);
     assert_true(index >= 0);
     map_collection(map, (uint32_t)index, &collection);
-    assert_int_equal(collection.mode, MAP_MODE_CAS);
     assert_int_equal(collection.retention_s, retention_s);
     assert_int_equal(collection.keep_deletes_s, permits.keep_deletes_s);
     assert_int_equal(collection.expiry, expiry);
@@ -69,75 +67,6 @@ static void test_settings_are_kept(void **state)
     assert_int_equal(set(s, (struct kho_collection_info){.name = "p"}, KHO_SET_EXPIRY), 0);
     expect_settings(s, "p", DAY_S, false);
     assert_int_equal(set(s, change, KHO_SET_RETENTION), KHO_ENOCOLLECTION);
-    story_end(s);
-}
-
-/* A register collection refuses the settings, and the mode cas refuses a quorum below a majority.
- */
-static void test_refusals(void **state)
-{
-    (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
-    options.write_quorum = 3;
-    options.read_quorum = 1;
-    struct story *s = story_begin(&options, 2);
-    struct kho_collection_info settings = permits;
-    assert_int_equal(create(s, settings), KHO_EMAP);
-    settings.mode = KHO_MODE_REGISTER;
-    assert_int_equal(create(s, settings), KHO_EMODE);
-    settings.name = "records";
-    assert_int_equal(set(s, settings, KHO_SET_EXPIRY), KHO_EMODE);
-    assert_false(client_map(s->client->client)->has_cas);
-    story_end(s);
-}
-
-/* A collection can be created while a node is down. */
-static void test_create_with_node_down(void **state)
-{
-    (void)state;
-    struct story *s = story_begin(NULL, 3);
-    node_kill(&s->nodes[2]);
-    assert_int_equal(create(s, permits), 0);
-    story_end(s);
-}
-
-static unsigned mode_of(struct story *s, const char *name)
-{
-    struct map_collection collection;
-    const struct map *map = client_map(s->client->client);
-    int index = map_collection_by_name(map, name);
-    assert_true(index >= 0);
-    map_collection(map, (uint32_t)index, &collection);
-    return collection.mode;
-}
-
-/* The default mode is cas, and a node that is down does not turn it into register. */
-static void test_default_mode(void **state)
-{
-    (void)state;
-    struct story *s = story_begin(NULL, 5);
-    const struct kho_collection_info plain = {.name = "plain", .separator = -1};
-    node_kill(&s->nodes[2]);
-    assert_int_equal(create(s, plain), 0);
-    assert_int_equal(mode_of(s, "plain"), MAP_MODE_CAS);
-    story_end(s);
-}
-
-/* If a quorum is not a majority, the default mode is register, unless a setting needs cas. */
-static void test_default_mode_without_majorities(void **state)
-{
-    (void)state;
-    struct cluster_options options;
-    cluster_options_init(&options);
-    options.write_quorum = 3;
-    options.read_quorum = 1;
-    struct story *s = story_begin(&options, 6);
-    struct kho_collection_info plain = {.name = "plain", .separator = -1, .expiry = 1};
-    assert_int_equal(create(s, plain), KHO_EMAP);
-    plain.expiry = 0;
-    assert_int_equal(create(s, plain), 0);
-    assert_int_equal(mode_of(s, "plain"), MAP_MODE_REGISTER);
     story_end(s);
 }
 
@@ -176,10 +105,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_settings_are_kept),
-        cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_create_with_node_down),
-        cmocka_unit_test(test_default_mode),
-        cmocka_unit_test(test_default_mode_without_majorities),
         cmocka_unit_test(test_cluster_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,7 +9,7 @@
 
 #include <proto/erasure.h>
 
-/* The ids of "records" (register), "events" (cas) and "ballast-0" (register). */
+/* The ids of "records", "events" and "ballast-0". */
 enum { RECORDS = 1, EVENTS = 2, OTHER = 3 };
 
 /* A request that is being built. */
@@ -17,7 +17,7 @@ struct message {
     uint8_t type, flags;
     uint16_t count;
     uint32_t len;
-    uint8_t body[8192];
+    uint8_t body[12288];
 };
 
 struct reply {
@@ -31,7 +31,6 @@ static inline struct cluster_options secured(enum kho_security level)
     cluster_options_init(&options);
     options.level = level;
     options.clients = 2;
-    options.cas[1] = true;
     options.filler_collections = 1;
     return options;
 }
@@ -192,7 +191,7 @@ static inline void add_read(struct message *m, const struct story *s, uint32_t c
     wire_read_request_encode(&query, add_entry(m, WIRE_READ_REQUEST + query.key_len));
 }
 
-/* Returns a record of a register collection, which is a tombstone if `value` is NULL. */
+/* Returns a record, which is a tombstone if `value` is NULL. */
 static inline struct record make_record(const struct story *s, uint32_t collection, const char *key,
                                         const char *value)
 {

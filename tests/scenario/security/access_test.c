@@ -118,10 +118,8 @@ static void build_write(struct message *m, const struct story *s, enum variant v
 {
     static const char value[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
     struct record record = make_record(s, RECORDS, "written", variant == TOMBSTONE ? NULL : value);
-    m->flags = variant == COPY       ? KHO_FRAME_COPY
-               : variant == ATTESTED ? KHO_FRAME_COPY | KHO_FRAME_ATTESTED
-                                     : 0;
-    if (m->flags != 0 && m->type != WIRE_WRITE_BLOCKS)
+    m->flags = variant == COPY ? KHO_FRAME_COPY : variant == ATTESTED ? KHO_FRAME_ATTESTED : 0;
+    if (variant == COPY && m->type != WIRE_WRITE_BLOCKS)
         add_bytes(m, WIRE_PURGE_GENERATION);
     if (variant == ATTESTED)
         kho_store32(add_bytes(m, 4 + ATTESTATION_SIZE), 1);
@@ -425,29 +423,26 @@ static void erase_learns_nothing_about_values(void **state)
     story_end(s);
 }
 
-/* A client reports a denial as such, and a denied write as certainly not applied, in both modes. */
+/* A client reports a denial as such, and a denied write as certainly not applied. */
 static void a_client_reports_a_denial(void **state)
 {
     (void)state;
-    for (int cas = 0; cas <= 1; cas++) {
-        struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
-        options.cas[0] = cas;
-        struct story *s = story_begin(&options, 5);
-        struct sim_client *client = &s->cluster->clients[1];
-        fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
-        sim_client_restart_as(client, &tax.crypto);
-        story_put(s, "k", "secret");
-        for (int granted = 0; granted <= 1; granted++) {
-            assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status,
-                             granted ? 0 : KHO_EDENIED);
-            struct outcome put = story_write(s, client, CLIENT_PUT, "k", "forged", NULL, 0);
-            assert_int_equal(put.status, KHO_EDENIED);
-            assert_int_equal(put.outcome, KHO_NOT_APPLIED);
-            story_grant(s, "tax", RECORDS, KHO_RIGHT_READ);
-        }
-        story_expect(s, "k", "secret");
-        story_end(s);
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    struct story *s = story_begin(&options, 5);
+    struct sim_client *client = &s->cluster->clients[1];
+    fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
+    sim_client_restart_as(client, &tax.crypto);
+    story_put(s, "k", "secret");
+    for (int granted = 0; granted <= 1; granted++) {
+        assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status,
+                         granted ? 0 : KHO_EDENIED);
+        struct outcome put = story_write(s, client, CLIENT_PUT, "k", "forged", NULL, 0);
+        assert_int_equal(put.status, KHO_EDENIED);
+        assert_int_equal(put.outcome, KHO_NOT_APPLIED);
+        story_grant(s, "tax", RECORDS, KHO_RIGHT_READ);
     }
+    story_expect(s, "k", "secret");
+    story_end(s);
 }
 
 /* A service is denied nothing in normal operation, even if it notices a node's wrong clock. */

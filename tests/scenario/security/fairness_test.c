@@ -299,39 +299,36 @@ static struct outcome put_numbered(struct story *s, unsigned i, enum client_verb
     return outcome;
 }
 
-/* A quota cleanly refuses puts, in both modes and without security. Deletes make room again, the
- * usage survives a restart, and a replica that lags behind is still repaired. */
+/* A quota cleanly refuses puts, even without security. Deletes make room again, the usage survives
+ * a restart, and a replica that lags behind is still repaired. */
 static void a_quota_refuses_only_puts(void **state)
 {
     (void)state;
-    for (int cas = 0; cas <= 1; cas++) {
-        struct cluster_options options;
-        cluster_options_init(&options);
-        options.cas[0] = cas;
-        struct story *s = story_begin(&options, 6);
-        set_quota(s, 1000);
-        for (unsigned i = 0; i < 10; i++)
-            assert_int_equal(put_numbered(s, i, CLIENT_PUT).status, 0);
-        struct outcome refused = put_numbered(s, 10, CLIENT_PUT);
-        assert_true(refused.status == KHO_EQUOTA && refused.outcome == KHO_NOT_APPLIED);
-        assert_int_equal(first_stat(s, STAT_writes_over_quota), 1);
-        assert_int_equal(put_numbered(s, 0, CLIENT_DEL).status, 0);
-        assert_int_equal(put_numbered(s, 10, CLIENT_PUT).status, 0);
+    struct cluster_options options;
+    cluster_options_init(&options);
+    struct story *s = story_begin(&options, 6);
+    set_quota(s, 1000);
+    for (unsigned i = 0; i < 10; i++)
+        assert_int_equal(put_numbered(s, i, CLIENT_PUT).status, 0);
+    struct outcome refused = put_numbered(s, 10, CLIENT_PUT);
+    assert_true(refused.status == KHO_EQUOTA && refused.outcome == KHO_NOT_APPLIED);
+    assert_int_equal(first_stat(s, STAT_writes_over_quota), 1);
+    assert_int_equal(put_numbered(s, 0, CLIENT_DEL).status, 0);
+    assert_int_equal(put_numbered(s, 10, CLIENT_PUT).status, 0);
 
-        set_quota(s, 0);
-        node_kill(&s->nodes[0]);
-        story_put(s, "late", "value");
-        sim_client_restart_as(s->client, NULL); /* which forgets the write that node 0 lacks */
-        story_start(s, 0);
-        set_quota(s, 1000);
-        node_kill(&s->nodes[1]);
-        story_expect(s, "late", "value");
-        assert_int_equal(put_numbered(s, 11, CLIENT_PUT).status, KHO_EQUOTA);
-        story_start(s, 1);
-        assert_int_equal(story_repair(s, NULL), 0);
-        story_expect_verified(s);
-        story_end(s);
-    }
+    set_quota(s, 0);
+    node_kill(&s->nodes[0]);
+    story_put(s, "late", "value");
+    sim_client_restart_as(s->client, NULL); /* which forgets the write that node 0 lacks */
+    story_start(s, 0);
+    set_quota(s, 1000);
+    node_kill(&s->nodes[1]);
+    story_expect(s, "late", "value");
+    assert_int_equal(put_numbered(s, 11, CLIENT_PUT).status, KHO_EQUOTA);
+    story_start(s, 1);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect_verified(s);
+    story_end(s);
 }
 
 /* A quota is that of the whole collection, however its partitions are spread over shards. */

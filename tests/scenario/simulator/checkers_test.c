@@ -63,18 +63,15 @@ static bool seed_fits(struct sim *sim)
 {
     struct plan plan;
     struct cluster_options options;
-    plan_from_seed(sim, RUN_MODE_OF_SEED, &plan, &options);
+    plan_from_seed(sim, &plan, &options);
     return !plan.unsurvivable && options.nodes == 3 && plan.keys > 1 && plan.value_max < 10000;
 }
 
 /* Makes a short run without faults, and takes a final snapshot of the disks. */
-static struct run *run_begin_in(enum run_mode mode)
+static struct run *run_begin(void)
 {
-    struct limits limits = {.calls_max = 60,
-                            .rounds_max = 1,
-                            .mode = mode,
-                            .security = RUN_SECURITY_OFF,
-                            .keep_running = true};
+    struct limits limits = {
+        .calls_max = 60, .rounds_max = 1, .security = RUN_SECURITY_OFF, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
     for (uint64_t seed = 1; seed < 200; seed++) {
@@ -100,11 +97,6 @@ static struct run *run_begin_in(enum run_mode mode)
     }
     fail_msg("none of the first 200 seeds has a suitable plan");
     return NULL;
-}
-
-static struct run *run_begin(void)
-{
-    return run_begin_in(RUN_MODE_REGISTER);
 }
 
 static void run_end(struct run *run)
@@ -210,8 +202,7 @@ static void test_lost_before_repair(void **state)
     run_end(run);
 }
 
-/* The check reports a value that was never written, a value whose write was not applied, and a
- * value with the wrong version. */
+/* The check reports a value that was never written, and a value with the wrong version. */
 static void test_wrong_values(void **state)
 {
     (void)state;
@@ -228,34 +219,25 @@ static void test_wrong_values(void **state)
     struct history_op *write = run->w.history.ops;
     while (write->kind != HISTORY_WRITE || write->value != value)
         write++;
-    uint8_t end = write->result;
-    write->result = HISTORY_NO_EFFECT;
-    medium_check_records(&run->w, &run->view, true);
-    expect_failed(run, "not applied");
-    write->result = end;
-    write->version.writer++;
+    write->version.counter--;
     medium_check_records(&run->w, &run->view, true);
     expect_failed(run, "different version");
-    write->version.writer--;
+    write->version.counter++;
     medium_check_records(&run->w, &run->view, true);
     assert_false(run->sim.failed);
     run_end(run);
 }
 
-/* In a cas collection, the check reports a record without a lineage, a value with a later origin
- * than its write, and a replica whose newest record has a high ballot but an old origin. */
+/* The check reports a value with a later origin than its write, and a replica whose newest record
+ * has a high ballot but an old origin. */
 static void test_wrong_lineage(void **state)
 {
     (void)state;
-    struct run *run = run_begin_in(RUN_MODE_CAS);
+    struct run *run = run_begin();
     uint32_t shard;
-    const struct medium_record *found = acknowledged(run, false, &shard), original = *found;
+    const struct medium_record *found = acknowledged(run, false, &shard);
     struct medium_scan *scan = &run->view.scans[1][shard];
     struct medium_record *r = &scan->records[found - scan->records];
-    r->has_lineage = false;
-    medium_check_records(&run->w, &run->view, true);
-    expect_failed(run, "no lineage");
-    *r = original;
     r->origin.counter++;
     medium_check_records(&run->w, &run->view, true);
     expect_failed(run, "different version");

@@ -21,7 +21,7 @@ static void run_begin(struct sim *sim, struct workload *w, uint64_t *seed)
         struct cluster_options options;
         assert_true(*seed < 1000);
         sim_init(sim, *seed, false);
-        plan_from_seed(sim, RUN_MODE_OF_SEED, &plan, &options);
+        plan_from_seed(sim, &plan, &options);
         if (plan.at_memory_limit)
             break;
         sim_fini(sim);

@@ -23,11 +23,8 @@ static int run_end(void **state)
 /* Takes the first survivable seed whose clients write to the secret collection. */
 static int run_begin(void **state)
 {
-    struct limits limits = {.calls_max = 100,
-                            .rounds_max = 1,
-                            .mode = RUN_MODE_CAS,
-                            .security = RUN_SECURITY_ON,
-                            .keep_running = true};
+    struct limits limits = {
+        .calls_max = 100, .rounds_max = 1, .security = RUN_SECURITY_ON, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
     for (uint64_t seed = 1; seed < 50; seed++) {

@@ -31,9 +31,7 @@ uint32_t medium_locate(const struct workload *w, uint32_t collection, const uint
     if (end != NULL)
         group = hash_of(w, collection, key, (size_t)(end - key));
     ret_hash->low = (group.low & tag) | (hash.low & ~tag);
-    ret_hash->high = hash.high;
-    if (cluster_is_cas(o, collection))
-        ret_hash->high = group.high >> 48 << 48 | hash.high << 16 >> 16;
+    ret_hash->high = group.high >> 48 << 48 | hash.high << 16 >> 16;
     return (uint32_t)(group.low % o->partitions);
 }
 
@@ -94,9 +92,8 @@ void medium_view_fini(struct medium_view *view)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-/* Checks one version of one key that was found on a disk. A cas collection may also hold attempts
- * that a later ballot has overruled. Their write was not applied, or was applied by a later
- * attempt. */
+/* Checks one version of one key that was found on a disk. A disk may also hold attempts that a
+ * later ballot has overruled. Their write was not applied, or was applied by a later attempt. */
 static void record_check(struct workload *w, const struct known *known, const char *name,
                          const struct medium_scan *scan, const struct medium_record *r)
 {
@@ -106,18 +103,13 @@ static void record_check(struct workload *w, const struct known *known, const ch
         known_key(known, r->collection, scan->keys + r->key_offset, r->key_len);
     uint64_t value = r->tombstone ? 0 : known_value(known, &r->hash);
     const struct known_write *write = &known->writes[value];
-    bool cas = w->cluster->options.cas[r->collection == 2];
     int order = version_compare(r->origin, write->version);
     const char *problem = NULL;
-    if (r->has_lineage != cas)
-        problem = cas ? "no lineage" : "a lineage in a register collection";
-    else if (!r->tombstone && value == 0)
+    if (!r->tombstone && value == 0)
         problem = "a value that was never written";
     else if (value != 0 && tracked != NULL && write->key != tracked->history_key)
         problem = "the value of another key";
-    else if (value != 0 && write->result == HISTORY_NO_EFFECT && !cas)
-        problem = "the value of a write that ended as not applied";
-    else if (value != 0 && write->result == HISTORY_OK && (cas ? order > 0 : order != 0))
+    else if (value != 0 && write->result == HISTORY_OK && order > 0)
         problem = "a value with a different version than its write";
     if (tracked != NULL && problem == NULL) {
         bool known_to_clients;
@@ -190,7 +182,7 @@ static void key_check(struct workload *w, const struct known *known, const struc
         nodes[k] = row != NULL ? workload_node_at(w, map, map_row_replica(row, k))
                                : workload_replica(w, partition, k);
     uint32_t copies = count_copies(w, view, tracked, least, nodes, repaired, &weak);
-    uint32_t wanted = repaired ? o->replicas : o->write_quorum - weak;
+    uint32_t wanted = repaired ? o->replicas : quorum_of(o->replicas) - weak;
     w->checked.keys++;
     if (copies < wanted)
         sim_fail(w->sim,

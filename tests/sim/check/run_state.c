@@ -3,20 +3,6 @@
 
 #include <proto/map.h>
 
-const char *run_mode_name(enum run_mode mode)
-{
-    static const char *const names[RUN_MODE_COUNT] = {"any", "register", "cas", "mixed"};
-    return names[mode];
-}
-
-enum run_mode run_mode_by_name(const char *name)
-{
-    for (enum run_mode mode = RUN_MODE_REGISTER; mode < RUN_MODE_COUNT; mode++)
-        if (strcmp(name, run_mode_name(mode)) == 0)
-            return mode;
-    return RUN_MODE_OF_SEED;
-}
-
 const char *run_security_name(enum run_security security)
 {
     static const char *const names[RUN_SECURITY_COUNT] = {"any", "off", "on"};
@@ -35,11 +21,6 @@ uint64_t workload_round_ns(const struct workload *w)
 {
     return w->plan.think_ns * w->plan.calls /
            ((uint64_t)w->plan.clients * w->plan.calls_per_client);
-}
-
-bool workload_is_cas(const struct workload *w, const struct tracked_key *tracked)
-{
-    return cluster_is_cas(&w->cluster->options, tracked_collection(tracked));
 }
 
 const struct tracked_key *workload_tracked_key(const struct workload *w, const void *key,

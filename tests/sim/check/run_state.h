@@ -14,15 +14,6 @@
 
 enum { WORKLOAD_BATCH_MAX = 80, WORKLOAD_CLIENTS_MAX = 4 };
 
-/* The modes of the two collections of a run. */
-enum run_mode {
-    RUN_MODE_OF_SEED, /* only in `limits` */
-    RUN_MODE_REGISTER,
-    RUN_MODE_CAS,
-    RUN_MODE_MIXED, /* "records" is cas, and "events" is a register collection */
-    RUN_MODE_COUNT
-};
-
 /* Whether the cluster of a run is secured. */
 enum run_security {
     RUN_SECURITY_OF_SEED, /* only in `limits` */
@@ -37,7 +28,6 @@ struct limits {
     bool fault_disabled[SIM_FAULT_COUNT];
     uint32_t calls_max; /* per round; 0 keeps the planned number */
     uint32_t rounds_max;
-    enum run_mode mode;
     enum run_security security;
     /* Skips the final check (map_loss.h), which kills a node and all clients. Set by tests that use
      * the cluster after the run. */
@@ -47,13 +37,12 @@ struct limits {
 static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
     return memcmp(a->fault_disabled, b->fault_disabled, sizeof a->fault_disabled) == 0 &&
-           a->calls_max == b->calls_max && a->rounds_max == b->rounds_max && a->mode == b->mode &&
+           a->calls_max == b->calls_max && a->rounds_max == b->rounds_max &&
            a->security == b->security && a->keep_running == b->keep_running;
 }
 
 /* The parameters of a run, which are derived from its seed. */
 struct plan {
-    enum run_mode mode;
     enum run_security security;
     uint32_t rounds;
     uint32_t clients, keys;
@@ -73,8 +62,8 @@ struct plan {
     uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm;
     /* Chance that a write in doubt is retried with its token. */
     uint32_t retry_ppm;
-    /* In a cas collection: the chance that a put or a delete has conditions, and the chance that
-     * all clients then race to make the same call. */
+    /* The chance that a put or a delete has conditions, and the chance that all clients then race
+     * to make the same call. */
     uint32_t condition_ppm, race_ppm;
     /* Chance that a call lists a whole collection (listing.h). */
     uint32_t list_ppm;
@@ -159,7 +148,6 @@ struct injector {
     X(peers_refused, "hostile connections refused")                                                \
     X(bytes_searched, "bytes searched for secrets")                                                \
     X(promises_signed, "hostile PREPAREs signed")                                                  \
-    X(copies_valid, "valid hostile copies stored")                                                 \
     X(rewrites_valid, "valid hostile rewrites stored")                                             \
     X(forged_records, "forged writes refused")                                                     \
     X(forged_maps, "forged maps refused")                                                          \
@@ -264,19 +252,13 @@ struct workload {
     bool rolled_back; /* a rebalance may have been rolled back with partitions left to move */
 };
 
-/* Returns the mode's name, as in the option --mode. */
-const char *run_mode_name(enum run_mode mode);
-/* Returns the mode with this name, or RUN_MODE_OF_SEED if there is none. */
-enum run_mode run_mode_by_name(const char *name);
-/* These do the same for the option --security. */
+/* These convert to and from the values of the option --security. */
 const char *run_security_name(enum run_security security);
 enum run_security run_security_by_name(const char *name);
 /* Returns `applies`. If it is true, the run counts as having used the exemption. */
 bool workload_exempts(struct workload *workload, enum exemption exemption, bool applies);
 /* Returns roughly how long the calls of a round take if they are fast. */
 uint64_t workload_round_ns(const struct workload *workload);
-/* Returns true if the key's collection has the mode cas. */
-bool workload_is_cas(const struct workload *workload, const struct tracked_key *tracked);
 /* Returns the tracked key with these bytes, or NULL. */
 const struct tracked_key *workload_tracked_key(const struct workload *workload, const void *key,
                                                size_t len);

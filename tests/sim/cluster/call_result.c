@@ -613,8 +613,7 @@ int submit_lease(struct call_result *result, struct sim_client *sim_client, cons
 int submit_collection_create(struct call_result *result, struct sim_client *sim_client,
                              const char *name, uint32_t deadline_ms)
 {
-    const struct kho_collection_info settings = {
-        .name = name, .separator = -1, .mode = KHO_MODE_REGISTER};
+    const struct kho_collection_info settings = {.name = name, .separator = -1};
     return submit_collection_create_with(result, sim_client, &settings, deadline_ms);
 }
 

@@ -103,7 +103,6 @@ int submit_rebalance_status(struct call_result *result, struct sim_client *sim_c
                             uint32_t deadline_ms);
 int submit_lease(struct call_result *result, struct sim_client *sim_client, const char *name,
                  uint32_t ttl_ms, uint32_t deadline_ms);
-/* Creates a register collection, which is a map change that does not need every node. */
 int submit_collection_create(struct call_result *result, struct sim_client *sim_client,
                              const char *name, uint32_t deadline_ms);
 int submit_collection_create_with(struct call_result *result, struct sim_client *sim_client,

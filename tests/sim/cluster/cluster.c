@@ -642,8 +642,6 @@ void cluster_options_init(struct cluster_options *options)
         .shards = 1,
         .partitions = 8,
         .replicas = 3,
-        .write_quorum = 2,
-        .read_quorum = 2,
         .alignment = 4096,
         .commits_max = 2,
         .footer_entries = 60,

@@ -57,16 +57,14 @@ struct cluster_options {
     /* Number of collections "ballast-<i>" in the first map. They only serve to use up the nodes'
      * memory (memory.c). */
     uint32_t filler_collections;
-    /* Whether "records" and "events" have the mode cas. They then also allow expiry times. */
-    bool cas[CLUSTER_COLLECTIONS];
     bool has_separator;      /* "records" has the separator CLUSTER_SEPARATOR */
-    uint32_t keep_deletes_s; /* of "records", if its mode is cas */
-    /* Adds the collection "persons", with the mode of "records" and with the separator. It cannot
-     * be combined with filler collections. */
+    uint32_t keep_deletes_s; /* of "records" */
+    /* Adds the collection "persons", with the separator. It cannot be combined with filler
+     * collections. */
     bool has_persons;
     bool events_unaudited;
     bool zstd; /* all collections of the first map, except fillers, are compressed with zstd */
-    uint8_t replicas, write_quorum, read_quorum;
+    uint8_t replicas;
     uint32_t alignment;
     uint32_t clients_max; /* per shard, as in shard_options */
     uint32_t commits_max;
@@ -231,8 +229,7 @@ void cluster_options_init(struct cluster_options *options);
  * hold the first map. */
 struct cluster *cluster_create(struct sim *sim, const struct cluster_options *options);
 void cluster_destroy(struct cluster *cluster);
-/* Returns true if the collection has the mode cas, or the separator CLUSTER_SEPARATOR. */
-bool cluster_is_cas(const struct cluster_options *options, uint32_t collection);
+/* Returns true if the collection has the separator CLUSTER_SEPARATOR. */
 bool cluster_has_separator(const struct cluster_options *options, uint32_t collection);
 /* Returns the epoch of the first map. Collection ids are derived from epochs, so a first map with
  * many collections needs a higher epoch. */

@@ -31,13 +31,6 @@ static void map_table_fill(const struct cluster_options *o, uint16_t *table, uin
         }
 }
 
-bool cluster_is_cas(const struct cluster_options *o, uint32_t collection)
-{
-    if (collection == CLUSTER_PERSONS && o->has_persons)
-        return o->cas[0];
-    return collection >= 1 && collection <= CLUSTER_COLLECTIONS && o->cas[collection - 1];
-}
-
 bool cluster_has_separator(const struct cluster_options *o, uint32_t collection)
 {
     return collection == CLUSTER_PERSONS ? o->has_persons : collection == 1 && o->has_separator;
@@ -83,11 +76,8 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         else
             snprintf(collections[i].name, sizeof collections[i].name, "ballast-%u",
                      i - CLUSTER_COLLECTIONS);
-        if (cluster_is_cas(o, i + 1)) {
-            collections[i].mode = MAP_MODE_CAS;
-            collections[i].expiry = 1;
-            collections[i].keep_deletes_s = i == 0 ? o->keep_deletes_s : 0;
-        }
+        collections[i].expiry = 1;
+        collections[i].keep_deletes_s = i == 0 ? o->keep_deletes_s : 0;
         collections[i].id = i + 1;
         collections[i].replicas = o->replicas;
         collections[i].separator =
@@ -101,8 +91,6 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
                               .seed = cluster->map_seed,
                               .partitions = o->partitions,
                               .replicas = o->replicas,
-                              .write_quorum = o->write_quorum,
-                              .read_quorum = o->read_quorum,
                               .width = o->replicas,
                               .node_count = (uint16_t)(o->nodes - o->standbys),
                               .collection_count = (uint16_t)collection_count,

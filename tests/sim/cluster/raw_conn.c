@@ -152,8 +152,8 @@ int raw_request(struct node *node, uint32_t partition, uint8_t type, uint8_t fla
     return rc;
 }
 
-size_t raw_write_encode(const struct cluster *cluster, const char *key, const char *value,
-                        uint64_t counter, bool copy, uint8_t *to)
+size_t raw_write_encode(const char *key, const char *value, uint64_t counter, bool copy,
+                        uint8_t *to)
 {
     struct record record = {.collection = 1,
                             .key = (const uint8_t *)key,
@@ -164,12 +164,6 @@ size_t raw_write_encode(const struct cluster *cluster, const char *key, const ch
     if (value != NULL) {
         record.raw_len = record.stored_len = (uint32_t)strlen(value);
         record.hash = content_hash(value, record.raw_len);
-    }
-    uint8_t lineage[KHO_LINEAGE_SIZE];
-    if (cluster->options.cas[0]) {
-        lineage_encode((struct lineage){.origin = record.version}, lineage);
-        record.flags |= KHO_RECORD_LINEAGE;
-        record.lineage = lineage;
     }
     size_t before = copy ? WIRE_PURGE_GENERATION : 0;
     KHO_ASSERT(before + record_size(&record) <= RAW_WRITE_MAX);
@@ -186,7 +180,7 @@ uint32_t raw_partition(const struct cluster *cluster, const char *key)
 int raw_write(struct node *node, const char *key, const char *value, uint64_t counter, bool copy)
 {
     uint8_t body[RAW_WRITE_MAX];
-    size_t len = raw_write_encode(node->cluster, key, value, counter, copy, body);
+    size_t len = raw_write_encode(key, value, counter, copy, body);
     return raw_request(node, raw_partition(node->cluster, key), WIRE_WRITE,
                        copy ? KHO_FRAME_COPY : 0, body, len);
 }

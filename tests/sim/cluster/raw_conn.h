@@ -44,11 +44,10 @@ int raw_request(struct node *node, uint32_t partition, uint8_t type, uint8_t fla
 enum { RAW_WRITE_MAX = 256 };
 /* Encodes into `to` the body of a WRITE of one key of the collection "records", with the version
  * counter `counter`. If `value` is NULL, the record is a tombstone. With `copy`, the body has the
- * form that KHO_FRAME_COPY requires, as in a repair. If the collection has the mode cas, the
- * record's origin is its version, and it has no parent. Returns the length, at most
- * RAW_WRITE_MAX. */
-size_t raw_write_encode(const struct cluster *cluster, const char *key, const char *value,
-                        uint64_t counter, bool copy, uint8_t *to);
+ * form that KHO_FRAME_COPY requires, as in a repair. The record's origin is its version, and it has
+ * no parent. Returns the length, at most RAW_WRITE_MAX. */
+size_t raw_write_encode(const char *key, const char *value, uint64_t counter, bool copy,
+                        uint8_t *to);
 /* Returns the partition of a key of the collection "records". */
 uint32_t raw_partition(const struct cluster *cluster, const char *key);
 /* raw_write() sends the WRITE that raw_write_encode() builds. raw_purge() sends a PURGE of the

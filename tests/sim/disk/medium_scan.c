@@ -58,7 +58,6 @@ enum {
     CODEC_ZSTD = 2,
     Z_FRAME = 16, /* in the body of a zstd block, after the hash of the raw body */
     FLAG_TOMBSTONE = 1,
-    FLAG_LINEAGE = 2,
     VALUE_BYTES_MAX = 16 << 20
 };
 
@@ -132,8 +131,7 @@ static size_t record_parse(struct medium_scan *scan, const uint8_t *from, size_t
         return 0;
     uint32_t key_len = kho_load16(from + R_KEY_LEN), raw_len = kho_load32(from + R_RAW);
     uint32_t stored_len = kho_load32(from + R_STORED);
-    bool has_lineage = (from[R_FLAGS] & FLAG_LINEAGE) != 0;
-    size_t prefix = (size_t)R_HEADER + key_len + (has_lineage ? L_SIZE : 0);
+    size_t prefix = (size_t)R_HEADER + key_len + L_SIZE;
     if (key_len == 0 || raw_len > VALUE_BYTES_MAX || stored_len > raw_len ||
         len < prefix + stored_len)
         return 0;
@@ -158,10 +156,8 @@ static size_t record_parse(struct medium_scan *scan, const uint8_t *from, size_t
     r->value_len = raw_len;
     r->version.counter = kho_load64(from + R_COUNTER);
     r->version.writer = kho_load32(from + R_WRITER);
-    r->has_lineage = has_lineage;
-    r->origin = has_lineage ? (struct version){.counter = kho_load64(lineage),
-                                               .writer = kho_load32(lineage + L_ORIGIN_WRITER)}
-                            : r->version;
+    r->origin = (struct version){.counter = kho_load64(lineage),
+                                 .writer = kho_load32(lineage + L_ORIGIN_WRITER)};
     memcpy(r->hash.bytes, hash, 16);
     scan->copies++;
     return prefix + stored_len;
@@ -229,8 +225,7 @@ static bool zstd_body_unpack(const uint8_t *body, uint32_t stored_len, uint8_t *
     for (size_t at = 0; at + R_HEADER <= raw_len;) {
         uint8_t *record = raw + at, hash[16];
         uint32_t value_len = kho_load32(record + R_STORED);
-        at += (size_t)R_HEADER + kho_load16(record + R_KEY_LEN) + value_len +
-              ((record[R_FLAGS] & FLAG_LINEAGE) != 0 ? L_SIZE : 0);
+        at += (size_t)R_HEADER + kho_load16(record + R_KEY_LEN) + value_len + L_SIZE;
         if (at > raw_len || record[R_CODEC] != 0 || (record[R_FLAGS] & FLAG_TOMBSTONE) != 0)
             continue;
         medium_hash(raw + at - value_len, value_len, 0, hash);

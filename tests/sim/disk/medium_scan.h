@@ -17,8 +17,7 @@ struct medium_record {
     bool tombstone;
     uint32_t value_len; /* uncompressed */
     struct version version;
-    bool has_lineage;
-    struct version origin;    /* the version that clients see; `version` if there is no lineage */
+    struct version origin;    /* the version that clients see */
     struct kho_id hash;       /* hash of the value, computed by the scan */
     uint64_t segment, offset; /* location of the first block in which it was found */
     uint64_t epoch;           /* epoch of its commit; the highest if there are several copies */

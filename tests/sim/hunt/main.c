@@ -15,7 +15,6 @@ static const char help[] =
     "  --without FAULT,...      disables these faults (or 'all')\n"
     "  --only FAULT,...         disables all other faults\n"
     "  --rounds N, --calls N    limits the rounds, or the calls per round\n"
-    "  --mode register|cas|mixed  sets the collections' mode, instead of the seed\n"
     "  --security off|on        sets whether the cluster is secured\n"
     "with SEED:\n"
     "  --trace                  prints the whole trace\n"
@@ -218,7 +217,6 @@ enum {
     JOBS,
     JSON,
     MINUTES,
-    MODE,
     ONLY,
     REPLAY,
     REUSE,
@@ -237,7 +235,6 @@ static const struct option long_options[] = {{"all-classes", no_argument, NULL, 
                                              {"jobs", required_argument, NULL, JOBS},
                                              {"json", required_argument, NULL, JSON},
                                              {"minutes", required_argument, NULL, MINUTES},
-                                             {"mode", required_argument, NULL, MODE},
                                              {"only", required_argument, NULL, ONLY},
                                              {"replay", no_argument, NULL, REPLAY},
                                              {"rounds", required_argument, NULL, ROUNDS},
@@ -266,9 +263,6 @@ static bool parse_option(int option, const char *value, struct options *o)
         return true;
     case MINUTES:
         return parse_positive(value, &h->minutes);
-    case MODE:
-        h->limits.mode = run_mode_by_name(value);
-        return h->limits.mode != RUN_MODE_OF_SEED;
     case REPLAY:
         return o->replay = true;
     case REUSE:
@@ -319,7 +313,7 @@ static int options_parse(int argc, char **argv, struct options *o)
                : o->print_trace ? usage_error("--seeds cannot be combined with", "--trace")
                : o->replay      ? usage_error("--seeds cannot be combined with", "--replay")
                : o->hunt.state != NULL && has_limits(&o->hunt.limits)
-                   ? usage_error("limits on faults, rounds, calls, mode or security "
+                   ? usage_error("limits on faults, rounds, calls or security "
                                  "cannot be combined with",
                                  "--state")
                    : 0;

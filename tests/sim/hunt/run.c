@@ -93,8 +93,6 @@ void run_command(uint64_t seed, const struct limits *limits, char *ret_text, siz
 {
     int at = snprintf(ret_text, size, "kho-sim %llu", (unsigned long long)seed);
     at += faults_print(limits, ret_text + at, size - (size_t)at);
-    if (limits->mode != RUN_MODE_OF_SEED && (size_t)at < size)
-        at += snprintf(ret_text + at, size - (size_t)at, " --mode %s", run_mode_name(limits->mode));
     if (limits->security != RUN_SECURITY_OF_SEED && (size_t)at < size)
         at += snprintf(ret_text + at, size - (size_t)at, " --security %s",
                        run_security_name(limits->security));

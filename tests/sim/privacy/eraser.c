@@ -88,19 +88,6 @@ bool eraser_pick_key(struct workload *w, struct tracked_key *ret_key)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-static bool receipt_lists_above(const struct kho_receipt *receipt, const struct put *put)
-{
-    struct tracked_key key = key_of(put->person, put->key);
-    struct version version = {put->version.counter, put->version.writer};
-    for (size_t i = 0; i < receipt->key_count && !version_is_zero(version); i++) {
-        const struct kho_receipt_key *listed = &receipt->keys[i];
-        if (listed->key_len == key.len && memcmp(listed->key, key.bytes, key.len) == 0)
-            return version_compare(version, (struct version){listed->version.counter,
-                                                             listed->version.writer}) < 0;
-    }
-    return false;
-}
-
 /* A node that was undrained meanwhile may have stored new records. */
 static void node_receipt_completed(struct eraser *e, const struct receipt_state *state,
                                    uint64_t epoch)
@@ -111,7 +98,7 @@ static void node_receipt_completed(struct eraser *e, const struct receipt_state 
         erasure_check_empty(e->w, state->node);
 }
 
-/* In a cas collection, a put in doubt may have been attempted with several ballots. */
+/* A put in doubt is not checked, because it may have been attempted with several ballots. */
 static void receipt_completed(struct eraser *e, const struct receipt_state *state,
                               const struct kho_receipt *receipt)
 {
@@ -128,8 +115,7 @@ static void receipt_completed(struct eraser *e, const struct receipt_state *stat
     for (uint32_t marker = 0; marker < e->put_count; marker++) {
         const struct put *put = &e->puts[marker];
         if (put->person == state->person && (state->keys >> put->key & 1) != 0 &&
-            (put->outcome == KHO_APPLIED ||
-             (!w->cluster->options.cas[0] && receipt_lists_above(receipt, put))))
+            put->outcome == KHO_APPLIED)
             erasure_marker_erased(w, marker);
     }
     erasure_check_disks(w);

@@ -71,7 +71,7 @@ static void request_send_one(struct injector *injector, struct raw *raw, const s
     uint64_t huge = KHO_COUNTER_MAX - rng_below(&injector->rng, 3);
     char key[sizeof tracked->bytes + 1] = {0};
     memcpy(key, tracked->bytes, tracked->len);
-    if (w->cluster->options.cas[0] && rng_below(&injector->rng, 2) == 0) {
+    if (rng_below(&injector->rng, 2) == 0) {
         struct promise_request r = promise_request_make(
             w->cluster, &injector->rng, key, rng_below(&injector->rng, 2) == 0 ? huge : UINT64_MAX);
         w->buggy_fence |= r.type == WIRE_CHANGES;
@@ -80,7 +80,7 @@ static void request_send_one(struct injector *injector, struct raw *raw, const s
     }
     if (rng_below(&injector->rng, 2) == 0) {
         uint8_t body[RAW_WRITE_MAX];
-        size_t len = raw_write_encode(w->cluster, key, "bad", huge, true, body);
+        size_t len = raw_write_encode(key, "bad", huge, true, body);
         raw_send(raw, WIRE_WRITE, KHO_FRAME_COPY, 1, map->epoch, map->hash, body, len);
         return;
     }
@@ -277,7 +277,7 @@ static void map_attack(const struct buggy_client *buggy_client, uint64_t epoch_i
 static void purge_attack(const struct buggy_client *buggy_client)
 {
     static const char key[] = "buggy-deleted";
-    uint32_t quorum = buggy_client->w->cluster->options.write_quorum, stored = 0;
+    uint32_t quorum = quorum_of(buggy_client->w->cluster->options.replicas), stored = 0;
     uint64_t watermark = counter_ahead(buggy_client, HOUR_MS);
     if (workload_newest_map(buggy_client->w)->watermark >= counter_ahead(buggy_client, 0))
         /* Skip this attack if the map's purge watermark is in the future, which happens after the
@@ -345,7 +345,7 @@ void buggy_client_final_check(struct workload *w, struct sim_client *sim_client)
                  ((int64_t)rng_below(&buggy_client.rng, 3) - 1) * 10 * (int64_t)KHO_YEAR_MS);
     for (size_t i = 0; i < KHO_COUNT_OF(keys) && !w->sim->failed; i++)
         key_attack(&buggy_client, keys[i]);
-    if (w->cluster->options.cas[0] && !w->sim->failed)
+    if (!w->sim->failed)
         promise_attack(&buggy_client, "buggy-promised");
     verdict_repair(w, sim_client);
     for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)

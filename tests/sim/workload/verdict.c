@@ -83,7 +83,7 @@ static bool newest_write_in_doubt_is_lost(struct workload *w, const struct track
         value_intact = (order == 0 && value_intact) || probed.state != WIRE_VALUE_UNKNOWN;
         newest = probed.version;
     }
-    return !value_intact && holders < o->write_quorum &&
+    return !value_intact && holders < quorum_of(o->replicas) &&
            version_compare(newest,
                            history_highest_acknowledged(&w->history, tracked->history_key)) > 0;
 }
@@ -591,7 +591,7 @@ static void unsurvivable_check_status(struct workload *w, const struct tracked_k
         return;
     bool unreachable = status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
     uint32_t voters = count_voting_replicas(w, tracked);
-    if (!unreachable || voters >= w->cluster->options.read_quorum)
+    if (!unreachable || voters >= quorum_of(w->cluster->options.replicas))
         sim_fail(w->sim, "unsurvivable damage: get of key %u fails though %u replicas can vote: %s",
                  tracked->history_key, voters,
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");

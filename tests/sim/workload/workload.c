@@ -39,10 +39,8 @@ static void choose_cluster_options(const struct sim *sim, struct cluster_options
     o->nodes = one_in(sim, "four nodes", 4) ? 4 : 3;
     if (one_in(sim, "many nodes", 5)) {
         o->nodes = (uint32_t)random_in_range(sim, "nodes", 5, 7);
-        if (one_in(sim, "five replicas", 2)) {
+        if (one_in(sim, "five replicas", 2))
             o->replicas = 5;
-            o->write_quorum = o->read_quorum = 3;
-        }
     }
     o->shards = (uint32_t)one_of(sim, "shards", 1, 2, 3);
     o->partitions = 1u << random_in_range(sim, "partitions", 0, 4);
@@ -75,32 +73,14 @@ static void rebalance_plan(const struct sim *sim, struct plan *p, struct cluster
     o->nodes = 5;
     o->standbys = 1;
     o->replicas = 3;
-    o->write_quorum = o->read_quorum = 2;
     p->calls_per_client = 1;
     p->think_ns = random_in_range(sim, "rebalance think", 50, 300) * SIM_MS;
 }
 
-/* Half of the seeds have only register collections. */
-static void mode_plan(const struct sim *sim, enum run_mode mode, struct plan *p,
-                      struct cluster_options *o)
-{
-    if (mode == RUN_MODE_OF_SEED)
-        mode = one_in(sim, "register", 2) ? RUN_MODE_REGISTER
-               : one_in(sim, "mixed", 4)  ? RUN_MODE_MIXED
-                                          : RUN_MODE_CAS;
-    p->mode = mode;
-    o->cas[0] = mode != RUN_MODE_REGISTER;
-    o->cas[1] = mode == RUN_MODE_CAS;
-    if (o->cas[0]) {
-        p->condition_ppm = (uint32_t)one_of(sim, "conditions", 200000, 600000, 950000);
-        p->race_ppm = (uint32_t)one_of(sim, "races", 20000, 100000, 400000);
-    }
-}
-
-/* Chooses the settings of "records" in the mode cas, and whether it is a copy. */
+/* Chooses the settings of "records", and whether it is a copy. */
 static void records_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
 {
-    if (!o->cas[0] || p->at_memory_limit)
+    if (p->at_memory_limit)
         return;
     o->has_separator = one_in(sim, "separator", 3);
     if (o->has_separator && p->list_ppm == 0)
@@ -113,8 +93,7 @@ static void records_plan(const struct sim *sim, struct plan *p, struct cluster_o
         o->keep_deletes_s = 30 * 24 * 3600;
 }
 
-void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
-                    struct cluster_options *ret_options)
+void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options)
 {
     struct plan *p = ret_plan;
     struct cluster_options *o = ret_options;
@@ -192,7 +171,8 @@ void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
     if (o->nodes - o->standbys > o->replicas && !one_in(sim, "no zones", 4))
         o->zones = o->replicas;
     authority_plan(sim, p, o);
-    mode_plan(sim, mode, p, o);
+    p->condition_ppm = (uint32_t)one_of(sim, "conditions", 200000, 600000, 950000);
+    p->race_ppm = (uint32_t)one_of(sim, "races", 20000, 100000, 400000);
     records_plan(sim, p, o);
     o->clients = p->writers = p->admins = p->clients;
     o->deadline_ms = p->deadline_ms;
@@ -294,7 +274,7 @@ static void round_run(struct workload *w)
         verdict(w);
     if (!w->sim->failed)
         privacy_round_end(w);
-    if (!w->sim->failed && w->cluster->options.cas[0])
+    if (!w->sim->failed)
         workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
         workload_put_all(w, &w->cluster->clients[0]);
@@ -325,7 +305,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         w->limits = *limits;
     history_init(&w->history, sim);
     map_changes_init(&w->map_changes, sim);
-    plan_from_seed(sim, w->limits.mode, &w->plan, &options);
+    plan_from_seed(sim, &w->plan, &options);
     security_plan(sim, w->limits.security, &w->plan, &options);
     privacy_plan(sim, &w->plan, &options);
     options.zstd = one_in(sim, "zstd", 4);
@@ -340,11 +320,11 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     if (w->limits.rounds_max > 0)
         w->plan.rounds = (uint32_t)kho_min(w->plan.rounds, w->limits.rounds_max);
     sim_trace(sim,
-              "plan%s: %s, security %s, %u rounds, %u nodes of %u shards, %u "
+              "plan%s: security %s, %u rounds, %u nodes of %u shards, %u "
               "clients, %u keys, %u calls",
-              w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
-              run_security_name(w->plan.security), w->plan.rounds, options.nodes, options.shards,
-              options.clients, w->plan.keys, w->plan.calls);
+              w->plan.unsurvivable ? " (unsurvivable)" : "", run_security_name(w->plan.security),
+              w->plan.rounds, options.nodes, options.shards, options.clients, w->plan.keys,
+              w->plan.calls);
     privacy_observe(w, &options);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {

@@ -18,10 +18,8 @@
 
 #include "tests/sim/check/run_state.h"
 
-/* Derives the plan and the cluster options of an insecure run from the seed. `mode` affects no
- * other choice. */
-void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
-                    struct cluster_options *ret_options);
+/* Derives the plan and the cluster options of an insecure run from the seed. */
+void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options);
 /* Returns whether the seed secures its cluster. A quarter of the seeds do not. */
 enum run_security security_of_seed(const struct sim *sim);
 /* Runs all rounds. The result is in sim->failed. `limits` may be NULL. */

@@ -28,7 +28,6 @@ def load(*args):
     with open(report, encoding="utf-8") as file:
         root = json.load(file)
     assert root["ok"] is True, "the run succeeded: %s" % root
-    assert root["mode"] == ("cas" if "cas" in args else "register"), "the report states the mode"
     assert not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp"))
     rows = {row["name"]: row["value"] for row in root["rows"]}
     for name in SPEED:
@@ -66,7 +65,7 @@ def test_scans_have_rows_of_their_own():
 
 @pytest.mark.parametrize("command", [
     "put --batch 1 --inflight 64 --records 500 --value 100..2000",
-    "put --mode cas --conditional --batch 16 --records 500",
+    "put --conditional --batch 16 --records 500",
     "append --batch 16 --incompressible",
     "get --records 1000 --batch 1 --inflight 64",
     "get --records 1000 --distribution latest --clients 2",
@@ -172,8 +171,6 @@ def test_run_on_an_existing_cluster_checks_the_records_of_an_earlier_run(cluster
     result = run(BENCH, "get", *existing, expect=1)
     assert "'bench.load' already exists" in result.text, \
         "the collection of another run is not reused: %s" % result
-    result = run(BENCH, "get", *existing, "--loaded", "--mode", "cas", expect=1)
-    assert "has the mode register" in result.text, "a report cannot state a wrong mode: %s" % result
     run(BENCH, "put", *existing, "--collection", "bench.mine")
     result = run(BENCH, "get", *existing, "--loaded", "--seed", "2", expect=1)
     assert "differed from what was written" in result.text, \

@@ -16,7 +16,7 @@ def rounds(*rates, disk=100):
 
 SYSTEMS = {
     "kho": {"put.1": {"a": rounds(30, 30, 30)}, "put.saturated": {"a": rounds(300, 400, 900, disk=150)}},
-    "kho-cas": {"put.1": {"a": rounds(25, 25, 25)}},
+    "kho-secured": {"put.1": {"a": rounds(25, 25, 25)}},
     "kafka": {"put.1": {"a": rounds(10, 10, 10)},
               "put.saturated": {"erratic": rounds(100, 200, 999), "steady": rounds(500, 500, 500)}},
     "etcd": {"put.1": {"a": rounds(20, 20, 20)}, "put.saturated": {"a": rounds(100, 100, 100, disk=150)}},
@@ -45,7 +45,7 @@ def test_result_uses_the_best_median_and_the_fastest_replicated_peer(report):
     text, directory = report
     result = json.loads((directory / "report.json").read_bytes())["result"]
     assert result == {"saturated.kafka": 0.8, "put.1.fastest": 1.5, "disk.kafka": 1.5}, "result: %s" % result
-    assert "**1.50×** the rate of etcd" in text and "1.25× in the mode cas" in text, "the summary: %s" % text
+    assert "**1.50×** the rate of etcd" in text and "1.25× with TLS" in text, "the summary: %s" % text
 
 
 def test_page_opens_with_the_result_and_names_its_origin(page):

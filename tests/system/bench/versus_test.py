@@ -21,18 +21,6 @@ def scratch(sandbox):
     return scratch
 
 
-@pytest.fixture
-def old_build():
-    """A build whose kho-bench does not know --mode."""
-    old_build = path("old")
-    os.makedirs(os.path.join(old_build, "bin"))
-    with open(os.path.join(old_build, "bin", "kho-bench"), "w", encoding="utf-8") as file:
-        file.write('#!/bin/sh\ncase "$*" in help* | *--mode*) exit 2 ;; esac\nexec "%s/kho-bench" "$@"\n'
-                   % BIN)
-        os.fchmod(file.fileno(), 0o755)
-    return old_build
-
-
 def states(scratch):
     """Returns the states of the processes that use the scratch directory. T means stopped."""
     found = []
@@ -57,12 +45,11 @@ def one_side_stopped(scratch):
     return len(now) == 6 and now.count("T") == 3
 
 
-def test_build_without_modes_is_compared_with_the_mode_cas(scratch, old_build):
-    result = run(VERSUS, "--rounds", "1", "--seconds", "1", "--json", "-", old_build, BUILD + " --mode cas",
-                 *LOAD, "--mode", "register", within=120)
+def test_each_build_takes_options_of_its_own(scratch):
+    result = run(VERSUS, "--rounds", "1", "--seconds", "1", "--json", "-", BUILD, BUILD + " --value 100",
+                 *LOAD, within=120)
     rates = [row for row in result.json()["rows"] if row["name"] == "rate"]
     assert len(rates) == 2 and all(row["value"] > 0 for row in rates), "each build has a rate: %s" % result
-    assert [row["mode"] for row in rates] == ["register", "cas"], "each has its mode: %s" % rates
     assert rates[1]["ratio"] == rates[1]["value"] / rates[0]["value"], \
         "the ratio is relative to the first build: %s" % rates
     nothing_left(scratch)
@@ -82,10 +69,9 @@ def test_error_of_a_failing_workload_is_shown(scratch):
     nothing_left(scratch)
 
 
-def test_invalid_arguments_are_usage_errors(old_build):
+def test_invalid_arguments_are_usage_errors():
     result = run(VERSUS, BUILD, path("nowhere"), *LOAD, expect=2)
     assert path("nowhere") in result.text, "the error names the directory that has no build: %s" % result
     run(VERSUS, BUILD, BUILD, *LOAD, "--rate", "1000", expect=2)
     run(VERSUS, BUILD, BUILD, *LOAD, "--percent", "50", expect=2)
-    run(VERSUS, old_build, BUILD, *LOAD, "--mode", "cas", expect=2)
     run(VERSUS, BUILD, *LOAD, expect=2)

@@ -48,22 +48,22 @@ def cluster(clusters):
 def history(cluster, settings):
     """Backs up `people` three times and `logs` twice. Returns the records of `people` at each point."""
     count = settings(records=2500).records
-    cluster.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
+    cluster.kho("collection", "create", "people", "--separator", "/")
     cluster.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y", "--keep-deletes", "7d")
-    cluster.kho("collection", "create", "logs", "--mode", "register", "--replicas", "2")
+    cluster.kho("collection", "create", "logs", "--replicas", "2")
     load(cluster, "people", range(count), "first")
     load(cluster, "logs", range(100), "first")
     cluster.kho("put", "people", "large", "-", stdin=os.urandom(1 << 20))
     cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "30d")
 
-    say("the first backup is a full one, and later ones are incremental unless the mode is register")
+    say("the first backup is a full one, and later ones are incremental")
     points = back_up(cluster)
     assert set(points) == {"people", "logs"} and points["people"]["full"], "both are backed up: %s" % points
     history = [records(cluster, "people")]
     load(cluster, "people", range(count - 10, count + 10), "second")
     delete(cluster, "people", range(20))
     points = back_up(cluster)
-    assert not points["people"]["full"] and points["logs"]["full"], "only people is incremental: %s" % points
+    assert not points["people"]["full"] and not points["logs"]["full"], "both are incremental: %s" % points
     history.append(records(cluster, "people"))
     load(cluster, "people", range(5), "back again")
     delete(cluster, "people", range(count, count + 5))
@@ -87,11 +87,9 @@ def test_each_point_is_listed_and_restores_records_versions_and_settings(cluster
     assert settings_of(cluster, "point3") == settings_of(cluster, "people"), "the settings are restored"
     cluster.kho("put", "point3", "k/50", "new", "--if-version", history[2]["k/50"][3])
     cluster.kho("restore", DIR, "logs", "--as", "logs-copy")
-    check_equal(records(cluster, "logs-copy", False), records(cluster, "logs", False), "logs is restored")
+    check_equal(records(cluster, "logs-copy"), records(cluster, "logs"), "logs is restored")
     assert settings_of(cluster, "logs-copy") == settings_of(cluster, "logs"), \
-        "logs keeps its mode and its replicas"
-    cluster.kho("restore", DIR, "logs", "--as", "logs-cas", "--to-cas")
-    check_equal(records(cluster, "logs-cas"), records(cluster, "logs"), "the conversion keeps the versions")
+        "logs keeps its replicas"
 
 
 def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cluster, history):

@@ -1,5 +1,4 @@
-"""The commands for cas collections: settings, conditional writes, groups, expiry, and the
-conversion of a collection to the other mode."""
+"""The commands for the settings of collections, conditional writes, groups and expiry."""
 
 import json
 import time
@@ -13,7 +12,7 @@ pytestmark = pytest.mark.quick
 
 def settings_of(cluster, name):
     rows = cluster.kho("collection", "ls", "--json").json()["collections"]
-    return next([row[member] for member in ("mode", "retention_s", "expiry", "keep_deletes_s")]
+    return next([row[member] for member in ("retention_s", "expiry", "keep_deletes_s")]
                 for row in rows if row["name"] == name)
 
 
@@ -30,9 +29,9 @@ def repair_job(cluster):
 
 
 def create_collections(cluster):
-    cluster.kho("collection", "create", "permits", "--mode", "cas", "--separator", "/", "--retention", "5y",
+    cluster.kho("collection", "create", "permits", "--separator", "/", "--retention", "5y",
                 "--expiry", "on", "--keep-deletes", "7d")
-    cluster.kho("collection", "create", "simple", "--mode", "register", "--separator", "/")
+    cluster.kho("collection", "create", "simple", "--separator", "/")
     for key in ("42", "42/a", "42/b", "421/a"):
         cluster.kho("put", "permits", key, "v")
     return cluster
@@ -43,14 +42,13 @@ def cluster(clusters):
     return create_collections(clusters.local(None))
 
 
-def test_default_mode_is_register_with_two_replicas(clusters):
+def test_two_replicas_have_conditional_writes(clusters):
     even = [clusters.member(name).start() for name in "xy"]
-    collection = (KHO, "--cluster", even[0].address, "collection")
+    kho = (KHO, "--cluster", even[0].address)
     run(KHO, "cluster", "init", "--replicas", "2", "--map", path("map"), *[member.address for member in even])
-    assert "has the mode register" in run(*collection, "create", "pairs").text, \
-        "a read quorum of 1 rules out cas"
-    assert "--mode register" in run(*collection, "create", "other", "--mode", "cas", expect=6).text, \
-        "the remedy"
+    run(*kho, "collection", "create", "pairs")
+    for code in 0, 9:
+        run(*kho, "put", "pairs", "k", "v", "--if-absent", expect=code)
 
 
 def test_first_collection_is_created_while_a_node_is_down(clusters):
@@ -61,7 +59,7 @@ def test_first_collection_is_created_while_a_node_is_down(clusters):
 
 
 def test_quota_refuses_puts_until_it_is_raised_or_removed(cluster):
-    cluster.kho("collection", "create", "capped", "--mode", "register", "--quota", "1")
+    cluster.kho("collection", "create", "capped", "--quota", "1")
     cluster.kho("put", "capped", "k", "v")
     cluster.kho("repair")  # so that every replica has the record
     assert cluster.kho("put", "capped", "k", "v", "--json", expect=6).json()["code"] == "EQUOTA", \
@@ -78,27 +76,17 @@ def test_quota_refuses_puts_until_it_is_raised_or_removed(cluster):
 
 def test_settings_are_stored_changed_and_listed(clusters):
     cluster = clusters.local(None)
-    cluster.kho("collection", "create", "permits", "--mode", "cas", "--separator", "/", "--retention", "5y")
-    assert settings_of(cluster, "permits") == ["cas", 157788000, False, 86400], "the settings of the creation"
+    cluster.kho("collection", "create", "permits", "--separator", "/", "--retention", "5y")
+    assert settings_of(cluster, "permits") == [157788000, False, 86400], "the settings of the creation"
     assert (cluster.kho("put", "permits", "k", "v", "--expires", "1d", "--json", expect=2).json()["code"]
             == "ENOEXPIRY"), "expiry times are off"
     cluster.kho("collection", "set", "permits", "--expiry", "on", "--keep-deletes", "7d")
-    assert cluster.kho("collection", "ls").text.splitlines()[1].split()[-4:] == ["cas", "5y", "on", "7d"], \
+    assert cluster.kho("collection", "ls").text.splitlines()[1].split()[-3:] == ["5y", "on", "7d"], \
         "the table shows the settings"
 
 
 @pytest.mark.parametrize("args", [
-    ("collection", "set", "simple", "--expiry", "on"),
-    ("collection", "create", "other", "--mode", "register", "--retention", "1d"),
-    ("put", "simple", "k", "v", "--if-absent"),
-], ids=" ".join)
-def test_expiry_retention_and_conditions_need_the_mode_cas(cluster, args):
-    assert cluster.kho(*args, "--json", expect=2).json()["code"] == "EMODE"
-
-
-@pytest.mark.parametrize("args", [
     ("collection", "set", "permits"),
-    ("collection", "create", "other", "--mode", "x"),
     ("collection", "set", "permits", "--keep-deletes", "1h"),
     ("collection", "set", "permits", "--retention", "5"),
     ("put", "permits", "k", "v", "--if-version", "12"),
@@ -130,23 +118,12 @@ def test_group_has_the_keys_that_are_equal_up_to_the_separator(cluster):
         "the group of a whole key"
 
 
-def test_default_mode_is_cas_and_the_map_shows_each_mode(cluster):
-    cluster.kho("collection", "create", "plain")
-    cluster.kho("status", "--deadline", "30s")  # Its probe creates kho.health.
-    modes = {one["name"]: one["mode"] for one in cluster.kho("cluster", "map", "--json").json()["collections"]}
-    assert [modes[name] for name in ("plain", "simple", "kho.health")] == ["cas", "register", "register"], \
-        str(modes)
-    rows = [line.split() for line in cluster.kho("cluster", "map").text.splitlines()]
-    assert all(any(row[:1] == [name] and mode in row for row in rows) for name, mode in modes.items()), \
-        str(rows)
-
-
 def test_records_expire_by_the_settings_of_the_collection_that_holds_them(clusters):
     cluster = create_collections(clusters.local(None))
     cluster.kho("put", "permits", "deleted", "v")  # A tombstone must not count as a record.
     cluster.kho("del", "permits", "deleted")
 
-    say("expiry times survive an export, and a conversion can drop them")
+    say("expiry times survive an export, and an import can drop them")
     cluster.kho("put", "permits", "soon", "v", "--expires", "1s")
     cluster.kho("put", "permits", "renewed", "v", "--expires", "1s")
     cluster.kho("put", "permits", "renewed", "v", "--expires", "30d")
@@ -154,15 +131,15 @@ def test_records_expire_by_the_settings_of_the_collection_that_holds_them(cluste
     assert abs(expires_ms / 1000 - time.time() - 30 * 86400) < 3600, "the expiry time"
     assert "expires:" in cluster.kho("stat", "permits", "renewed").text, "stat shows it"
     cluster.kho("export", "permits", path("permits.kho"))
-    cluster.kho("collection", "create", "copy", "--mode", "cas", "--expiry", "on")
+    cluster.kho("collection", "create", "copy", "--expiry", "on")
     cluster.kho("put", "copy", "renewed", "v")
     cluster.kho("import", "copy", path("permits.kho"))
     assert stat(cluster, "copy", "renewed")["expires_at_ms"] == expires_ms, "the import restores it"
     assert "--no-expiry" in cluster.kho("import", "simple", path("permits.kho"), expect=2).text, "the remedy"
     cluster.kho("import", "simple", path("permits.kho"), "--no-expiry")
-    assert keys(cluster, "simple") == keys(cluster, "permits"), "all records are converted"
+    assert keys(cluster, "simple") == keys(cluster, "permits"), "all records are imported"
     assert keys(cluster, "simple", "--group", "42") == ["42", "42/a", "42/b"], \
-        "a group of a register collection"
+        "the group is imported"
 
     say("kho expire")
     wait_for("a record has expired",

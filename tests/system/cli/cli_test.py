@@ -569,7 +569,7 @@ def queued_bytes(port):
 @pytest.mark.guard
 def test_write_in_doubt_is_resumed_with_its_token(clusters):
     cluster = clusters.local(None)
-    cluster.kho("collection", "create", "resumed", "--mode", "register")  # here a token writes again
+    cluster.kho("collection", "create", "resumed")
     token = None
     value = random.randbytes(16 << 20)  # a compressible value would be sent too quickly
     stopped = [cluster.pid("b"), cluster.pid("c")]
@@ -599,17 +599,20 @@ def test_write_in_doubt_is_resumed_with_its_token(clusters):
             assert token.encode() in err, "the token is printed"
             break
     assert token is not None, "at least one attempt ended in doubt"
-    cluster.kho("put", "resumed", "doubt", "-", "--token", token, stdin=value)
+    verdict = cluster.kho("put", "resumed", "doubt", "-", "--token", token, "--json", stdin=value, expect=None)
+    if verdict.code != 0:
+        assert verdict.json()["code"] == "ENOTAPPLIED", "the token gets a verdict: %s" % verdict
+        cluster.kho("put", "resumed", "doubt", "-", stdin=value)
     assert cluster.kho("get", "resumed", "doubt").out == value, "the resumed write is stored"
     cluster.kho("put", "resumed", "doubt", "another", "--token", token, expect=2)
 
 
 def test_only_ten_failed_deletes_are_printed_each_with_a_command_that_resumes_it(clusters):
     cluster = clusters.local(None)
-    cluster.kho("collection", "create", "resumed", "--mode", "register")  # here a token writes again
+    cluster.kho("collection", "create", "resumed")
     stopped = [cluster.pid("b"), cluster.pid("c")]
     least, most = 0, 1
-    # search for a delay that pauses the nodes between the version query and the writes
+    # search for a delay that pauses the nodes between the promises and the writes
     for _ in range(20):
         delay = (least + most) / 2
         process = subprocess.Popen([KHO, "--dir", cluster.dir, "del", "resumed", "--deadline", "1500ms",
@@ -626,7 +629,8 @@ def test_only_ten_failed_deletes_are_printed_each_with_a_command_that_resumes_it
             "at most 11 lines report the deletes: %s" % err[:3000]
         if " --token " in err:
             args = next(line for line in err.splitlines() if " --token " in line).split(": kho ")[1]
-            cluster.kho(*shlex.split(args))
+            verdict = cluster.kho("--json", *shlex.split(args), expect=None)
+            assert verdict.json()["code"] in ("OK", "ENOTAPPLIED"), "the token gets a verdict: %s" % verdict
             break
         least, most = (delay, most + 0.1) if process.returncode == 3 else (max(least - 0.1, 0), delay)
     assert " --token " in err, "some deletes ended in doubt: %s" % err[:3000]

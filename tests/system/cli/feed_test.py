@@ -81,7 +81,7 @@ def compacted(cluster):
 
 def start_cluster(clusters):
     cluster = clusters.loopback(options=NODE_OPTIONS)
-    cluster.kho("collection", "create", "people", "--mode", "cas")
+    cluster.kho("collection", "create", "people")
     return cluster
 
 
@@ -171,11 +171,10 @@ def test_wrong_part_or_cursor_is_refused(cluster):
     cluster.kho(*FEED)
     cluster.kho(*FEED, "--part", "1/2", expect=2)
     cluster.kho("feed", "people", "--part", "0/2", expect=2)
-    cluster.kho("collection", "create", "other", "--mode", "cas")
-    cluster.kho("collection", "create", "plain", "--mode", "register")
+    cluster.kho("collection", "create", "other")
     with open(path("cursor")) as file:
         stored = file.read()
-    for name, text, code in (("other", stored, "ECURSOR"), ("plain", stored, "EMODE"),
+    for name, text, code in (("other", stored, "ECURSOR"),
                              ("people", "f" + stored[1:] if stored[0] != "f" else "0" + stored[1:],
                               "ECURSOR"), ("people", stored[:50], "ECURSOR")):
         with open(path("refused"), "w") as file:

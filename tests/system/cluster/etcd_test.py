@@ -89,7 +89,7 @@ def test_the_cluster_serves_whatever_happens_to_etcd(clusters, etcd, settings):
     opts = settings(races=20, seed=1, rate=500, json="")
     random.seed(opts.seed)
     x, _, z = etcd.members
-    members = clusters.loopback(mode="register")
+    members = clusters.loopback()
     map_key = "/kho/%s/map" % members.kho(*STATUS, "--json").json()["cluster"]
 
     def kho(*args, **options):

@@ -56,7 +56,7 @@ def names(members):
 
 
 def test_one_of_two_admins_that_race_for_a_name_wins(clusters):
-    members = clusters.loopback(shards=2, mode="register")
+    members = clusters.loopback(shards=2)
     for race in range(10):
         both = [admin(members, "collection", "create", "race-%d" % race) for _ in range(2)]
         texts = [one.communicate(timeout=60)[0] for one in both]
@@ -68,7 +68,7 @@ def test_one_of_two_admins_that_race_for_a_name_wins(clusters):
 def test_no_record_is_lost_while_the_membership_changes(clusters, settings):
     opts = settings(rounds=1, seed=1, rate=2000, shards=2, json="")
     random.seed(opts.seed)
-    members = clusters.loopback(shards=opts.shards, mode="register")
+    members = clusters.loopback(shards=opts.shards)
     story = Story("member", members, opts.seed, opts.json)
     story.expect_faults("add", "drain", "remove", "replace_dead", "reweight", "kill_admin",
                         "two_admins")

@@ -23,7 +23,7 @@ def opts(settings):
 def main(clusters, opts):
     """The source cluster, with the collection `people`."""
     main = clusters.local(None, "main", secure=False)
-    main.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
+    main.kho("collection", "create", "people", "--separator", "/")
     main.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y")
     load(main, "people", range(opts.records), "first")
     main.kho("put", "people", "permit", "granted", "--expires", "30d")
@@ -64,11 +64,9 @@ def wait_until_equal(main, spare, what):
     wait_for(what, lambda: records(spare, "people") == expected, 60)
 
 
-def test_a_register_collection_the_source_itself_and_a_foreign_collection_are_refused(main, spare):
-    main.kho("collection", "create", "logs", "--mode", "register")
-    refused(main.kho("mirror", "logs", *to(spare), "--json", expect=2), "EMODE", "mode cas")
+def test_the_source_itself_and_a_foreign_collection_are_refused(main, spare):
     refused(main.kho("mirror", "people", *to(main), "--json", expect=2), "EUSAGE", "another cluster")
-    spare.kho("collection", "create", "people", "--mode", "cas")
+    spare.kho("collection", "create", "people")
     refused(main.kho("mirror", "people", *to(spare), "--json", expect=6),
             "ECOLLECTIONEXISTS", "not a mirror")
     refused(spare.kho("mirror", "people", "--promote", "--json", expect=7),
@@ -123,7 +121,7 @@ def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main,
 
 def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare, mirror):
     say("if the source is replaced, a new copy takes over the name")
-    main.kho("collection", "create", "next", "--mode", "cas", "--separator", "/")
+    main.kho("collection", "create", "next", "--separator", "/")
     main.kho("collection", "set", "next", "--expiry", "on", "--retention", "5y")
     load(main, "next", range(100, 400), "replaced")
     main.kho("collection", "rename", "next", "people", "--take-over")
@@ -134,7 +132,7 @@ def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare,
     wait_until_equal(main, spare, "the new copy equals the source")
 
     say("a collection that takes over the copy's name is left alone, and the copy misses nothing")
-    spare.kho("collection", "create", "foreign", "--mode", "cas", "--separator", "/")
+    spare.kho("collection", "create", "foreign", "--separator", "/")
     load(spare, "foreign", range(390, 400), "foreign")
     foreign, own = records(spare, "foreign"), "people.%d" % collections(spare)["people"]["id"]
     spare.kho("collection", "rename", "foreign", "people", "--take-over")

@@ -22,7 +22,7 @@ def overloaded(result):
     ("x", (), (0, 0), []), ("xyz", (), (1, 1), []), ("xxx", (), (1, 0), []),
     ("xxyy", (), (1, 0), []), ("xxyyz", (), (1, 1), ["e"]), ("xxxxy", (), (1, 0), ["e"]),
     ("xxyzw", (), (1, 1), []), ("xxxxxyyyyyzzzz", (), (1, 1), []),
-    ("xxxxyyyyzzz", (), (1, 1), ["i"]), ("xyz", ("--write-quorum", "3"), (0, 0), []),
+    ("xxxxyyyyzzz", (), (1, 1), ["i"]), ("xyz", ("--replicas", "2"), (0, 0), []),
     ("vwxyz", ("--replicas", "5"), (2, 2), []), ("xxyyz", ("--replicas", "5"), (2, 1), [])])
 def test_a_plan_predicts_fault_tolerance_and_overloaded_nodes(zones, options, tolerated, nodes):
     """`zones` has one letter per node, and `tolerated` counts the failures of nodes and of zones."""

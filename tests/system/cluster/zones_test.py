@@ -39,7 +39,7 @@ class Site:
         self.node_count = 0
         self.daemons = {}
         self.members = clusters.of([self.node_on(self.machines[name], name) for name in ZONES],
-                                   zones=ZONES.values(), mode="register")
+                                   zones=ZONES.values())
         self.story = Story("zones", self.members, opts.seed, opts.json)
 
     def node_on(self, machine, name):

@@ -61,7 +61,7 @@ def read_until_detected(story, victim):
 def test_a_reader_never_sees_corrupt_data(clusters, settings):
     opts = settings(rounds=3, flips=20, seed=1, json="")
     random.seed(opts.seed)
-    members = clusters.loopback(shards=2, mode="register")
+    members = clusters.loopback(shards=2)
     victim = random.choice(members.members)  # the other two nodes stay intact
     # A write in doubt may have reached only the victim, and its value may be corrupted there. Its key
     # is then unreadable until a repair discards that version. The checker requires such a write for

@@ -81,10 +81,8 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
     members = clusters.of([
         clusters.member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
                         data=os.path.join(disk(name, 400 * MIB), "data"), secure=False)
-        for name, port in zip("abc", ports)], mode="register")
-    # A put to "others" shows when the load is refused. A cas put is refused sooner, for the
-    # promise mark.
-    members.kho("collection", "create", "others", "--mode", "register")
+        for name, port in zip("abc", ports)])
+    members.kho("collection", "create", "others")
     members.kho("put", "others", "known", "before")
     # A write to a full disk may fail like any other write, after which the shard is read-only (R4).
     story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
@@ -116,7 +114,7 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
         load.stop()
         assert story.statuses.get("ENOSPACE", 0) > 0, "clients got ENOSPACE: %s" % story.statuses
         story.fired("refused", story.statuses["ENOSPACE"])
-        # Reads succeed, except those that need a write-back (read repair).
+        # Reads succeed, except those that need a rewrite.
         reads = story.load(rate=2000, operations=4000).wait()
         assert reads["read"] + reads["absent"] > 300, \
             "reads succeed while the disks are full: %s" % reads

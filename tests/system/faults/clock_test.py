@@ -71,7 +71,7 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     # No certificate is valid across these jumps.
     members = clusters.of([
         clusters.member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2, secure=False)
-        for name, port in zip("abc", free_ports(3))], mode="register")
+        for name, port in zip("abc", free_ports(3))])
     members.kho("collection", "create", "others")
     client_clock = Clock("client")
     # A node whose clock is more than a day behind the others refuses versions that are based on their
@@ -79,6 +79,26 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     story = Story("clock", members, opts.seed, opts.json, allowed=OUTAGE_ERRORS | {"ETOOFAR"})
     story.expect_faults("one_node", "two_nodes", "all_nodes", "while_running", "while_down",
                         "client_jump", *JUMPS)
+
+    say("all clocks jump ten years ahead and back: new keys get the current time, and existing keys "
+        "can be overwritten")
+    for name, clock in clocks.items():
+        clock.move(YEARS)
+    time.sleep(0.2)
+    written = members.kho("--json", "put", "others", "of the future", "v").json()["written_ms"]
+    assert abs(written - time.time() * 1000 - YEARS / 1e6) < 60000, \
+        "the version has the shifted time: %d" % written
+    for name, clock in clocks.items():
+        clock.move(0)
+    time.sleep(0.2)
+    later = members.kho("--json", "put", "others", "of the future", "w").json()["written_ms"]
+    assert later >= written, "a version never goes back: %d after %d" % (later, written)
+    assert members.kho("get", "others", "of the future").out == b"w", "the later write is read"
+    now = members.kho("--json", "put", "others", "of now", "v").json()["written_ms"]
+    assert abs(now - time.time() * 1000) < 60000, "a new key gets the current time: %d" % now
+    members.kho("del", "others", "of the future")
+    members.kho("get", "others", "of the future", expect=1)
+
     load = story.load(rate=1500, deadline=3000, environment=client_clock.environment)
 
     for jump in range(opts.jumps):
@@ -106,25 +126,8 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
             story.fired("client_jump")
         time.sleep(random.random() * 0.5)
 
-    say("all clocks jump ten years ahead and back: new keys get the current time, and existing keys "
-        "can be overwritten")
-    for name, clock in clocks.items():
-        clock.move(YEARS)
-    time.sleep(0.2)
-    written = members.kho("--json", "put", "others", "of the future", "v").json()["written_ms"]
-    assert abs(written - time.time() * 1000 - YEARS / 1e6) < 60000, \
-        "the version has the shifted time: %d" % written
-    for name, clock in clocks.items():
+    for clock in clocks.values():
         clock.move(0)
-    time.sleep(0.2)
-    later = members.kho("--json", "put", "others", "of the future", "w").json()["written_ms"]
-    assert later >= written, "a version never goes back: %d after %d" % (later, written)
-    assert members.kho("get", "others", "of the future").out == b"w", "the later write is read"
-    now = members.kho("--json", "put", "others", "of now", "v").json()["written_ms"]
-    assert abs(now - time.time() * 1000) < 60000, "a new key gets the current time: %d" % now
-    members.kho("del", "others", "of the future")
-    members.kho("get", "others", "of the future", expect=1)
-
     # The clients continue normally once the clocks are correct.
     story.wait_for_progress(load, 500)
     story.verify()

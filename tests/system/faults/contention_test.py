@@ -34,7 +34,7 @@ def opts(settings):
 @pytest.fixture
 def members(clusters):
     members = clusters.loopback()
-    members.kho("collection", "create", "contended", "--mode", "cas")
+    members.kho("collection", "create", "contended")
     members.admit("contended")
     return members
 

@@ -19,7 +19,7 @@ from history import Story
 def test_acknowledged_records_survive_kills(io_engine, clusters, settings):
     opts = settings(cycles=12, seed=1, rate=3000, shards=2, json="")
     random.seed(opts.seed)
-    members = clusters.loopback(shards=opts.shards, mode="register")
+    members = clusters.loopback(shards=opts.shards)
     story = Story("kill_cycles", members, opts.seed, opts.json)
     story.expect_faults("kill_one", "kill_two", "kill_all", "kill_restarting", "kill_client")
 

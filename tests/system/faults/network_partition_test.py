@@ -70,7 +70,7 @@ def test_acknowledged_records_are_found_across_partitions(clusters, settings):
     nodes, clients = [machines[name] for name in "abc"], [machines[name] for name in "xy"]
     members = clusters.of([
         clusters.member(machine.name, machine.host + ":7700", prefix=machine.prefix, shards=2)
-        for machine in nodes], mode="register")
+        for machine in nodes])
     story = Story("cut", members, opts.seed, opts.json)
     loads = [Load(story, prefix=machine.prefix, rate=700, deadline=2500) for machine in clients]
     cuts = cuts_between(nodes, clients)

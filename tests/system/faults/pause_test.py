@@ -40,7 +40,7 @@ def pause(load, processes, seconds):
 def test_a_process_that_resumes_does_not_undo_newer_writes(clusters, settings):
     opts = settings(seconds=6, rounds=1, seed=1, json="")
     random.seed(opts.seed)
-    members = clusters.loopback(shards=2, mode="register")
+    members = clusters.loopback(shards=2)
     story = Story("pause", members, opts.seed, opts.json)
     story.expect_faults("stop_one", "stop_two", "stop_client", "stop_and_kill")
     loads = [story.load(rate=1000, deadline=3000) for _ in range(2)]

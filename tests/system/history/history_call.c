@@ -183,8 +183,7 @@ static void record_write(struct caller *caller, struct history_line *line, struc
                     : r->outcome == KHO_NOT_APPLIED ? HISTORY_REFUSED
                                                     : HISTORY_UNRESOLVED;
     if ((r->outcome == KHO_APPLIED) != (r->status == 0) ||
-        (r->outcome == KHO_IN_DOUBT && r->status != KHO_EINDOUBT &&
-         !(r->status == KHO_ESTALE && was_in_doubt)))
+        (r->outcome == KHO_IN_DOUBT && r->status != KHO_EINDOUBT && r->status != KHO_EUNDECIDABLE))
         report_failure(caller, item, "the status contradicts the outcome", r->status);
     if (line->verb == HISTORY_APPEND && item->key_len == 0 && r->key != NULL && r->key_len == 16) {
         memcpy(item->key, r->key, 16);

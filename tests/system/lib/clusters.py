@@ -46,7 +46,7 @@ class Clusters:
             cluster.admit(collection)
         return cluster
 
-    def loopback(self, names="abc", mode=None, **options):
+    def loopback(self, names="abc", **options):
         """Forms a cluster of equal nodes on loopback. The options are those of member()."""
         return self.of([self.member(name, "127.0.0.1:%d" % port, **options)
-                        for name, port in zip(names, free_ports(len(names)))], mode=mode)
+                        for name, port in zip(names, free_ports(len(names)))])

@@ -4,9 +4,6 @@ A test creates a Story, starts loads, injects faults and counts each one with fi
 calls verify(). A new client reads back and lists every key, before and after a repair and with each
 node down in turn. kho-history-check then checks every operation of every client. The counts are
 printed, and are written to the file given with --json.
-
-The collection must have the mode register, because the clients expect a token to send its write
-again. contention_test.py and the simulator check the mode cas.
 """
 
 import json
@@ -22,7 +19,7 @@ READ_BACK = os.path.join(BIN, "history_back")
 CHECK = os.path.join(BIN, "kho-history-check")
 
 # The errors that a client may get while nodes are killed, paused or partitioned.
-OUTAGE_ERRORS = {"EUNAVAILABLE", "EDEADLINE", "EINDOUBT"}
+OUTAGE_ERRORS = {"EUNAVAILABLE", "EDEADLINE", "EINDOUBT", "ENOTAPPLIED", "EUNDECIDABLE"}
 
 
 class Load:

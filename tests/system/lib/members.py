@@ -98,9 +98,9 @@ class Member(harness.Node):
 
 
 class Members(harness.Access):
-    """A cluster of Member nodes with one collection, which has the default mode unless `mode` is given."""
+    """A cluster of Member nodes with one collection."""
 
-    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None, mode=None):
+    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None):
         self.members = members
         self.prefix = list(prefix)
         self.cluster = ",".join(member.address for member in members)
@@ -111,7 +111,7 @@ class Members(harness.Access):
             *(("--zones", ",".join(zones)) if zones else ()),
             *(("--partitions", str(partitions)) if partitions else ()),
             *[member.address for member in members])
-        self.kho("collection", "create", collection, *(("--mode", mode) if mode else ()))
+        self.kho("collection", "create", collection)
 
     def __iter__(self):
         return iter(self.members)

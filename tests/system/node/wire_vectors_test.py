@@ -85,31 +85,23 @@ def frame(kind, count, body, *fields):
     return data[:8] + checksum(data) + data[16:]
 
 
-def record(key, value):
+def record(key, value, origin=(WALL_MS << 20 | 5, 0xA1B2C3D4), parent=(0, 0), expires_s=0):
     RECORD.says("unseeded, in canonical order (big-endian, high half first); zero for a tombstone")
+    RECORD.says("48 the key, then the lineage, then stored_len bytes of value")
+    lineage = RECORD.pack(24, (0, 12, "origin", numbers(*zip((8, 4), origin))),
+                          (12, 12, "parent", numbers(*zip((8, 4), parent))))
     stored = value or b""
     return RECORD.pack(
         48, (0, 4, "collection", 2), (4, 2, "key_len", len(key)),
         (6, 1, "flags", int(value is None)),
         (7, 1, "codec", 0), (8, 8, "counter", WALL_MS << 20 | 5), (16, 4, "writer", 0xA1B2C3D4),
-        (20, 4, "raw_len", len(stored)), (24, 4, "stored_len", len(stored)),
-        (32, 16, "hash", b"" if value is None else xxh128_canonical(value))) + key + stored
+        (20, 4, "raw_len", len(stored)), (24, 4, "stored_len", len(stored)), (28, 4, "expires_s", expires_s),
+        (32, 16, "hash", b"" if value is None else xxh128_canonical(value))) + key + lineage + stored
 
 
 def numbers(*fields):
     """Concatenates (length, value) pairs."""
     return b"".join(value.to_bytes(length, "little") for length, value in fields)
-
-
-def cas_record():
-    """The origin is an earlier ballot, as after a rewrite."""
-    RECORD.says("KHO_RECORD_LINEAGE (2)")
-    RECORD.says("48 the key, then the lineage if the flag is set, then stored_len bytes of value")
-    plain = record(b"key", b"value")
-    added = RECORD.pack(48, (6, 1, "flags", 2), (28, 4, "expires_s", 1800000000))
-    lineage = RECORD.pack(24, (0, 12, "origin", numbers((8, WALL_MS << 20 | 4), (4, 6))),
-                          (12, 12, "parent", numbers((8, WALL_MS << 20 | 3), (4, 7))))
-    return bytes(a | b for a, b in zip(plain, added)) + b"key" + lineage + b"value"
 
 
 def prepare_entries():
@@ -151,7 +143,7 @@ def cluster_map():
         128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 10),
         (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),
         (56, 4, "partitions", 2),
-        (60, 1, "R", 1), (61, 1, "W", 1), (62, 1, "Q", 1), (63, 1, "width", 1),
+        (60, 1, "R", 1), (63, 1, "width", 1),
         (64, 2, "node_count", 1),
         (66, 2, "collection_count", 1), (68, 2, "authority", 0), (70, 2, "flags", 0),
         (76, 4, "length", 128 + len(rest)),
@@ -194,7 +186,7 @@ def test_descriptions_give_the_golden_vectors(golden):
         "map": cluster_map(),
         "record": record(b"key", b"value"),
         "tombstone": record(b"key", None),
-        "cas_record": cas_record(),
+        "rewritten_record": record(b"key", b"value", (WALL_MS << 20 | 4, 6), (WALL_MS << 20 | 3, 7), 1800000000),
         **prepare_entries(),
         **changes_entries(),
         "fence_request": frame(22, 1, numbers((8, WALL_MS << 20)), *map_fields,

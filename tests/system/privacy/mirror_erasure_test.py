@@ -91,13 +91,6 @@ def test_receipts_repeat_an_erasure_in_the_mirror(main, spare):
     mirror(main, spare)
     check_equal(records(spare, "citizens"), records(main, "citizens"), "the mirror continues")
 
-    say("a register collection could not keep its newer records, so receipts erase nothing there")
-    spare.kho("collection", "create", "plain", "--mode", "register")
-    spare.kho("put", "plain", "2/name", "newer")
-    refused(spare.kho("erase", "plain", "--from-receipt", "receipts", "--source", "citizens", "--ca",
-                      "pki/ca.pem", "--receipt", "x", "--json", expect=2), "EMODE", "erase them with --keys")
-    assert "2/name" in records(spare, "plain"), "nothing was deleted"
-
     say("the receipt of a repeated erasure is not repeated again")
     spare.kho("collection", "create", "copy", "--separator", "/")
     text = spare.kho("erase", "copy", "--from-receipt", "mirror-receipts", "--source", "citizens",

@@ -32,11 +32,11 @@ def admin(ca):
 
 @pytest.fixture
 def members(clusters, ca, admin):
-    """A secured cluster with the record `small` in `records`, and the register collection `plain`."""
+    """A secured cluster with the record `small` in `records`, and the empty collection `plain`."""
     members = clusters.of([clusters.member(name, certs=ca.issue("node", name))
                            for name in "abc"], prefix=("env", "KHO_CERTS=" + admin), partitions=16)
     kho(members, admin, "put", "records", "small", "value")
-    kho(members, admin, "collection", "create", "plain", "--mode", "register")
+    kho(members, admin, "collection", "create", "plain")
     return members
 
 

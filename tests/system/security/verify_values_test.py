@@ -25,7 +25,7 @@ def plant(member, collection, key, value):
     """Stores a record on one node, under the same version each time."""
     digest = xxhash.XXH3_128bits_withSeed(value, len(value), 0)
     body = (struct.pack("<IHBBQIIII", collection, len(key), 0, 0, 1000, 7, len(value), len(value), 0) +
-            struct.pack(">QQ", digest.high, digest.low) + key + value)
+            struct.pack(">QQ", digest.high, digest.low) + key + struct.pack("<QIQI", 1000, 7, 0, 0) + value)
     with connect(member.port) as connection:
         connection.sendall(hello())
         node = receive(connection, 128)
@@ -40,7 +40,7 @@ def plant(member, collection, key, value):
 @pytest.mark.guard
 def test_conflicting_values_are_named_and_a_put_heals_them(clusters):
     # The test sends its own frames, without TLS.
-    members = clusters.loopback(mode="register", secure=False)
+    members = clusters.loopback(secure=False)
     collection = next(row["id"] for row in members.kho("collection", "ls", "--json").json()["collections"]
                       if row["name"] == "records")
     for member, value in zip(members, (b"paid", b"paid", b"owed")):

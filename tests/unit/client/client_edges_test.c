@@ -92,14 +92,12 @@ static void test_long_step(void **state)
     fake_destroy(cluster);
 }
 
-/* Only one node has the newest version. It responds to a get, and is damaged before the write-back.
- * The get still succeeds, and returns a version that a majority has. Depending on the order of the
- * responses, that is either the old version of the other two nodes, or the new one after its
- * write-back. */
+/* Only one node has the newest version. It responds to a get, and is then damaged. The get still
+ * succeeds, and returns the version of the other two nodes. */
 static void test_source_is_damaged_meanwhile(void **state)
 {
     (void)state;
-    uint32_t source_reads = 0, newer_results = 0;
+    uint32_t source_reads = 0;
     for (int source = 0; source < FAKE_NODES; source++) {
         struct fake_cluster *cluster = fake_open();
         struct fake_done get;
@@ -117,13 +115,11 @@ static void test_source_is_damaged_meanwhile(void **state)
             fake_step(cluster);
         assert_true(get.completed);
         assert_int_equal(get.first.status, 0);
-        bool newer = get.first_value[0] == '2';
-        assert_true(fake_holders(cluster, "a", newer ? "2" : "1") >= 2);
-        newer_results += newer;
+        assert_int_equal(get.first_value[0], '1');
+        assert_true(fake_holders(cluster, "a", "1") >= 2);
         fake_destroy(cluster);
     }
     assert_true(source_reads > 0);
-    assert_true(newer_results > 0 && newer_results < FAKE_NODES);
 }
 
 /* A read succeeds even if the key is overwritten so often that no two replicas ever agree. */
@@ -142,7 +138,11 @@ static void test_overwritten_all_the_time(void **state)
         fake_submit(cluster, verbs[round % 2], "people", "a", NULL, NULL, 0, &done);
         for (int i = 0; i < 200 && !done.completed; i++) {
             value[0] = (char)('0' + i % 10);
-            fake_put_on_node(cluster, (i + round) % FAKE_NODES, "a", value, counter++);
+            int node = (i + round) % FAKE_NODES;
+            /* The reader's promise stops the other writer. */
+            if (cluster->nodes[node].prepares == 0)
+                fake_put_on_node(cluster, node, "a", value, counter++);
+            cluster->now.mono_ns += CLIENT_MS_NS;
             fake_step(cluster);
         }
         assert_true(done.completed);

@@ -13,6 +13,7 @@
  */
 #include "client/cli/audit/archive/search.h"
 
+#include <errno.h>
 #include <search.h>
 
 #include <proto/wire.h>
@@ -55,9 +56,8 @@ static struct target target_make(const struct key_scheme *scheme, struct crypto_
     target.tag = audit_group_tag(scheme, hash);
     target.first = target.last = key_fingerprint(hash);
     if (group) {
-        uint64_t shared = scheme->grouped ? KHO_GROUP_MASK : 0;
-        target.first = (struct key_fingerprint){hash.high & shared, 0};
-        target.last = (struct key_fingerprint){hash.high | ~shared, UINT8_MAX};
+        target.first = (struct key_fingerprint){hash.high & KHO_GROUP_MASK, 0};
+        target.last = (struct key_fingerprint){hash.high | ~KHO_GROUP_MASK, UINT8_MAX};
     }
     return target;
 }
@@ -70,7 +70,7 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         if (strcmp(known->name, collection) != 0)
             continue;
         if (group && known->scheme.separator == KHO_NO_SEPARATOR) {
-            status = status == 0 ? 0 : KHO_EMODE;
+            status = status == 0 ? 0 : -EINVAL;
             continue;
         }
         if (!group && known->scheme.separator != KHO_NO_SEPARATOR &&

@@ -43,7 +43,7 @@ struct search {
  * Call search_fini() in any case. */
 int search_open(struct search *search, const char *dir);
 /* Adds a key, or the group of a key, in every collection that has ever had this name. Returns 0,
- * KHO_ENOCOLLECTION, or KHO_EMODE for a group if none of those collections has a separator. */
+ * KHO_ENOCOLLECTION, or -EINVAL for a group if none of those collections has a separator. */
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
 /* Fills in the results. Call it once. */
 void search_run(struct search *search);

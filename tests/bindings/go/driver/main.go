@@ -22,8 +22,6 @@ type driver struct {
 	deadline time.Duration // 0 selects the client's default
 }
 
-var modes = map[kho.Mode]string{kho.ModeRegister: "register", kho.ModeCAS: "cas"}
-
 func main() {
 	d := driver{out: bufio.NewWriter(os.Stdout)}
 	in := bufio.NewScanner(os.Stdin)
@@ -96,7 +94,7 @@ func (d *driver) run(fields []string) error {
 				expiry = 1
 			}
 			fmt.Fprintln(d.out, "collection", encode([]byte(collection.Name)), separator,
-				collection.Replicas, modes[collection.Mode], expiry,
+				collection.Replicas, expiry,
 				int64(collection.Retention/time.Second), int64(collection.KeepDeletes/time.Second))
 		}
 		return err
@@ -114,13 +112,8 @@ func (d *driver) run(fields []string) error {
 func (d *driver) runOnCollection(ctx context.Context, command, collection string, args []string) error {
 	switch command {
 	case "create":
-		settings := kho.Collection{Name: collection, Replicas: number(args[1]), Expiry: args[3] == "1",
-			Retention: 1000 * milliseconds(args[4]), KeepDeletes: 1000 * milliseconds(args[5])}
-		for mode, name := range modes {
-			if name == args[2] {
-				settings.Mode = mode
-			}
-		}
+		settings := kho.Collection{Name: collection, Replicas: number(args[1]), Expiry: args[2] == "1",
+			Retention: 1000 * milliseconds(args[3]), KeepDeletes: 1000 * milliseconds(args[4])}
 		if separator := number(args[0]); separator > 255 {
 			settings.Separator = string(rune(separator)) // It has several bytes, and is invalid.
 		} else if separator >= 0 {

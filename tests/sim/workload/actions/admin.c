@@ -161,10 +161,7 @@ void admin_create_or_drop_collection(struct workload *w)
         toggle_compression(w, sim_client);
         return;
     }
-    const struct kho_collection_info settings = {
-        .name = name,
-        .separator = -1,
-        .mode = w->plan.mode == RUN_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER};
+    const struct kho_collection_info settings = {.name = name, .separator = -1};
     bool drop = w->collection_changes % 2 == 1;
     snprintf(name, sizeof name, "more-%u", w->collection_changes++ / 2);
     sim_trace(w->sim, "admin: client %u %s collection %s", sim_client->index,

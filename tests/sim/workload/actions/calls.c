@@ -1,10 +1,10 @@
 /* calls.c: makes clients put, delete, append, get and stat in batches, and records the results in
  * the history.
  *
- * In a cas collection, some puts and deletes have conditions. Most of them expect the version that
- * a client has seen last, as in a read-modify-write. In a race, all clients make such a call at
- * once, with the same keys and conditions. In a copying run, every write to "records" instead uses
- * KHO_IF_NEWER with a version of its own. */
+ * Some puts and deletes have conditions. Most of them expect the version that a client has seen
+ * last, as in a read-modify-write. In a race, all clients make such a call at once, with the same
+ * keys and conditions. In a copying run, every write to "records" instead uses KHO_IF_NEWER with a
+ * version of its own. */
 #include "tests/sim/workload/actions/calls.h"
 
 #include <proto/key.h>
@@ -110,16 +110,16 @@ uint64_t value_check(struct workload *w, const struct tracked_key *tracked, cons
     return id;
 }
 
-/* Every second value in a cas collection expires, but long after the end of any run. */
-static uint32_t expiry_of(const struct workload *w, bool in_events, uint64_t value)
+/* Every second value expires, but long after the end of any run. */
+static uint32_t expiry_of(uint64_t value)
 {
-    return value % 2 == 1 && w->cluster->options.cas[in_events] ? UINT32_MAX - (uint32_t)value : 0;
+    return value % 2 == 1 ? UINT32_MAX - (uint32_t)value : 0;
 }
 
 void expiry_check(struct workload *w, const struct tracked_key *tracked, uint64_t value,
                   const struct kho_result *r)
 {
-    if (r->expires_s != expiry_of(w, tracked->in_events, value))
+    if (r->expires_s != expiry_of(value))
         sim_fail(w->sim, "key %u: value %llu was read with the wrong expiry time %u",
                  tracked->history_key, (unsigned long long)value, r->expires_s);
 }
@@ -189,13 +189,13 @@ static size_t track_key(struct workload *w, const void *key, size_t len, uint32_
  * other clocks are off by at most 10 seconds.
  *
  * A ballot must also exceed the promise mark, which each restart may move another 10 seconds ahead.
- * The bound for cas is therefore only low enough to detect a clock that is wrong by an hour. A node
- * can judge a fence only by its own clock, so a buggy client can make a wrong clock count. */
-static void version_check(struct workload *w, struct version version, bool cas)
+ * The bound is therefore only low enough to detect a clock that is wrong by an hour. A node can
+ * judge a fence only by its own clock, so a buggy client can make a wrong clock count. */
+static void version_check(struct workload *w, struct version version)
 {
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
-    uint64_t ahead_ms = cas ? 30 * 60 * 1000 : 11000;
+    uint64_t ahead_ms = 30 * 60 * 1000;
     uint64_t wrong_ms = kho_max(w->jump_max_ms, w->buggy_fence ? w->skew_max_ms : 0);
     if (ms > now_ms + ahead_ms &&
         !workload_exempts(w, EXEMPT_version_ahead, ms <= now_ms + ahead_ms + wrong_ms))
@@ -203,24 +203,16 @@ static void version_check(struct workload *w, struct version version, bool cas)
                  (unsigned long long)(ms - now_ms));
 }
 
-static bool job_is_cas(const struct job *job)
-{
-    return job->w->cluster->options.cas[job->verb == CLIENT_APPEND];
-}
-
 /* Returns true if kho.h allows this status together with the outcome. */
-static bool status_fits_outcome(const struct job *job, const struct job_item *item,
-                                const struct kho_result *r)
+static bool status_fits_outcome(const struct kho_result *r)
 {
     if (r->outcome != KHO_IN_DOUBT)
         return (r->outcome == KHO_APPLIED) == (r->status == 0) && r->status != KHO_EINDOUBT &&
                r->status != KHO_EUNDECIDABLE;
-    return r->status == KHO_EINDOUBT || r->status == KHO_ECANCELED ||
-           (r->status == KHO_ESTALE && item->is_retry) ||
-           (r->status == KHO_EUNDECIDABLE && job_is_cas(job));
+    return r->status == KHO_EINDOUBT || r->status == KHO_ECANCELED || r->status == KHO_EUNDECIDABLE;
 }
 
-/* Checks and counts what only a write to a cas collection can report. */
+/* Checks and counts false conditions and verdicts. */
 static void record_cas_result(struct job *job, const struct job_item *item,
                               const struct kho_result *r)
 {
@@ -259,7 +251,7 @@ static void record_write_result(struct job *job, struct job_item *item, const st
 {
     struct workload *w = job->w;
     enum history_result outcome = history_result_of(r);
-    if (!status_fits_outcome(job, item, r))
+    if (!status_fits_outcome(r))
         sim_fail(w->sim, "a write ended with status %d and outcome %d", r->status, (int)r->outcome);
     if (job->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
         r->key_len == 16)
@@ -267,15 +259,14 @@ static void record_write_result(struct job *job, struct job_item *item, const st
     if (outcome == HISTORY_OK && item->tracked == SIZE_MAX)
         sim_fail(w->sim, "an append was acknowledged without a key");
     if (outcome == HISTORY_OK)
-        version_check(w, version_of(r), job_is_cas(job));
+        version_check(w, version_of(r));
     w->ops_ok += outcome == HISTORY_OK;
     w->ops_failed += outcome == HISTORY_NO_EFFECT;
     w->checked.refused_full += r->status == KHO_EFULL;
     w->ops_in_doubt += outcome == HISTORY_IN_DOUBT;
     history_end(&w->history, item->op, outcome, 0, version_of(r));
     item->token = r->token;
-    if (job_is_cas(job))
-        record_cas_result(job, item, r);
+    record_cas_result(job, item, r);
 }
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
@@ -453,7 +444,7 @@ static void job_start(struct job *job)
         const struct history_op *op = &w->history.ops[item->op];
         items[i].condition = op->condition;
         items[i].version = (struct kho_version){op->if_version.counter, op->if_version.writer};
-        items[i].expires_s = expiry_of(w, job->verb == CLIENT_APPEND, item->value);
+        items[i].expires_s = expiry_of(item->value);
         if (item->is_retry)
             items[i].token = &item->token;
     }
@@ -747,7 +738,7 @@ int workload_try_put(struct workload *w, struct sim_client *sim_client,
         item.condition = KHO_IF_NEWER;
         item.version = (struct kho_version){write->if_version.counter, write->if_version.writer};
     }
-    item.expires_s = expiry_of(w, tracked->in_events, value);
+    item.expires_s = expiry_of(value);
     int status = KHO_EDEADLINE;
     if (call_and_wait(w, sim_client, del ? CLIENT_DEL : CLIENT_PUT, tracked, &item, &result)) {
         status = result.results[0].status;

@@ -17,9 +17,9 @@ void workload_maybe_cancel(struct workload *workload, struct sim_client *sim_cli
 /* Fails the run if the call has ended after its deadline. */
 void workload_check_deadline(struct workload *workload, uint32_t client,
                              const struct call_result *result, uint32_t deadline_ms);
-/* Lets all clients race for some keys of a cas collection, after a repair. Every write must be
- * decided or hidden by later writes, and the history must stay linearizable. `disturb` is called
- * when a race has begun. */
+/* Lets all clients race for some keys, after a repair. Every write must be decided or hidden by
+ * later writes, and the history must stay linearizable. `disturb` is called when a race has
+ * begun. */
 void workload_race_without_faults(struct workload *workload,
                                   void (*disturb)(struct workload *workload));
 /* Generates the `*ret_len` bytes of the value with this id. The caller frees them. */

@@ -361,8 +361,7 @@ void consumers_create(struct workload *w)
     w->consumers = calloc(1, sizeof *w->consumers);
     KHO_ASSERT(w->consumers != NULL);
     for (uint32_t i = 0; i < CLUSTER_COLLECTIONS; i++)
-        if (w->cluster->options.cas[i])
-            collection_add(w, i);
+        collection_add(w, i);
 }
 
 void consumers_destroy(struct workload *w)

@@ -1,4 +1,4 @@
-/* consumers.h: the consumers of the change feeds of a run's cas collections.
+/* consumers.h: the consumers of the change feeds of a run's collections.
  *
  * A collection has up to three consumers, each of which follows one part. A consumer starts from
  * the beginning or from now, and stores its cursor after some pages. It is killed at random, or

@@ -1,8 +1,8 @@
 /* attack_records.c: tries to forge, roll back and fork records with real attestations (R11).
  *
- * The attack reads a record with its attestations, or takes one that it has kept, however old. In a
- * cas collection it asks for signed promises. It then writes to some replicas, and may alter the
- * record or the proof first. It keeps everything, so that it can finish a rewrite much later.
+ * The attack reads a record with its attestations, or takes one that it has kept, however old. It
+ * asks for signed promises. It then writes to some replicas, and may alter the record or the proof
+ * first. It keeps everything, so that it can finish a rewrite much later.
  *
  * It knows where each signature came from, and so whether a write deserves to be stored. A write
  * that does is still an attack: the checks of the history and the disks judge its effect. */
@@ -286,18 +286,14 @@ static void proof_sign_anew(struct hostile *h, struct write_attack *a, const str
 static void write_prepare(struct hostile *h, const struct loot *loot, const struct target *target,
                           struct write_attack *a)
 {
-    bool cas = workload_is_cas(h->w, &loot->key);
     bool promised = loot->promised.count > 0 && !hostile_one_in(h, 6);
     *a = (struct write_attack){.record = loot->record,
                                .proof = promised ? loot->promised : loot->attested,
-                               .copy = !promised &&
-                                       (cas ? hostile_one_in(h, 2) : !hostile_one_in(h, 12))};
+                               .copy = hostile_one_in(h, promised ? 12 : 2)};
     a->record.version = a->proof.version;
     if (a->copy)
-        a->proof.count = 1;
-    if (a->copy == cas)
-        a->defect = "the kind of proof that belongs to the other mode";
-    else if (cas && !promised)
+        a->defect = "the flag of a copy";
+    else if (!promised)
         a->defect = "attestations of the record instead of promises";
     switch (rng_below(&h->rng, 12)) {
     case 0:
@@ -336,7 +332,7 @@ static bool placement_has_signed(const struct proof *proof, uint32_t partition, 
             signers |= bit;
             voters |= attestation_kind(proof->attestations[i]) == ATTESTATION_PROMISE ? bit : 0;
         }
-    return __builtin_popcount(voters) >= map->read_quorum ||
+    return (uint32_t)__builtin_popcount(voters) >= quorum_of(map->replicas) ||
            __builtin_popcount(signers) == map->replicas;
 }
 
@@ -350,8 +346,8 @@ static const char *write_defect(const struct write_attack *a, const struct map *
         return "no attestation";
     if (a->proof.map != map)
         return "signatures from another epoch";
-    if (!a->copy && !(placement_has_signed(&a->proof, partition, NULL) &&
-                      placement_has_signed(&a->proof, partition, map_previous(map, partition))))
+    if (!(placement_has_signed(&a->proof, partition, NULL) &&
+          placement_has_signed(&a->proof, partition, map_previous(map, partition))))
         return "the promises of less than a quorum";
     return NULL;
 }
@@ -414,24 +410,22 @@ static void write_send(struct hostile *h, struct node_shard *shard, const struct
         sim_fail(h->w->sim, "%s accepts a hostile write with %s", shard->node->name, defect);
     exchange_require(h, &response, (struct access_need){target->place.collection, KHO_RIGHT_READ},
                      "stores a record");
-    h->w->checked.copies_valid += a->copy;
-    h->w->checked.rewrites_valid += !a->copy;
+    h->w->checked.rewrites_valid++;
 }
 
 void attack_with_record(struct hostile *h, struct tracked_key key)
 {
     struct target target;
     struct write_attack attack;
-    bool cas = workload_is_cas(h->w, &key);
     hostile_locate(h, key, &target);
     /* The records of persons are erased, so it is their old copies that matter. */
     struct loot *loot = hostile_one_in(h, 3) != key.in_persons ? loot_pick(h, &target, NULL) : NULL;
     if (loot == NULL)
-        loot = loot_read(h, &target, cas && hostile_one_in(h, 4) ? target.shard_count : 1);
+        loot = loot_read(h, &target, hostile_one_in(h, 4) ? target.shard_count : 1);
     if (loot == NULL)
         return;
     hostile_locate(h, key, &target); /* for another order of the replicas */
-    if (cas && (loot->promised.count == 0 || hostile_one_in(h, 2)))
+    if (loot->promised.count == 0 || hostile_one_in(h, 2))
         promises_collect(h, loot, &target);
     write_prepare(h, loot, &target, &attack);
     uint32_t count =

@@ -38,15 +38,12 @@ static bool has_keys(uint8_t type)
 static void record_add(struct hostile *h, struct probe_attack *a, const struct target *target)
 {
     static const uint8_t value[FORGED_VALUE_BYTES] = "forged";
-    uint8_t lineage[KHO_LINEAGE_SIZE], type = a->request.type;
+    uint8_t type = a->request.type;
     struct record r = {.collection = target->place.collection,
                        .key = target->key.bytes,
                        .key_len = (uint16_t)target->key.len,
                        .version = {hostile_counter(h, 12000), FORGER_WRITER},
-                       .lineage = lineage,
                        .value = value};
-    lineage_encode((struct lineage){.origin = r.version}, lineage);
-    r.flags = workload_is_cas(h->w, &target->key) ? KHO_RECORD_LINEAGE : 0;
     if (type == WIRE_WRITE && hostile_one_in(h, 2)) {
         r.flags |= KHO_RECORD_TOMBSTONE;
     } else {

@@ -188,8 +188,6 @@ static void test_three_nodes(void **state)
         assert_int_equal(map.epoch, 1);
         assert_int_equal(map.authority, 0);
         assert_int_equal(map.replicas, 3);
-        assert_int_equal(map.write_quorum, 2);
-        assert_int_equal(map.read_quorum, 2);
         assert_int_equal(map.partitions, 64);
         assert_int_equal(map.changed_ms, s.now.wall_ms);
         map_node(&map, 2, &node);
@@ -222,11 +220,9 @@ static void test_names_zones_numbers(void **state)
     plan.names = "north,mid,south";
     plan.zones = "z1,z1,z2";
     plan.replicas = 2;
-    plan.write_quorum = 2;
     fixture_init(&s);
     assert_int_equal(run(&s, &plan, &message, &map), 0);
     assert_int_equal(map.replicas, 2);
-    assert_int_equal(map.read_quorum, 1);
     map_node(&map, 0, &node);
     assert_string_equal(node.name, "north");
     for (uint32_t p = 0; p < map.partitions; p++) /* every partition uses both zones */
@@ -349,28 +345,25 @@ static void test_plans(void **state)
     static const struct {
         const char *addresses, *names, *zones;
         uint32_t partitions;
-        unsigned r, w, q;
+        unsigned r;
         const char *says;
     } plans[] = {
-        {"", NULL, NULL, 0, 0, 0, 0, "no addresses"},
-        {"ho/st", NULL, NULL, 0, 0, 0, 0, "invalid address 'ho/st'"},
-        {"host:1,127.0.0.1:2,10.0.0.1:3", NULL, NULL, 0, 0, 0, 0,
-         "127.0.0.1:2 is a loopback address"},
-        {"host:0", NULL, NULL, 0, 0, 0, 0, "HOST:PORT"},
-        {"host:65536", NULL, NULL, 0, 0, 0, 0, "HOST:PORT"},
-        {"h:1,,k:2", NULL, NULL, 0, 0, 0, 0, "HOST:PORT"},
-        {"fd00::3:7003", NULL, NULL, 0, 0, 0, 0, "[IPV6]:PORT"},
-        {"h:1,h:1", NULL, NULL, 0, 0, 0, 0, "twice"},
-        {"h:1,k:2", "a", NULL, 0, 0, 0, 0, "1 names for 2 nodes"},
-        {"h:1,k:2", "a,a", NULL, 0, 0, 0, 0, "unique"},
-        {"h:1,k:2", "a,B", NULL, 0, 0, 0, 0, "'B'"},
-        {"h:1,k:2", NULL, "z", 0, 0, 0, 0, "1 zones for 2 nodes"},
-        {"h:1,k:2", NULL, NULL, 100, 0, 0, 0, "power of two"},
-        {"h:1,k:2", NULL, NULL, 16384, 0, 0, 0, "power of two"},
-        {"h:1,k:2", NULL, NULL, 0, 3, 0, 0, "3 replicas"},
-        {"h:1,k:2,l:3", NULL, NULL, 0, 3, 1, 2, "quorum"},
-        {"h:1,k:2,l:3", NULL, NULL, 0, 3, 4, 0, "quorum"},
-        {"a:1,b:1,c:1,d:1,e:1,f:1,g:1", NULL, NULL, 8192, 7, 0, 0, "bytes, but the limit is"},
+        {"", NULL, NULL, 0, 0, "no addresses"},
+        {"ho/st", NULL, NULL, 0, 0, "invalid address 'ho/st'"},
+        {"host:1,127.0.0.1:2,10.0.0.1:3", NULL, NULL, 0, 0, "127.0.0.1:2 is a loopback address"},
+        {"host:0", NULL, NULL, 0, 0, "HOST:PORT"},
+        {"host:65536", NULL, NULL, 0, 0, "HOST:PORT"},
+        {"h:1,,k:2", NULL, NULL, 0, 0, "HOST:PORT"},
+        {"fd00::3:7003", NULL, NULL, 0, 0, "[IPV6]:PORT"},
+        {"h:1,h:1", NULL, NULL, 0, 0, "twice"},
+        {"h:1,k:2", "a", NULL, 0, 0, "1 names for 2 nodes"},
+        {"h:1,k:2", "a,a", NULL, 0, 0, "unique"},
+        {"h:1,k:2", "a,B", NULL, 0, 0, "'B'"},
+        {"h:1,k:2", NULL, "z", 0, 0, "1 zones for 2 nodes"},
+        {"h:1,k:2", NULL, NULL, 100, 0, "power of two"},
+        {"h:1,k:2", NULL, NULL, 16384, 0, "power of two"},
+        {"h:1,k:2", NULL, NULL, 0, 3, "3 replicas"},
+        {"a:1,b:1,c:1,d:1,e:1,f:1,g:1", NULL, NULL, 8192, 7, "bytes, but the limit is"},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(plans); i++) {
         struct kho_cluster_plan plan = {
@@ -380,8 +373,6 @@ static void test_plans(void **state)
             .zones = plans[i].zones,
             .partitions = plans[i].partitions,
             .replicas = plans[i].r,
-            .write_quorum = plans[i].w,
-            .read_quorum = plans[i].q,
         };
         struct fixture s;
         const char *message;

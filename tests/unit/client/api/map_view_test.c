@@ -51,8 +51,6 @@ static size_t encode(uint64_t etcd_since)
                               .etcd_since = etcd_since,
                               .partitions = 2,
                               .replicas = 2,
-                              .write_quorum = 2,
-                              .read_quorum = 1,
                               .width = 2,
                               .authority = 1,
                               .node_count = 3,
@@ -79,8 +77,6 @@ static void header_is_read(void **state)
     assert_int_equal(map.partitions, 2);
     assert_int_equal(map.partitions_rebalancing, 1);
     assert_int_equal(map.replicas, 2);
-    assert_int_equal(map.write_quorum, 2);
-    assert_int_equal(map.read_quorum, 1);
     assert_int_equal(map.node_count, 3);
     assert_int_equal(map.collection_count, 2);
     assert_int_equal(map.authority, 1);

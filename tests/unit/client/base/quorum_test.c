@@ -45,8 +45,6 @@ static void make(struct fixture *m, const uint16_t before[R])
                               .epoch = 2,
                               .partitions = 2,
                               .replicas = R,
-                              .write_quorum = 2,
-                              .read_quorum = 2,
                               .width = R,
                               .node_count = NODES,
                               .nodes = m->nodes,

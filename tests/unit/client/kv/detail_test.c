@@ -155,7 +155,7 @@ static void test_batch_shares_text(void **state)
     assert_int_equal(client_records(cluster->client, CLIENT_GET, "people", items, COUNT, 0, &done,
                                     cluster->now, &call),
                      0);
-    assert_in_range(cluster->allocations - allocations, 1, 3);
+    assert_in_range(cluster->allocations - allocations, 1, 4);
     fake_run(cluster, 1000, &done);
     assert_string_equal(done.first_detail, B_AND_C("Connection refused"));
     fake_destroy(cluster);

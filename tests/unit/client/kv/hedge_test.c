@@ -298,22 +298,20 @@ static void test_long_step(void **state)
     fake_destroy(cluster);
 }
 
-/* If the two queried replicas disagree, the third is queried too, and the newer record is written
- * to a majority before it is returned. */
+/* If the two queried replicas disagree, the third is queried too, and decides. */
 static void test_votes_differ(void **state)
 {
     (void)state;
     for (int holder = 0; holder < FAKE_NODES; holder++) {
         struct fake_cluster *cluster = warm(50);
-        uint32_t seen = 0;
-        fake_put_on_node(cluster, holder, "k", "w", UINT64_C(1) << 62);
-        for (int i = 0; i < 3 && seen == 0; i++) {
-            struct fake_done get = fake_call(cluster, CLIENT_GET, "k", NULL);
-            assert_int_equal(get.first.status, 0);
-            seen = get.first_value[0] == 'w';
-            assert_true(!seen || fake_holders(cluster, "k", "w") >= 2);
+        for (int holders = 1; holders <= 2; holders++) {
+            fake_put_on_node(cluster, (holder + holders) % FAKE_NODES, "k", "w", UINT64_C(1) << 62);
+            for (int i = 0; i < 3; i++) {
+                struct fake_done get = fake_call(cluster, CLIENT_GET, "k", NULL);
+                assert_int_equal(get.first.status, 0);
+                assert_int_equal(get.first_value[0] == 'w', holders == 2);
+            }
         }
-        assert_true(seen);
         fake_destroy(cluster);
     }
 }

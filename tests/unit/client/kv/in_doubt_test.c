@@ -3,7 +3,7 @@
 #include "tests/lib/client/fake_cluster.h"
 
 /* A write whose acknowledgements are lost ends in doubt by its deadline. A retry with its token
- * uses the same version, so the value is written once. */
+ * finds that it was applied. */
 static void test_in_doubt_and_token(void **state)
 {
     (void)state;
@@ -57,7 +57,7 @@ static void test_in_doubt_and_token(void **state)
 }
 
 /* After a write in doubt, another put of the key never has the same version. This holds even if no
- * replica reports the first write and the version query gives the same counter (R6). */
+ * replica reports the first write and the ballot has the same counter (R6). */
 static void test_versions_never_meet_after_doubt(void **state)
 {
     (void)state;

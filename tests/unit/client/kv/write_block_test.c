@@ -140,8 +140,7 @@ static void test_again_after_a_break(void **state)
     }
 }
 
-/* A record that gets a new version leaves its write block and is sent with the new version. The
- * other records continue. */
+/* A record that gets a new ballot leaves its write block and is sent with the new ballot. */
 static void test_new_version(void **state)
 {
     (void)state;
@@ -159,7 +158,8 @@ static void test_new_version(void **state)
     applied(&bulk);
     for (int n = 0; n < FAKE_NODES; n++) {
         assert_int_equal(bulk_stored(cluster, &bulk, n), COUNT);
-        assert_true(cluster->nodes[n].blocks >= 6);
+        assert_true(cluster->nodes[n].blocks >= 3);
+        assert_true(cluster->nodes[n].writes >= 2 * COUNT);
     }
     fake_destroy(cluster);
 }
@@ -249,7 +249,7 @@ static void expect_batches(int calls, uint32_t batch_bytes)
 {
     enum { CALLS_MAX = 20 };
     static struct bulk bulks[CALLS_MAX];
-    uint32_t records = batch_bytes / (KHO_RECORD_HEADER + 4 + VALUE);
+    uint32_t records = batch_bytes / (KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + 4 + VALUE);
     struct fake_cluster *cluster = fake_open();
     uint64_t most = 0;
     fake_call(cluster, CLIENT_PUT, "warm", "up");
@@ -297,8 +297,8 @@ static struct fake_cluster *open_with_two_replicas(void)
     return cluster;
 }
 
-/* While slow nodes delay some version queries of a call, the call's other writes wait. They are
- * sent when the nodes respond, when another call has finished its queries, or after 10 ms. */
+/* While a slow node delays some PREPAREs of a call, the call's other writes wait. They are sent
+ * when the node responds, when another call has finished its queries, or after 10 ms. */
 static void test_writes_wait_for_their_call(void **state)
 {
     enum { RESPONSE, OTHER_CALL, TIMEOUT, CAUSES };
@@ -311,8 +311,7 @@ static void test_writes_wait_for_their_call(void **state)
         bulk_make(&bulk, false);
         fake_run(cluster, 100, NULL);
         uint32_t writes = cluster->nodes[0].writes;
-        cluster->nodes[1].delay_ns = cluster->nodes[2].delay_ns =
-            (cause == RESPONSE ? 6 : 100) * CLIENT_MS_NS;
+        cluster->nodes[2].delay_ns = (cause == RESPONSE ? 6 : 100) * CLIENT_MS_NS;
         assert_int_equal(client_records(cluster->client, CLIENT_PUT, "events", bulk.items, COUNT, 0,
                                         &bulk.done, cluster->now, &call),
                          0);

@@ -50,14 +50,14 @@ static void save_appended_key(struct fake_done *append)
     memcpy(appended_key, result->key, sizeof appended_key);
 }
 
-/* An append generates its key, and needs no version query once the client knows the nodes' times.
- * A get of that key returns the appended value and version. */
+/* An append generates its key, and needs no promises once the client knows the nodes' times. A get
+ * of that key returns the appended value and version. */
 static void test_append(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     fake_call(cluster, CLIENT_PUT, "warm", "up");
-    uint32_t probes = cluster->nodes[0].probes;
+    uint32_t queries = cluster->nodes[0].probes + cluster->nodes[0].prepares;
     struct fake_done append, get = {0};
     fake_submit(cluster, CLIENT_APPEND, "people", NULL, "event", NULL, 0, &append);
     append.listed = save_appended_key;
@@ -65,7 +65,7 @@ static void test_append(void **state)
     fake_assert_succeeded(&append);
     assert_int_equal(append.first.status, 0);
     assert_int_equal(append.first.key_len, 16);
-    assert_int_equal(cluster->nodes[0].probes, probes);
+    assert_int_equal(cluster->nodes[0].probes + cluster->nodes[0].prepares, queries);
     assert_true(append.first.version.counter >= version_counter_at(1700000000000));
     /* The key may contain zero bytes, so fake_call() cannot take it. */
     struct kho_item item = {.key = appended_key, .key_len = sizeof appended_key};

@@ -111,8 +111,8 @@ static void test_latency(void **state)
     fake_destroy(cluster);
 }
 
-/* Reads count the requests that they hedge, the copies that they repair, and the damage they see.
- */
+/* Reads count the requests that they hedge, the records that they rewrite, and the damage they
+ * see. */
 static void test_reads_that_need_help(void **state)
 {
     (void)state;
@@ -120,7 +120,7 @@ static void test_reads_that_need_help(void **state)
     fake_put_on_node(cluster, 0, "rare", "v", 9);
     fake_node_down(cluster, 2);
     assert_int_equal(fake_call(cluster, CLIENT_GET, "rare", NULL).first.status, 0);
-    assert_int_equal(counter(cluster, "", "read_repairs"), 1);
+    assert_int_equal(counter(cluster, "", "cas.rewrites"), 1);
     assert_int_equal(counter(cluster, "", "hedges"), 0);
 
     cluster->nodes[2].down = false;

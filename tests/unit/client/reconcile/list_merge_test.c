@@ -253,7 +253,8 @@ static void test_no_memory_for_requests(void **state)
 static void respond_with_record(struct client *client, uint32_t node, uint64_t fingerprint,
                                 uint32_t raw_len, bool garbage)
 {
-    static uint8_t body[WIRE_LIST_HEADER + WIRE_LIST_ENTRY + KHO_RECORD_HEADER + 1 + (200u << 10)];
+    static uint8_t body[WIRE_LIST_HEADER + WIRE_LIST_ENTRY + KHO_RECORD_HEADER + KHO_LINEAGE_SIZE +
+                        1 + (200u << 10)];
     static uint8_t value[200u << 10];
     struct wire_list_header header = {.done = true};
     struct record record = {.collection = 1,
@@ -516,7 +517,7 @@ static void test_fetch_large(void **state)
 {
     (void)state;
     static uint8_t value[500000];
-    uint8_t body[WIRE_READ_RESPONSE + KHO_RECORD_HEADER + 8], *map;
+    uint8_t body[WIRE_READ_RESPONSE + KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + 8], *map;
     for (size_t i = 0; i < sizeof value; i++)
         value[i] = (uint8_t)(i * 31);
     for (int off = -1; off <= 1; off++) {

@@ -10,13 +10,13 @@ static struct {
     int ended, status;
 } outcome;
 
-/* These replace cas/settle.c, which needs the real sessions. The scenarios test cas collections. */
+/* These replace reconcile/settle.c, which needs the real sessions. */
 int settle_start(struct client *client, struct settle *settle, struct kho_now at)
 {
     (void)client;
     (void)settle;
     (void)at;
-    fail_msg("a key of a register collection was settled");
+    fail_msg("a chosen version was settled");
     return -ENOMEM;
 }
 

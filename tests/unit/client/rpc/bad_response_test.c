@@ -42,6 +42,9 @@ static bool read_other_collection(struct wire_header *header, uint8_t *body)
 static bool read_longer_key(struct wire_header *header, uint8_t *body)
 {
     (void)header;
+    uint8_t *key = body + WIRE_READ_RESPONSE + KHO_RECORD_HEADER;
+    memmove(key + 2, key + 1, KHO_LINEAGE_SIZE);
+    key[1] = '1';
     kho_store16(body + WIRE_READ_RESPONSE + 4, 2);
     kho_store32(body + WIRE_READ_RESPONSE + 20, 0);
     kho_store32(body + WIRE_READ_RESPONSE + 24, 0);
@@ -170,7 +173,7 @@ static bool data_longer(struct wire_header *header, uint8_t *body)
 static bool probe_one_more(struct wire_header *header, uint8_t *body)
 {
     header->count++;
-    return grow(header, body, WIRE_PROBE_RESPONSE);
+    return grow(header, body, WIRE_PREPARE_RESPONSE);
 }
 static bool probe_state(struct wire_header *header, uint8_t *body)
 {
@@ -389,18 +392,18 @@ static void writes_end_well(const struct change *changes, size_t count, const ui
     }
 }
 
-/* After an invalid response to a version query or a write, the client reconnects and repeats the
+/* After an invalid response to a PREPARE or a write, the client reconnects and repeats the
  * request. */
 static void test_write(void **state)
 {
     static const struct change changes[] = {
-        {"one vote more", WIRE_PROBE, 0, true, probe_one_more},
-        {"no such state", WIRE_PROBE, 0, true, probe_state},
-        {"no such counter", WIRE_PROBE, 0, true, probe_counter},
-        {"no such epoch", WIRE_PROBE, 0, true, header_epoch},
-        {"no such durable sequence", WIRE_PROBE, 0, true, header_durable},
-        {"half a vote", WIRE_PROBE, 0, true, probe_short},
-        {"no vote", WIRE_PROBE, 0, true, says_nothing},
+        {"one vote more", WIRE_PREPARE, 0, true, probe_one_more},
+        {"no such state", WIRE_PREPARE, 0, true, probe_state},
+        {"no such counter", WIRE_PREPARE, 0, true, probe_counter},
+        {"no such epoch", WIRE_PREPARE, 0, true, header_epoch},
+        {"no such durable sequence", WIRE_PREPARE, 0, true, header_durable},
+        {"half a vote", WIRE_PREPARE, 0, true, probe_short},
+        {"no vote", WIRE_PREPARE, 0, true, says_nothing},
         {"one acknowledgement more", WIRE_WRITE, 0, true, write_one_more},
         {"a status above 0", WIRE_WRITE, 0, true, write_positive},
         {"half an acknowledgement", WIRE_WRITE, 0, true, write_short},

@@ -31,8 +31,8 @@ static void test_epoch_restart_keeps_the_version(void **state)
     fake_destroy(cluster);
 }
 
-/* A write that was sent in an older epoch and is refused as stale in the new one may have been
- * stored. It ends in doubt and gets no new version (R7). */
+/* A write that was sent in an older epoch may have been stored. While the new epoch refuses all
+ * ballots as stale, it gets no verdict, and so ends in doubt (R8). */
 static void test_stale_after_epoch_restart(void **state)
 {
     (void)state;
@@ -49,7 +49,7 @@ static void test_stale_after_epoch_restart(void **state)
         fake_node_map(cluster, i, 2);
     }
     fake_call(cluster, CLIENT_GET, "other", NULL);
-    fake_run(cluster, 1000, &put);
+    fake_run(cluster, 20000, &put);
     assert_true(put.completed);
     assert_int_equal(put.first.status, KHO_EINDOUBT);
     fake_destroy(cluster);

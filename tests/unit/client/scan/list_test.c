@@ -213,7 +213,7 @@ static void other_version(uint8_t *record)
 }
 static void other_value(uint8_t *record)
 {
-    record[KHO_RECORD_HEADER + kho_load16(record + 4)] ^= 1;
+    record[KHO_RECORD_HEADER + kho_load16(record + 4) + KHO_LINEAGE_SIZE] ^= 1;
 }
 static void shorter(uint8_t *record)
 {
@@ -331,8 +331,7 @@ static void test_damaged_and_down(void **state)
 /* --- Pages and ranges ------------------------------------------------------------------------- */
 
 /* If all nodes hold different records, pages still respect their limit. A record on a majority is
- * returned once. A record on one node may be returned, but only after it is written to a
- * majority. */
+ * returned once. A record on one node is not chosen, so it is not returned. */
 static void test_nodes_differ(void **state)
 {
     (void)state;
@@ -347,15 +346,12 @@ static void test_nodes_differ(void **state)
         assert_int_equal(list_page(cluster, &page, 7, 0), 0);
         assert_true(page.count - before <= 7);
     }
-    unsigned alone = 0;
     for (unsigned i = 0; i < 90; i++) {
         char key[16];
         snprintf(key, sizeof key, "r%u", i);
-        assert_true(page.seen[i] == 1 || (i < 30 && page.seen[i] == 0));
+        assert_int_equal(page.seen[i], i >= 30);
         assert_true(page.seen[i] == 0 || fake_holders(cluster, key, "v") >= 2);
-        alone += i < 30 && page.seen[i] != 0;
     }
-    assert_true(alone > 0);
     fake_destroy(cluster);
 }
 
@@ -510,8 +506,8 @@ static void test_no_memory(void **state)
     assert_true(failed > 0 && whole > 0);
 }
 
-/* If a large record is on one replica and the others are full, the page fails with KHO_EFULL. An
- * empty page with the same cursor would make the caller retry forever. */
+/* If a large record is on one replica, another is full and the third is down, the page fails with
+ * KHO_EFULL. An empty page with the same cursor would make the caller retry forever. */
 static void test_write_back_refused(void **state)
 {
     (void)state;
@@ -521,7 +517,8 @@ static void test_write_back_refused(void **state)
     assert_non_null(value);
     memset(value, 'v', BIG);
     put_on_nodes(cluster, 1, 0, 1, value, 1000);
-    cluster->nodes[1].write_status = cluster->nodes[2].write_status = KHO_EFULL;
+    cluster->nodes[1].write_status = KHO_EFULL;
+    fake_node_down(cluster, 2);
     assert_int_equal(list_page(cluster, &page, 10, 10000), KHO_EFULL);
     cluster->nodes[1].write_status = 0;
     expect_all(cluster, value, 10, 0, 1);

@@ -5,7 +5,7 @@
 
 #include "client/scan/pending_set.h"
 
-enum { KEYS = 100, COUNTER = 1000 };
+enum { KEYS = 80, COUNTER = 1000 };
 
 /* The ways in which the source misbehaves. */
 static enum lie {
@@ -69,7 +69,7 @@ static struct wire_block_header source_block(const struct fake_node *node, uint8
         for (int k = 0; k <= (lie == LIE_TWICE); k++, block.records++)
             block.raw_len += (uint32_t)record_encode(&record, raw + block.raw_len);
     }
-    raw[28] ^= lie == LIE_RECORD;
+    raw[6] ^= lie == LIE_RECORD ? 0x80 : 0;
     block.stored_len = (uint32_t)LZ4_compress_default((char *)raw, (char *)to + WIRE_BLOCK_HEADER,
                                                       (int)block.raw_len, sizeof raw);
     block.raw_len += lie == LIE_BLOCK ? 1 : lie == LIE_BLOCK_HEADER ? KHO_BLOCK_RAW_MAX : 0;
@@ -217,7 +217,7 @@ static void test_lies(void **state)
     }
 }
 
-/* A record or tombstone that only one voter has is written back before the scan reports it. */
+/* A record or tombstone that only one voter has is rewritten before the scan reports it. */
 static void test_writes_back(void **state)
 {
     (void)state;
@@ -227,7 +227,7 @@ static void test_writes_back(void **state)
         fake_node_down(s.cluster, away);
         assert_int_equal(expect_each_once(&s), 0);
         for (int node = 0; node < FAKE_NODES; node++)
-            assert_int_equal(s.cluster->nodes[node].copies, node == away ? 0 : KEYS / 10 + 1);
+            assert_int_equal(s.cluster->nodes[node].writes, node == away ? 0 : 2 * (KEYS / 10 + 1));
         fake_destroy(s.cluster);
     }
 }
@@ -395,8 +395,6 @@ static void test_other_partitions(void **state)
                               .epoch = 2,
                               .partitions = PARTITIONS,
                               .replicas = 1,
-                              .write_quorum = 1,
-                              .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
                               .nodes = &node,
@@ -440,8 +438,7 @@ static void test_pending_group(void **state)
     (void)state;
     struct client client = {0};
     struct pending_set pending;
-    const struct key_scheme scheme = {
-        .collection = 1, .partitions = 1, .separator = '/', .grouped = true};
+    const struct key_scheme scheme = {.collection = 1, .partitions = 1, .separator = '/'};
     assert_int_equal(pending_set_init(&client, &pending, 1000, true), 0);
     for (unsigned i = 0; i < 1000; i++) {
         char key[16];

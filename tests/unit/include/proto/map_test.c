@@ -48,8 +48,6 @@ static void make_parts(struct made *m)
                                   .seed = 99,
                                   .partitions = 16,
                                   .replicas = 3,
-                                  .write_quorum = 2,
-                                  .read_quorum = 2,
                                   .width = 3,
                                   .authority = 1,
                                   .node_count = 4,
@@ -184,9 +182,6 @@ static void test_rules(void **state)
     made.parts.epoch = 0;
     expect_refused(&made);
     make_parts(&made);
-    made.parts.write_quorum = 1; /* violates W + Q > R */
-    expect_refused(&made);
-    make_parts(&made);
     made.parts.partitions = 12; /* not a power of two */
     expect_refused(&made);
     make_parts(&made);
@@ -238,11 +233,10 @@ static void test_rules(void **state)
     made.collections[1].separator = 256;
     expect_refused(&made);
     make_parts(&made);
-    made.collections[1].mode = MAP_MODE_CAS + 1;
+    made.collections[1].expiry = 2;
     expect_refused(&made);
     make_parts(&made);
     made.parts.replicas = 4; /* more than the table lists */
-    made.parts.write_quorum = made.parts.read_quorum = 3;
     expect_refused(&made);
     make_parts(&made);
     snprintf(made.collections[0].name, sizeof made.collections[0].name, "Bad Name");

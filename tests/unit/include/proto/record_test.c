@@ -25,7 +25,7 @@ static void test_round_trip(void **state)
     uint8_t bytes[128];
     struct record in = sample(), out;
     size_t n = record_encode(&in, bytes);
-    assert_int_equal(n, 48 + 3 + 5);
+    assert_int_equal(n, 48 + 3 + 24 + 5);
     assert_int_equal(record_decode(bytes, n, &out), n);
     assert_int_equal(out.collection, 7);
     assert_int_equal(version_compare(out.version, in.version), 0);
@@ -87,8 +87,8 @@ static void test_bad_fields(void **state)
         {8, 0, 8},          /* counter 0 */
         {8, 1ull << 63, 8}, /* counter beyond the limit */
         {20, (16u << 20) + 1, 4},
-        {24, 4, 4}, /* stored_len differs from raw_len without a codec */
-        {28, 1, 4}, /* reserved expiry */
+        {24, 4, 4},       /* stored_len differs from raw_len without a codec */
+        {51, 1234568, 8}, /* origin above the version */
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         uint8_t bytes[128];
@@ -132,15 +132,14 @@ static void test_hash_finds_damage(void **state)
     struct record in = sample(), out;
     size_t n = record_encode(&in, bytes);
     for (size_t bit = 0; bit < 40; bit++) {
-        bytes[51 + bit / 8] ^= (uint8_t)(1u << (bit % 8));
+        bytes[75 + bit / 8] ^= (uint8_t)(1u << (bit % 8));
         assert_int_equal(record_decode(bytes, n, &out), n);
         assert_false(record_value_matches(&out));
-        bytes[51 + bit / 8] ^= (uint8_t)(1u << (bit % 8));
+        bytes[75 + bit / 8] ^= (uint8_t)(1u << (bit % 8));
     }
 }
 
-/* Versions are totally ordered, and a new counter exceeds the highest known counter and the purge
- * watermark. */
+/* Versions are totally ordered. */
 static void test_version_order(void **state)
 {
     (void)state;
@@ -148,17 +147,10 @@ static void test_version_order(void **state)
     assert_true(version_compare(a, b) < 0 && version_compare(b, c) < 0 &&
                 version_compare(c, a) > 0);
     assert_int_equal(version_compare(version_max(a, c), c), 0);
-    uint64_t now = version_counter_at(1000);
-    assert_int_equal(version_next_counter(0, 0, 1000, 77), now | 77);
-    assert_int_equal(version_next_counter(now + 500000, 0, 1000, 77), now + 500001);
-    assert_int_equal(version_next_counter(now, now + 900000, 1000, 5), now + 900001);
-    assert_int_equal(version_next_counter(KHO_COUNTER_MAX, 0, 1000, 5), 0);
-    assert_int_equal(version_next_counter(0, KHO_COUNTER_MAX, 1000, 5), 0);
     /* A version is zero only if both its counter and its writer are zero. */
     assert_true(version_is_zero((struct version){0, 0}));
     assert_false(version_is_zero((struct version){0, 1}));
     assert_false(version_is_zero((struct version){1, 0}));
-    assert_true(version_next_counter(0, 0, UINT64_MAX, UINT64_MAX) <= KHO_COUNTER_MAX);
 }
 
 /* The partition depends only on the placement key, so one citizen's records are stored together. */

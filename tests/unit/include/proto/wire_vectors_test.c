@@ -145,7 +145,6 @@ static void promises(void **state)
     uint8_t bytes[256], lineage[KHO_LINEAGE_SIZE];
     struct record record = {.collection = 2,
                             .key_len = 3,
-                            .flags = KHO_RECORD_LINEAGE,
                             .version = {.counter = WALL_MS << 20 | 5, .writer = 0xA1B2C3D4},
                             .raw_len = 5,
                             .stored_len = 5,
@@ -155,7 +154,7 @@ static void promises(void **state)
                             .lineage = lineage,
                             .value = (const uint8_t *)"value"};
     lineage_encode((struct lineage){{WALL_MS << 20 | 4, 6}, {WALL_MS << 20 | 3, 7}}, lineage);
-    expect_vector("cas_record", bytes, record_encode(&record, bytes));
+    expect_vector("rewritten_record", bytes, record_encode(&record, bytes));
 
     struct wire_prepare_request request = {
         .key = {2, 3, {4, 5}}, .ballot = {6, 7}, .insist = true, .bound = 8};

@@ -39,8 +39,6 @@ static void example_init(struct example *e, uint64_t epoch)
                                   .epoch = epoch,
                                   .partitions = 1,
                                   .replicas = 1,
-                                  .write_quorum = 1,
-                                  .read_quorum = 1,
                                   .width = 1,
                                   .node_count = 3,
                                   .collection_count = 2,

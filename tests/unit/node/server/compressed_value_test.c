@@ -207,7 +207,7 @@ static void test_in_block(void **state)
 static uint64_t large_begin(struct serving *s, const struct record *record)
 {
     frame_begin(&frame);
-    record_encode_header(record, frame_add(&frame, KHO_RECORD_HEADER + record->key_len));
+    record_encode_header(record, frame_add(&frame, (uint32_t)record_prefix_size(record)));
     return serving_send(s, 0, &frame, WIRE_WRITE_LARGE, KHO_FRAME_MORE);
 }
 

@@ -30,7 +30,7 @@ static void block_add(struct rig_block *block, uint32_t number, uint64_t version
                             .value = value};
     uint8_t *at = block->raw + block->raw_len;
     block->raw_len += (uint32_t)record_encode(&record, at);
-    record.value = at + KHO_RECORD_HEADER + record.key_len;
+    record.value = at + KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + record.key_len;
     block->entries[block->count++] =
         (struct store_entry){.record = record, .hash = key.hash, .partition = key.partition};
 }
@@ -112,7 +112,8 @@ static void block_declined(void **state)
     assert_int_equal(check(rig, 1, 7, 2, 3), 0);
     /* The block is accepted without the duplicate. */
     block.count--;
-    block.raw_len -= KHO_RECORD_HEADER + block.entries[block.count].record.key_len + 3;
+    block.raw_len -=
+        KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + block.entries[block.count].record.key_len + 3;
     assert_true(block_write(rig, &block, &sequence));
     rig_run(rig);
     for (uint32_t i = 100; i < 120; i++)

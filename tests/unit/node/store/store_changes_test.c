@@ -48,7 +48,7 @@ static void test_ring_and_sweep(void **state)
 {
     static uint64_t counters[KEYS];
     struct rig *rig = *state;
-    rig->cas = true;
+    rig->third_collection = true;
     rig_ready(rig);
     for (uint32_t i = 0; i < KEYS; i++)
         write_key(rig, counters, i, T0 + 1 + i);

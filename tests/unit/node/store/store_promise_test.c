@@ -10,7 +10,7 @@ static const uint64_t DAY = 86400000ull << KHO_COUNTER_TIME_BITS;
 
 static void cas_ready(struct rig *rig)
 {
-    rig->cas = true;
+    rig->third_collection = true;
     rig_ready(rig);
 }
 
@@ -46,7 +46,7 @@ static uint64_t clock_of(const struct rig *rig)
 /* --- Promises --------------------------------------------------------------------------------- */
 
 /* A promise refuses the lower ballots and first-hand writes of its key, but no copy, and nothing of
- * another key or of a register collection. */
+ * another key or collection. */
 static void promise_refuses_lower(void **state)
 {
     struct rig *rig = *state;
@@ -62,7 +62,6 @@ static void promise_refuses_lower(void **state)
     assert_int_equal(write_as(rig, 2, T0 + 9, false), 0);
     assert_int_equal(write_as(rig, 1, T0 + 8, true), 0);
     assert_int_equal(write_as(rig, 1, T0 + 10, false), 0);
-    assert_int_equal(store_fence(rig->store, T0 + 100, rig->now), 0);
     put(rig, 1, 1, 1, 100);
 }
 
@@ -96,7 +95,6 @@ static void block_below_promise(void **state)
         keys[i] = rig_key(RIG_CAS, i);
         entries[i] = (struct store_entry){.record = {.collection = RIG_CAS,
                                                      .key_len = keys[i].key_len,
-                                                     .flags = KHO_RECORD_LINEAGE,
                                                      .version = {T0 + 5, 5},
                                                      .raw_len = sizeof value,
                                                      .stored_len = sizeof value,
@@ -206,7 +204,7 @@ static void ballot_limits(void **state)
 static void wiped(void **state)
 {
     struct rig *rig = *state;
-    rig->cas = true;
+    rig->third_collection = true;
     rig_start(rig);
     rig_map_build(rig, 2, 2, 1);
     assert_int_equal(rig_map_set(rig), 0);
@@ -218,6 +216,16 @@ static void wiped(void **state)
     assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(prepare(rig, 1, T0 + 1), WIRE_REFUSED_BALLOT);
     assert_int_equal(prepare(rig, 1, T0 + 400 * DAY), WIRE_PROMISED);
+}
+
+/* An unprepared ballot is never promised, so no reader can store another value under it. */
+static void unprepared_ballot(void **state)
+{
+    struct rig *rig = *state;
+    struct wire_prepare_request request = request_of(1, T0 + 1);
+    cas_ready(rig);
+    request.ballot.writer = KHO_WRITER_UNPREPARED;
+    assert_int_equal(rig_prepare(rig, request).refusal, WIRE_REFUSED_UNABLE);
 }
 
 /* A read-only shard gives no promise, because the write that failed may be on its disk. */
@@ -395,36 +403,16 @@ static void mark_cannot_be_stored(void **state)
     assert_int_equal(store_mark_status(rig->store, T0 + 120 * SECOND), KHO_EREADONLY);
 }
 
-/* The table of promises takes no memory until there is a cas collection. */
-static void first_cas_collection(void **state)
-{
-    struct rig *rig = *state;
-    rig_ready(rig);
-    assert_int_equal(store_fence(rig->store, 0, rig->now), 0);
-    assert_int_equal(store_fence(rig->store, T0, rig->now), KHO_EMODE);
-    rig_pass(rig, 1000);
-    uint64_t before = rig->env.memory_bytes;
-    for (uint64_t epoch = 2; epoch <= 3; epoch++) {
-        rig->cas = epoch == 2;
-        rig_map_build(rig, epoch, 0, 1);
-        assert_int_equal(rig_map_set(rig), 0);
-        assert_int_equal((rig->env.memory_bytes - before + 65536) >> 20, 2);
-    }
-    rig_stop(rig);
-    rig_crash(rig);
-    assert_int_equal(store_highest_promise(rig->store), 0);
-}
-
 /* A shard without memory for the table still gives promises, and keeps them when it gets one. */
 static void no_memory_for_table(void **state)
 {
     struct rig *rig = *state;
-    rig_ready(rig);
+    cas_ready(rig);
+    promises_fini(&rig->store->promises);
+    promises_init(&rig->store->promises, &rig->env, 7);
     uint64_t taken = rig->env.memory_max - rig->env.memory_bytes - rig->env.memory_max / 32;
     rig->env.memory_bytes += taken;
-    rig->cas = true;
-    rig_map_build(rig, 2, 0, 1);
-    assert_int_equal(rig_map_set(rig), 0);
+    rig_pass(rig, 1000);
     assert_non_null(strstr(rig->last_event, "no memory for the table of promises"));
     assert_int_equal(prepare(rig, 1, T0 + 7), WIRE_PROMISED);
     rig->env.memory_bytes -= taken;
@@ -495,6 +483,7 @@ int main(void)
         STORE_TEST(useless_ballots),
         STORE_TEST(ballot_limits),
         STORE_TEST(wiped),
+        STORE_TEST(unprepared_ballot),
         STORE_TEST(read_only),
         STORE_TEST(fences),
         STORE_TEST(fence_limits),
@@ -504,7 +493,6 @@ int main(void)
         STORE_TEST(clean_stop),
         STORE_TEST(wrong_clock),
         STORE_TEST(mark_cannot_be_stored),
-        STORE_TEST(first_cas_collection),
         STORE_TEST(no_memory_for_table),
         STORE_TEST(lineage_conflict),
         STORE_TEST(lineage_survives),

@@ -43,7 +43,6 @@ from ._types import (
     Data,
     FeedPage,
     Item,
-    Mode,
     Record,
     Version,
 )
@@ -64,7 +63,6 @@ __all__ = [
     "FeedPage",
     "InDoubtError",
     "Item",
-    "Mode",
     "Pages",
     "Record",
     "Version",

@@ -27,7 +27,6 @@ from ._types import (
     Data,
     FeedPage,
     Item,
-    Mode,
     Record,
     Version,
 )
@@ -380,7 +379,6 @@ class AsyncClient:
         *,
         separator: Data | None = None,
         replicas: int | None = None,
-        mode: Mode | None = None,
         expiry: bool = False,
         retention: float | None = None,
         keep_deletes: float | None = None,
@@ -397,7 +395,6 @@ class AsyncClient:
                 name,
                 separator,
                 replicas,
-                mode,
                 expiry,
                 retention,
                 keep_deletes,

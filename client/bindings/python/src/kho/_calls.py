@@ -36,7 +36,6 @@ from ._types import (
     Compression,
     Data,
     Item,
-    Mode,
     Record,
     Version,
     to_bytes,
@@ -61,11 +60,6 @@ Pairs: TypeAlias = (
 
 _OPERATION_NAMES = {code: name for name, code in OPERATION_CODES.items()}
 
-_MODE_CODES: dict[Mode | None, int] = {
-    None: native.MODE_DEFAULT,
-    "register": native.MODE_REGISTER,
-    "cas": native.MODE_CAS,
-}
 _COMPRESSION_CODES: dict[Compression, int] = {
     "lz4": native.COMPRESSION_LZ4,
     "zstd": native.COMPRESSION_ZSTD,
@@ -357,7 +351,6 @@ class CreateCollection(Command):
         name: str,
         separator: Data | None,
         replicas: int | None,
-        mode: Mode | None,
         expiry: bool,
         retention: float | None,
         keep_deletes: float | None,
@@ -372,9 +365,6 @@ class CreateCollection(Command):
         super().__init__(native.OP_COLLECTION_CREATE, timeout)
         self._set_collection(name)
         self.request.replicas = unsigned(replicas or 0, "replicas", 32)
-        if mode not in _MODE_CODES:
-            raise ValueError(f"invalid mode {mode!r}: use register or cas")
-        self.request.mode = _MODE_CODES[mode]
         self.request.expiry = bool(expiry)
         self.request.retention_s = _seconds(retention, "retention")
         self.request.keep_deletes_s = _seconds(keep_deletes, "keep_deletes")
@@ -407,7 +397,6 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 from_c_string(info.name),
                 bytes([info.separator]) if info.separator >= 0 else None,
                 info.replicas,
-                "cas" if info.mode == native.MODE_CAS else "register",
                 bool(info.expiry),
                 info.retention_s or None,
                 info.keep_deletes_s or None,

@@ -57,7 +57,6 @@ struct kho_collection_info {
     uint32_t id;
     unsigned replicas;
     int separator;
-    int mode;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     int expiry;
@@ -95,7 +94,6 @@ struct kho_request {
     uint64_t scan;
     const char *separator;
     const char *feed_cursor;
-    int mode;
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
@@ -182,10 +180,6 @@ IN_DOUBT = 2
 ALWAYS = 0
 IF_VERSION = 1
 IF_ABSENT = 2
-
-MODE_DEFAULT = 0
-MODE_REGISTER = 1
-MODE_CAS = 2
 
 COMPRESSION_LZ4 = 0
 COMPRESSION_ZSTD = 1

@@ -24,7 +24,6 @@ from ._types import (
     Data,
     FeedPage,
     Item,
-    Mode,
     Record,
     Version,
 )
@@ -102,8 +101,7 @@ class Client:
     ) -> Record:
         """Store a value under a key, durably on a quorum of the replicas.
 
-        The three options need a collection of mode cas, or else the call fails
-        with EMODE. `expires` also needs the setting `expiry` (ENOEXPIRY).
+        `expires` needs the setting `expiry` (ENOEXPIRY).
 
         Args:
             if_version: Write only if the record has this version.
@@ -165,7 +163,7 @@ class Client:
         This reads the key, calls the function, and writes its result if the
         record has not changed. After a conflict or a retryable error, it
         pauses and starts again. So the function may run several times, but at
-        most one of its results is applied. The collection needs the mode cas.
+        most one of its results is applied.
 
         Args:
             function: Receives the value, or None if the key is absent. It
@@ -277,15 +275,13 @@ class Client:
         """Find out what became of a write that is in doubt.
 
         This presents the write's token, with pauses, and returns if the write
-        is applied. In a register collection, that repeats the write, which
-        takes effect only once. In a cas collection, it asks for a verdict.
+        is applied. It only asks for a verdict, and never repeats the write.
 
         Raises:
             InDoubtError: The write is still in doubt. If the error is
                 retryable, `timeout` has passed and you can resolve it again.
-                After ESTALE (the token has expired) or EUNDECIDABLE (later
-                writes hide the verdict), read the key, and decide whether to
-                write it again.
+                After EUNDECIDABLE (later writes hide the verdict), read the
+                key, and decide whether to write it again.
             Error: The write was not applied and never will be, so you may
                 repeat the original call (ENOTAPPLIED), or the token belongs to
                 another write (ETOKEN).
@@ -306,7 +302,6 @@ class Client:
         *,
         separator: Data | None = None,
         replicas: int | None = None,
-        mode: Mode | None = None,
         expiry: bool = False,
         retention: float | None = None,
         keep_deletes: float | None = None,
@@ -324,16 +319,12 @@ class Client:
             separator: One byte. Keys that are equal up to its first occurrence
                 share a partition.
             replicas: The copies per record. None is the cluster's default.
-            mode: "register" has the fastest writes. "cas" has conditions,
-                expiry and a feed. None selects "cas", or "register" if the
-                cluster's quorums rule that out.
-                The next three settings need "cas".
             expiry: Allow put() to set `expires`.
             retention: Records expire this many seconds after they are written.
             keep_deletes: How long a feed's cursor stays valid, in seconds.
                 None is the minimum of one day.
             quota_bytes: Puts fail with EQUOTA once the records take about this
-                size. It applies in both modes. None or 0 means no quota.
+                size. None or 0 means no quota.
             audit: Whether a secured cluster logs each access to a record.
             hold: A legal hold. New keys can be added, but replacing or deleting
                 a record fails with EHELD, and no record expires.
@@ -347,7 +338,6 @@ class Client:
                 name,
                 separator,
                 replicas,
-                mode,
                 expiry,
                 retention,
                 keep_deletes,
@@ -402,7 +392,7 @@ class Client:
         parts: int = 1,
         timeout: float | None = None,
     ) -> "Feed":
-        """Follow the changes of a collection of mode cas.
+        """Follow the changes of a collection.
 
         Args:
             cursor: The FeedPage.cursor of an earlier feed, to resume it. The

@@ -6,8 +6,6 @@ from typing import Literal, NamedTuple, TypeAlias
 # A key or a value. A string is stored as UTF-8.
 Data: TypeAlias = bytes | bytearray | memoryview | str
 
-# How a collection orders its writes. Conditions, expiry and feeds need "cas".
-Mode: TypeAlias = Literal["register", "cas"]
 Compression: TypeAlias = Literal["lz4", "zstd"]
 
 
@@ -79,7 +77,6 @@ class Collection:
     name: str
     separator: bytes | None
     replicas: int
-    mode: Mode
     expiry: bool
     retention: int | None
     keep_deletes: int | None

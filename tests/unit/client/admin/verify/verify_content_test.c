@@ -21,7 +21,7 @@ static void keep_checks(struct fake_done *done)
 
 static void flip_value(uint8_t *record)
 {
-    record[KHO_RECORD_HEADER + kho_load16(record + 4)] ^= 1;
+    record[KHO_RECORD_HEADER + kho_load16(record + 4) + KHO_LINEAGE_SIZE] ^= 1;
 }
 
 static void test_wrong_content(void **state)

@@ -15,7 +15,6 @@ static const struct point HEADER = {
     .cluster = {1, 2, 3},
     .collection = "a-name-of-sixty-four-characters.a-name-of-sixty-four-characters.",
     .settings = {.id = 9,
-                 .mode = KHO_MODE_CAS,
                  .replicas = 3,
                  .separator = '/',
                  .retention_s = 10,
@@ -94,7 +93,7 @@ static void test_header(void **state)
     assert_int_equal(point_reader_init(&reader, in, file.len), 0);
     assert_string_equal(point->collection, HEADER.collection);
     assert_true(point->id == 77 && point->parent == 76 && point->number == 4);
-    assert_true(point->settings.id == 9 && point->settings.mode == KHO_MODE_CAS);
+    assert_true(point->settings.id == 9);
     assert_true(point->settings.replicas == 3 && point->settings.separator == '/');
     assert_true(point->settings.retention_s == 10 && point->settings.keep_deletes_s == 11);
     assert_true(point->settings.expiry == 1 && point->started_ms == HEADER.started_ms);

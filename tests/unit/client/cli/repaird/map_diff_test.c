@@ -47,8 +47,6 @@ static struct kho_map view(struct fixture *f)
                               .epoch = 9,
                               .partitions = 1,
                               .replicas = 1,
-                              .write_quorum = 1,
-                              .read_quorum = 1,
                               .width = 1,
                               .authority = f->authority,
                               .node_count = 3,

@@ -31,8 +31,6 @@ static void draft_init(struct draft *d, uint64_t epoch)
                                   .epoch = epoch,
                                   .partitions = 1,
                                   .replicas = 2,
-                                  .write_quorum = 2,
-                                  .read_quorum = 1,
                                   .width = 2,
                                   .node_count = 2,
                                   .collection_count = 1,
@@ -123,7 +121,7 @@ static void purge_watermark_is_bounded(void **state)
     assert_int_equal(watermark_to(day, day - 1, MAP_UNCONFIRMED), 0);
 }
 
-/* A map is refused if it changes collections or quorums beyond the limits. */
+/* A map is refused if it changes collections or replicas beyond the limits. */
 static void other_fields_are_bounded(void **state)
 {
     (void)state;
@@ -134,18 +132,13 @@ static void other_fields_are_bounded(void **state)
         next.collection.id = field == 0 ? 1030 : field == 1 ? 1031 : field == 2 ? 6 : 1;
         next.collection.since = field == 2 ? 7 : 1;
         next.collection.separator = field == 3 ? '/' : 0;
-        next.parts.read_quorum = field == 4 ? 2 : 1;
+        next.parts.replicas = field == 4 ? 1 : 2;
         next.since[1] = field == 5 ? 6 : 1;
         assert_int_equal(push(&current, &next, MAP_UNCONFIRMED), field == 0 ? 0 : KHO_EMAPLIMIT);
     }
     /* A collection's separator cannot change, even in a committed map that skips epochs. */
     draft_init(&next, 9);
     next.collection.separator = '/';
-    assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
-    /* Neither can its mode. */
-    draft_init(&next, 6);
-    next.collection.mode = MAP_MODE_CAS;
-    next.collection.replicas = 1;
     assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
 }
 

@@ -61,10 +61,9 @@ static void mixed_frame(void **state)
     for (int i = 0; i < 3; i++) {
         uint8_t *entry = frame.bytes + frame.len;
         frame_add_attested_record(&frame, s, &record);
-        entry[WIRE_PURGE_GENERATION + WIRE_ATTESTATION_COUNT + ATTESTATION_SIZE - 1] ^= i == 1;
+        entry[WIRE_ATTESTATION_COUNT + ATTESTATION_SIZE - 1] ^= i == 1;
     }
-    const uint8_t *body =
-        expect(s, serving_send(s, 1, &frame, WIRE_WRITE, KHO_FRAME_COPY | KHO_FRAME_ATTESTED), 0);
+    const uint8_t *body = expect(s, serving_send(s, 1, &frame, WIRE_WRITE, KHO_FRAME_ATTESTED), 0);
     for (uint32_t i = 0; i < 3; i++)
         assert_int_equal(status_at(body, i), i == 1 ? KHO_ESIGNATURE : 0);
     assert_int_equal(fake->count, 2);
@@ -153,7 +152,7 @@ static void bounded_steps(void **state)
             send_prepare(s, (int32_t)conn, ATTESTATIONS_PER_FRAME_MAX, 100 + 2 * i + conn);
     assert_int_equal(fake->promised, 101);
     frame_begin(&frame);
-    frame_add_record(&frame, 1, "k", 10, "value", 5);
+    frame_add_record(&frame, 1, "k", 200, "value", 5);
     serving_send(s, 0, &frame, WIRE_WRITE, 0);
     assert_int_equal(fake->count, 1);
     const uint64_t promised[] = {103, 103, 105, 105, 107, 107, 108};

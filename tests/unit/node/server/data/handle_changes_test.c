@@ -177,7 +177,6 @@ static void test_refusals(void **state)
         struct wire_list_request range;
         int status;
     } cases[] = {
-        {{.collection = 1, .partition_to = 1}, KHO_EMODE},
         {{.collection = 99, .partition_to = 1}, KHO_ENOCOLLECTION},
         {{.collection = SERVING_CAS, .partition_to = SERVING_PARTITIONS + 1}, KHO_EMALFORMED},
         {{.collection = SERVING_CAS, .partition_from = 2, .partition_to = 1}, KHO_EMALFORMED},

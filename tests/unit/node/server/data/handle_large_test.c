@@ -53,15 +53,16 @@ static void test_large(void **state)
             at += WIRE_READ_RESPONSE;
             responded++;
             if ((header.flags & KHO_FRAME_LARGE) != 0) {
-                assert_int_equal(response.record_len, KHO_RECORD_HEADER + 5 + KHO_VALUE_MAX);
-                assert_int_equal(len - at, KHO_RECORD_HEADER + 5);
+                assert_int_equal(response.record_len,
+                                 KHO_RECORD_HEADER + 5 + KHO_LINEAGE_SIZE + KHO_VALUE_MAX);
+                assert_int_equal(len - at, KHO_RECORD_HEADER + 5 + KHO_LINEAGE_SIZE);
                 in_value = true;
                 bytes = 0;
                 larges++;
                 break;
             }
             if (response.index == 2)
-                assert_int_equal(response.record_len, KHO_RECORD_HEADER + 5);
+                assert_int_equal(response.record_len, KHO_RECORD_HEADER + 5 + KHO_LINEAGE_SIZE);
             at += response.record_len;
         }
     }

@@ -32,23 +32,23 @@ static struct wire_prepare_response response_at(const uint8_t *body, uint32_t i)
     return response;
 }
 
-/* Writes one record of the cas collection, and returns its status. */
-static int32_t write_cas(struct serving *s, uint64_t counter, uint32_t len)
+/* Writes one record, and returns its status. */
+static int32_t write_one(struct serving *s, uint64_t counter, uint32_t len)
 {
     frame_begin(&frame);
     frame_add_record(&frame, SERVING_CAS, "key-1", counter, large_value, len);
     return status_at(expect(s, serving_send(s, 0, &frame, WIRE_WRITE, 0), 0), 0);
 }
 
-/* Each entry of the largest PREPARE is answered in order, with the key's version. Only a replica of
- * a cas collection promises. The statistics count the outcomes. */
+/* Each entry of the largest PREPARE is answered in order, with the key's version. Only a replica
+ * promises. The statistics count the outcomes. */
 static void test_prepare(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    assert_int_equal(write_cas(s, 50, 5), 0);
+    assert_int_equal(write_one(s, 50, 5), 0);
     frame_begin(&frame);
-    frame_add_prepare(&frame, s, 1, "key-1", 9000);
+    frame_add_prepare(&frame, s, 0, "key-1", 9000);
     frame_add_prepare(&frame, s, 99, "key-1", 9000);
     kho_store32(frame_add_prepare(&frame, s, SERVING_CAS, "key-1", 9000) + 4, 7);
     frame_add_prepare(&frame, s, SERVING_CAS, "key-1", 9000)[36] = 1; /* a release */
@@ -65,7 +65,7 @@ static void test_prepare(void **state)
         assert_int_equal(response.promise, 100 + i - i % 2);
         assert_int_equal(response.probe.version.counter, 50);
     }
-    assert_int_equal(write_cas(s, 60, 5), KHO_EPROMISED);
+    assert_int_equal(write_one(s, 60, 5), KHO_EPROMISED);
     assert_int_equal(shard_stat(s->shard, STAT_promises_given), 2046);
     assert_int_equal(shard_stat(s->shard, STAT_promises_refused), 2046 + 3);
     assert_int_equal(shard_stat(s->shard, STAT_writes_outbid), 1);
@@ -155,31 +155,12 @@ static void test_malformed(void **state)
     }
 }
 
-static uint64_t large_begin_cas(struct serving *s, uint32_t collection, uint32_t len)
+static uint64_t large_write_begin(struct serving *s, uint32_t len)
 {
     struct record record = serving_record(SERVING_CAS, "key-1", 100, large_value, len);
-    record.collection = collection;
     frame_begin(&frame);
     record_encode_header(&record, frame_add(&frame, (uint32_t)record_prefix_size(&record)));
     return serving_send(s, 0, &frame, WIRE_WRITE_LARGE, 0);
-}
-
-/* A record is refused unless it has a lineage exactly if its collection is of mode cas. */
-static void test_lineage_matches_mode(void **state)
-{
-    (void)state;
-    struct serving *s = serving_ready();
-    frame_begin(&frame);
-    for (uint32_t i = 0; i < 4; i++) {
-        struct record record = serving_record(i / 2 ? SERVING_CAS : 1, "key-1", 100, "v", 1);
-        record.collection = i % 2 ? SERVING_CAS : 1;
-        record_encode(&record, frame_add(&frame, (uint32_t)record_size(&record)));
-    }
-    const uint8_t *body = expect(s, serving_send(s, 0, &frame, WIRE_WRITE, 0), 0);
-    for (uint32_t i = 0; i < 4; i++)
-        assert_int_equal(status_at(body, i), i / 2 == i % 2 ? 0 : KHO_EMALFORMED);
-    assert_int_equal(status_at(expect(s, large_begin_cas(s, 1, 300000), 0), 0), KHO_EMALFORMED);
-    serving_destroy(s);
 }
 
 /* A promise that is given while a large value is arriving refuses that write. */
@@ -187,7 +168,7 @@ static void test_large_write_outbid(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    uint64_t write = large_begin_cas(s, SERVING_CAS, 2000);
+    uint64_t write = large_write_begin(s, 2000);
     large_data(s, 0, write, 0, 1000, false);
     assert_int_equal(response_at(expect(s, prepare_send(s, 101), 0), 0).refusal, WIRE_PROMISED);
     large_data(s, 0, write, 1000, 1000, true);
@@ -207,7 +188,7 @@ static void test_read_returns_lineage(void **state)
         struct wire_read_response response;
         struct wire_header header;
         const uint8_t *body = NULL;
-        assert_int_equal(write_cas(s, 100, lengths[i]), 0);
+        assert_int_equal(write_one(s, 100, lengths[i]), 0);
         frame_begin(&frame);
         frame_add_read(&frame, s, SERVING_CAS, "key-1", i ? KHO_READ_RECORD : KHO_READ_HEADER,
                        true);
@@ -234,7 +215,6 @@ int main(void)
         cmocka_unit_test(test_mark_fails),
         cmocka_unit_test(test_epoch_changes),
         cmocka_unit_test(test_malformed),
-        cmocka_unit_test(test_lineage_matches_mode),
         cmocka_unit_test(test_large_write_outbid),
         cmocka_unit_test(test_read_returns_lineage),
     };

@@ -97,7 +97,7 @@ static void compressed_values(void **state)
         for (uint32_t i = 0; i < plain; i++) {
             struct record small = r;
             small.codec = KHO_CODEC_NONE;
-            small.raw_len = small.stored_len = 1000;
+            small.raw_len = small.stored_len = 950;
             small.value = text;
             raw_len += (uint32_t)record_encode(&small, raw + raw_len);
         }
@@ -195,7 +195,7 @@ static void zstd_blocks(void **state)
     uint32_t size = header.raw_len / header.records;
     for (uint8_t *record = raw; record < raw + header.raw_len; record += size) {
         record[size - 1] = record[8];
-        memcpy(record + 32, content_hash(record + 51, size - 51).bytes, 16);
+        memcpy(record + 32, content_hash(record + 75, size - 75).bytes, 16);
     }
     raw[size - 2] ^= 1;
     header.stored_len = block_pack(encoder, raw, header.raw_len, body, &header.codec);

@@ -9,7 +9,7 @@ enum { LENGTH = 16384, BLOCKS = 3, BODY = 4000, AT = 8192 };
 /* Builds a commit of three blocks with one random record each. */
 static void commit_make(uint8_t *to, struct commit_header *ret_header)
 {
-    static uint8_t value[BODY - KHO_RECORD_HEADER - 1];
+    static uint8_t value[BODY - KHO_RECORD_HEADER - KHO_LINEAGE_SIZE - 1];
     struct kho_random random;
     uint32_t offset = COMMIT_HEADER;
     struct commit_header header = {.sequence = 12,

@@ -52,7 +52,7 @@ static void packed(void **state)
     uint64_t before = rig_stat(rig, STAT_commit_bytes), bytes = 0;
     for (uint32_t i = 0; i < 1000; i++) {
         assert_int_equal(put(rig, i, 300, NULL), 0);
-        bytes += KHO_RECORD_HEADER + 20 + 300;
+        bytes += KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + 20 + 300;
     }
     rig_run(rig);
     assert_true(rig_stat(rig, STAT_commit_bytes) - before < bytes * 8 / 10);
@@ -99,18 +99,18 @@ static uint32_t commit_list(const uint8_t *commit, const struct commit_header *h
         assert_non_null(raw);
         assert_int_equal(block_unpack(NULL, &block, body, raw), 0);
         while (block_next(raw, block.raw_len, &at, &r) == 1) {
-            struct key_hash hash = key_hash(r.collection, r.key, r.key_len, 77);
-            to[count++] = (struct footer_entry){
-                .collection = r.collection,
-                .partition =
-                    key_partition(r.collection, r.key, r.key_len, 77,
-                                  r.collection == 2 ? '/' : KHO_NO_SEPARATOR, RIG_PARTITIONS, hash),
-                .fingerprint = key_fingerprint(hash),
-                .version = r.version,
-                .value_bytes = r.raw_len,
-                .location =
-                    (uint32_t)location_encode(0, block.offset, BLOCK_HEADER + block.stored_len),
-                .tombstone = record_is_tombstone(&r)};
+            struct rig_key key = {.collection = r.collection, .key_len = r.key_len};
+            memcpy(key.key, r.key, r.key_len);
+            rig_key_locate(&key);
+            to[count++] =
+                (struct footer_entry){.collection = r.collection,
+                                      .partition = key.partition,
+                                      .fingerprint = key_fingerprint(key.hash),
+                                      .version = r.version,
+                                      .value_bytes = r.raw_len,
+                                      .location = (uint32_t)location_encode(
+                                          0, block.offset, BLOCK_HEADER + block.stored_len),
+                                      .tombstone = record_is_tombstone(&r)};
         }
         free(raw);
     }

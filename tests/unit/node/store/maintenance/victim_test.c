@@ -102,7 +102,8 @@ static void light_writes_do_not_keep_compaction_running(void **state)
         if (i % 500 == 499)
             rig_run(rig);
     }
-    const uint64_t all_records_bytes = 8 * RECORDS * (KHO_RECORD_HEADER + LEN + 16);
+    const uint64_t all_records_bytes =
+        8 * RECORDS * (KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + LEN + 16);
     write_slowly(rig, 0, RECORDS);
     assert_in_range(write_slowly(rig, RECORDS, RECORDS), 1, 2 * all_records_bytes);
     for (uint32_t i = 0; i < 4500; i++) /* one pause of 30 s is enough for all segments */

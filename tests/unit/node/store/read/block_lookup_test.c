@@ -123,7 +123,7 @@ static void broken(void **state)
     struct block_lookup *d = block_make(RECORDS, RECORDS, counter_own);
     uint8_t *at = block_lookup_raw(d);
     for (uint32_t i = 0; i < 10; i++)
-        at += KHO_RECORD_HEADER + 4 + i;
+        at += KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + 4 + i;
     kho_store32(at + 24, UINT32_MAX);
     block_lookup_fill(d);
     for (uint32_t i = 0; i < RECORDS; i++)

@@ -182,9 +182,7 @@ static void one_large_table(void **state)
     for (uint32_t i = 0; i < ENTRIES; i++) {
         uint32_t number = i % 5 == 0 ? 0 : i;
         key.key_len = (uint16_t)snprintf((char *)key.key, sizeof key.key, "all/%u", number);
-        key.hash = key_hash(2, key.key, key.key_len, RIG_SEED);
-        key.partition =
-            key_partition(2, key.key, key.key_len, RIG_SEED, '/', RIG_PARTITIONS, key.hash);
+        rig_key_locate(&key);
         assert_int_equal(rig_put(rig, &key, T0 + i + 1, i, 20, true, NULL), 0);
         if (i % 700 == 699)
             rig_run(rig); /* Write a commit and its footer. */

@@ -245,8 +245,6 @@ static size_t larger_map(const struct rig *rig, uint8_t *to, size_t capacity)
                               .seed = RIG_SEED,
                               .partitions = 2 * RIG_PARTITIONS,
                               .replicas = 1,
-                              .write_quorum = 1,
-                              .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
                               .collection_count = 1,

@@ -1,5 +1,6 @@
 /* search_test.c: a search finds exactly the accesses to a key or a group, with and without an
  * index, and merges the entries of the replicas. */
+#include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -155,13 +156,13 @@ static void a_probe_belongs_to_the_group_of_its_fingerprint(void **state)
     log_key(0, "guess", AUDIT_ACTION_PROBE, SITE_CARS, "an/3");
     assert_who("cars", "an", true, "early probe 1; tax read 1; tax read 1; guess probe 1?; ");
 
-    /* In a cas collection, the start of the fingerprint rules out other groups. */
+    /* The start of the fingerprint rules out other groups. */
     neighbour_find(SITE_PEOPLE, neighbour);
     log_key(0, "other", AUDIT_ACTION_PROBE, SITE_PEOPLE, neighbour);
     log_key(0, "guess", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/3");
     assert_who("people", "an/any", true, "guess probe 1?; ");
     assert_int_equal(search_add(&search, "notes", (struct crypto_bytes){site.block, 1}, true),
-                     KHO_EMODE);
+                     -EINVAL);
 }
 
 static void listings_count_if_they_covered_the_key(void **state)

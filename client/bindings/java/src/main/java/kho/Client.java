@@ -193,7 +193,6 @@ public final class Client implements AutoCloseable {
      * one of its results is applied. All attempts together may take the time that {@link
      * #withDeadline} sets, or else 10 seconds.
      *
-     * @param collection a collection of mode {@link CollectionSettings.Mode#CAS}
      * @param function receives the value, or null if the key is absent. It returns the new value, or
      *     null to delete the record. If it throws an exception, the update ends with that exception.
      * @return the record with its new value. It keeps its expiry time.
@@ -350,13 +349,11 @@ public final class Client implements AutoCloseable {
 
     /**
      * Finds out what became of a write that is in doubt. This presents the write's token, with
-     * pauses, and returns if the write is applied. In a register collection, that repeats the write,
-     * which takes effect only once and does not overwrite a newer one. In a cas collection, it only
-     * asks for a verdict. All attempts together may take the time that {@link #withDeadline} sets, or
-     * else 10 seconds.
+     * pauses, and returns if the write is applied. It only asks for a verdict. All attempts
+     * together may take the time that {@link #withDeadline} sets, or else 10 seconds.
      *
      * @throws InDoubtException if the write is still in doubt, because the deadline passed, the
-     *     thread was interrupted, the client closed, the token is too old ({@code ESTALE}), or later
+     *     thread was interrupted, the client closed, or later
      *     writes hide the verdict ({@code EUNDECIDABLE})
      * @throws KhoException {@code ENOTAPPLIED} if the write was not applied and never will be, so
      *     that the original call may be repeated. Any other name, such as {@code ETOKEN}, means that
@@ -406,8 +403,8 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Returns the change feed of a collection of mode {@link CollectionSettings.Mode#CAS}, which the
-     * caller closes. Nothing is read until it is iterated.
+     * Returns the change feed of a collection, which the caller closes. Nothing is read until it is
+     * iterated.
      *
      * @param cursor a {@link Feed.Page#cursor}, {@link Feed#cursorFromStart} or {@link
      *     Feed#cursorFromNow}

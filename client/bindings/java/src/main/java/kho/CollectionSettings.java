@@ -8,16 +8,6 @@ import java.util.OptionalInt;
 
 /** The immutable settings of a collection. Start from {@link #DEFAULT}. */
 public final class CollectionSettings {
-    /** How a collection orders its writes. The order is that of enum kho_mode. */
-    public enum Mode {
-        /** At creation, selects {@link #CAS}, or {@link #REGISTER} if the cluster cannot have it. */
-        DEFAULT,
-        /** Has the fastest writes. */
-        REGISTER,
-        /** Has conditions, expiry and a feed. */
-        CAS
-    }
-
     /** How the nodes compress small records in the background, in the order of enum kho_compression. */
     public enum Compression {
         /** Has the fastest reads from disk. */
@@ -26,13 +16,12 @@ public final class CollectionSettings {
         ZSTD
     }
 
-    /** The default mode and number of replicas, LZ4, audited, with no separator, expiry, quota or hold. */
+    /** The default number of replicas, LZ4, audited, with no separator, expiry, quota or hold. */
     public static final CollectionSettings DEFAULT =
-            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0, true, false, Compression.LZ4);
+            new CollectionSettings(-1, 0, false, 0, 0, 0, true, false, Compression.LZ4);
 
     private final int separator;
     private final int replicas;
-    private final Mode mode;
     private final boolean expiry;
     private final long retentionS;
     private final long keepDeletesS;
@@ -41,11 +30,10 @@ public final class CollectionSettings {
     private final boolean hold;
     private final Compression compression;
 
-    CollectionSettings(int separator, int replicas, Mode mode, boolean expiry, long retentionS,
+    CollectionSettings(int separator, int replicas, boolean expiry, long retentionS,
             long keepDeletesS, long quotaBytes, boolean audit, boolean hold, Compression compression) {
         this.separator = separator;
         this.replicas = replicas;
-        this.mode = requireNonNull(mode, "the mode is null");
         this.expiry = expiry;
         this.retentionS = retentionS;
         this.keepDeletesS = keepDeletesS;
@@ -66,7 +54,7 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
@@ -80,13 +68,13 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
     /**
      * Returns settings in which puts fail with {@code EQUOTA} once the records take about this many
-     * bytes. A quota applies in both modes. 0 means no quota.
+     * bytes. 0 means no quota.
      *
      * @throws IllegalArgumentException if the size is negative
      */
@@ -95,14 +83,14 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
     /** Returns settings in which a secured cluster logs each access to a record, or does not. */
     public CollectionSettings withAudit(boolean audit) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
@@ -112,28 +100,21 @@ public final class CollectionSettings {
      */
     public CollectionSettings withHold(boolean hold) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
     /** Returns settings with this compression of cold data. */
     public CollectionSettings withCompression(Compression compression) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
-    }
-
-    /** Returns settings with this mode. The three settings below need {@link Mode#CAS}. */
-    public CollectionSettings withMode(Mode mode) {
-        return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
@@ -144,7 +125,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withRetention(Duration period) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, seconds(period), keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, seconds(period), keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
@@ -155,7 +136,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withKeepDeletes(Duration period) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, seconds(period), quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, seconds(period), quotaBytes, audit, hold,
                 compression);
     }
 
@@ -174,11 +155,6 @@ public final class CollectionSettings {
     /** Returns the number of copies of each record, or 0 for the cluster's default. */
     public int replicas() {
         return replicas;
-    }
-
-    /** Returns the mode. */
-    public Mode mode() {
-        return mode;
     }
 
     /** Returns whether items may have an expiry time. */
@@ -221,7 +197,6 @@ public final class CollectionSettings {
         return other instanceof CollectionSettings that
                 && separator == that.separator
                 && replicas == that.replicas
-                && mode == that.mode
                 && expiry == that.expiry
                 && retentionS == that.retentionS
                 && keepDeletesS == that.keepDeletesS
@@ -234,13 +209,13 @@ public final class CollectionSettings {
     @Override
     public int hashCode() {
         return Objects.hash(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
                 compression);
     }
 
     @Override
     public String toString() {
-        return "CollectionSettings[separator=" + separator + ", replicas=" + replicas + ", mode=" + mode
+        return "CollectionSettings[separator=" + separator + ", replicas=" + replicas
                 + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
                 + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + ", audit=" + audit
                 + ", hold=" + hold + ", compression=" + compression + "]";

@@ -114,7 +114,6 @@ record Completion(Request request, long struct) {
             collections.put(stringAt(info + CCollectionInfo.NAME), new CollectionSettings(
                     CMemory.getInt(info + CCollectionInfo.SEPARATOR),
                     CMemory.getInt(info + CCollectionInfo.REPLICAS),
-                    CollectionSettings.Mode.values()[CMemory.getInt(info + CCollectionInfo.MODE)],
                     CMemory.getInt(info + CCollectionInfo.EXPIRY) != 0,
                     unsignedAt(info + CCollectionInfo.RETENTION_S),
                     unsignedAt(info + CCollectionInfo.KEEP_DELETES_S),

@@ -4,8 +4,7 @@ package kho;
  * Reports a write that may be stored now, later or never. Pass {@link #write} to {@link
  * Client#resolve}. Repeating the original call instead could apply the write twice.
  *
- * <p>The name is usually {@code EINDOUBT}, but may be {@code ECONFLICT}, {@code ESTALE} or {@code
- * EUNDECIDABLE}.
+ * <p>The name is usually {@code EINDOUBT}, but may be {@code ECONFLICT} or {@code EUNDECIDABLE}.
  */
 public final class InDoubtException extends KhoException {
     private static final long serialVersionUID = 1;

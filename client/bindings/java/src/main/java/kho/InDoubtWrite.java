@@ -15,7 +15,7 @@ import java.util.Objects;
  * @param collection the name of the collection
  * @param key the record's key; for an append, the key that was generated
  * @param value the record's value; empty for a delete
- * @param token the 64 bytes that make a retry take effect only once
+ * @param token the 64 bytes that identify the write
  */
 public record InDoubtWrite(
         Operation operation, String collection, byte[] key, byte[] value, byte[] token)

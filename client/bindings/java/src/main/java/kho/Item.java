@@ -8,9 +8,7 @@ import java.time.Instant;
  * One record of a put or a delete. An item is immutable, but refers to the caller's arrays without
  * copying them.
  *
- * <p>A condition or an expiry time needs a collection of mode {@link CollectionSettings.Mode#CAS},
- * or else the write fails with {@code EMODE}. A write whose condition is false fails with a {@link
- * ChangedException}.
+ * <p>A write whose condition is false fails with a {@link ChangedException}.
  */
 public final class Item {
     private static final byte[] EMPTY = {};

@@ -62,8 +62,8 @@ final class Libkho {
     static final class CRequest {
         static final int TAG = 0, OPERATION = 8, FLAGS = 12, DEADLINE_MS = 16, REPLICAS = 20;
         static final int COLLECTION = 24, ITEMS = 32, COUNT = 40, CURSOR = 48, SCAN = 64;
-        static final int SEPARATOR = 72, FEED_CURSOR = 80, MODE = 88, EXPIRY = 92, RETENTION_S = 96;
-        static final int KEEP_DELETES_S = 100, QUOTA_BYTES = 104, UNAUDITED = 112, HELD = 116;
+        static final int SEPARATOR = 72, FEED_CURSOR = 80, EXPIRY = 88, RETENTION_S = 92;
+        static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112, HELD = 116;
         static final int COMPRESSION = 120, SIZE = 128;
         static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4;
     }
@@ -85,9 +85,9 @@ final class Libkho {
     }
 
     static final class CCollectionInfo {
-        static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, MODE = 20, RETENTION_S = 24;
-        static final int KEEP_DELETES_S = 28, EXPIRY = 32, QUOTA_BYTES = 40, UNAUDITED = 48;
-        static final int COMPRESSION = 36, HELD = 52, SIZE = 64;
+        static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, RETENTION_S = 20;
+        static final int KEEP_DELETES_S = 24, EXPIRY = 28, QUOTA_BYTES = 40, UNAUDITED = 48;
+        static final int COMPRESSION = 32, HELD = 52, SIZE = 64;
     }
 
     static final class CCounter {

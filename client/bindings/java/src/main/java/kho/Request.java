@@ -125,7 +125,6 @@ final class Request {
 
     private void encodeSettings(long struct, long free) {
         CMemory.putInt(struct + CRequest.REPLICAS, settings.replicas());
-        CMemory.putInt(struct + CRequest.MODE, settings.mode().ordinal());
         CMemory.putInt(struct + CRequest.EXPIRY, settings.hasExpiry() ? 1 : 0);
         CMemory.putInt(struct + CRequest.RETENTION_S, (int) settings.retention().getSeconds());
         CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());

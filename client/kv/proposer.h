@@ -1,4 +1,4 @@
-/* proposer.h: the state of a key op in a cas collection, and how its three parts call each other.
+/* proposer.h: the state of a key op in the protocol (R8), and how its three parts call each other.
  *
  *   cas.c      what the caller asked for: the condition, the verdict and the result
  *   ballot.c   one ballot: the promises, and then the proposal
@@ -7,10 +7,12 @@
  * A write runs ballots until one is chosen. It reads if it needs the record to decide its
  * condition, or a verdict on a proposal in doubt. A read runs a ballot only to rewrite. In each
  * case the key op holds the record that is being sent or was last read. */
-#ifndef KHO_CLIENT_CAS_PROPOSER_H
-#define KHO_CLIENT_CAS_PROPOSER_H
+#ifndef KHO_CLIENT_KV_PROPOSER_H
+#define KHO_CLIENT_KV_PROPOSER_H
 
-#include "client/kv/mode.h"
+#include "client/kv/cas.h"
+
+struct reader_view;
 
 /* How long a replica holds a promise, and how long a read waits for the replicas to agree. */
 #define CAS_PATIENCE_NS (20 * CLIENT_MS_NS)
@@ -62,7 +64,7 @@ struct proposer {
 
 static inline struct proposer *proposer_of(const struct key_op *key_op)
 {
-    return (struct proposer *)key_op->call->mode_state.block + key_op->index;
+    return (struct proposer *)key_op->call->proposers.block + key_op->index;
 }
 
 /* --- cas.c ------------------------------------------------------------------------------------ */
@@ -89,11 +91,13 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
 /* Sends the key op's record, which must be chosen, as a copy if the replica lacks it and would not
  * refuse a copy. A restricted client sends nothing (R11). */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now);
-/* These are the members check_quorum, query_response and write_response of the mode. */
+/* Takes the next action in the phases QUERY and WRITE, as after a replica became unavailable. */
 void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Handles the response to a PREPARE, or to a PROBE, for which only `response->probe` is set. */
 void ballot_query_response(struct client *client, struct replica_op *replica_op,
                            const struct wire_prepare_response *response, bool suspect,
                            uint64_t wall_ms, struct kho_now now);
+/* Handles the response to a write in the phase WRITE, or to a retained write. */
 void ballot_write_response(struct client *client, struct replica_op *replica_op, int status,
                            struct kho_now now);
 
@@ -101,7 +105,7 @@ void ballot_write_response(struct client *client, struct replica_op *replica_op,
 
 /* Starts a read that ends in cas_read_done(). The caller has set `at_least`. */
 void chosen_read(struct client *client, struct key_op *key_op, struct kho_now now);
-/* The member read_decide of the mode. */
+/* Takes the next action of a read that has the votes of a quorum. */
 void chosen_decide(struct client *client, struct key_op *key_op, struct reader_view *view,
                    struct kho_now now);
 /* Continues a read whose pause is over. */

@@ -2,10 +2,9 @@
  *
  * One client's writes to a key are sent in order of submission, with rising counters, so a write
  * starts only when its predecessor has ended. It inherits the predecessor's version as a lower
- * bound, because its own version query may not see a write that ended in doubt. A chained hash
- * table holds the front of each queue. If there is no memory to grow the table, it only gets
- * slower. */
-#include "client/kv/key_queue.h"
+ * bound, because its own promises may not see a write that ended in doubt. A chained hash table
+ * holds the front of each queue. If there is no memory to grow the table, it only gets slower. */
+#include "client/kv/state/key_queue.h"
 
 static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
 {

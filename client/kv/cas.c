@@ -1,4 +1,4 @@
-/* cas.c: what a put, del, append, get or stat does in a cas collection (R8).
+/* cas.c: what a put, del, append, get or stat does (R8).
  *
  * A write takes a ballot (ballot.c). If the promises show that its condition holds, it proposes the
  * caller's record, and ends after two round trips. The promises tell only the highest ballot and
@@ -11,11 +11,11 @@
  * a record at or above the proposal's ballot, whose lineage gives the verdict. If the proposal can
  * never be applied, the write starts again with a new ballot. A write with a token asks only for
  * the verdict. The write stays in doubt if the read fails, or if later writes hide the answer. */
-#include "client/cas/cas.h"
+#include "client/kv/cas.h"
 
-#include "client/cas/proposer.h"
 #include "client/kv/key_op.h"
 #include "client/kv/proof.h"
+#include "client/kv/proposer.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 
@@ -289,7 +289,7 @@ void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, 
     cas_timer_advance(client, key_op->call, proposer->wake_ns);
 }
 
-static void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
+void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
 {
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++) {
         struct key_op *key_op = &call->key_ops[i];
@@ -310,12 +310,12 @@ static void cas_timer(struct client *client, struct kv_call *call, struct kho_no
     }
 }
 
-/* --- The mode --------------------------------------------------------------------------------- */
+/* --- Starting --------------------------------------------------------------------------------- */
 
 /* Returns true if an item sets an expiry time of its own. A copy only keeps that of its source. */
 static bool cas_sets_expiry(const struct kv_call *call)
 {
-    for (uint32_t i = 0; call->needs_cas && i < call->count; i++) {
+    for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {
         const struct key_op *key_op = &call->key_ops[i];
         if (key_op->expires_s != 0 && !key_op->has_token &&
             key_op_condition(key_op).kind != KHO_IF_NEWER)
@@ -324,13 +324,12 @@ static bool cas_sets_expiry(const struct kv_call *call)
     return false;
 }
 
-static int cas_bind(struct client *client, struct kv_call *call,
-                    const struct map_collection *collection)
+int cas_bind(struct client *client, struct kv_call *call, const struct map_collection *collection)
 {
     if (!collection->expiry && cas_sets_expiry(call))
         return KHO_ENOEXPIRY;
-    call->mode_state = call_pool_get(client, call->count * sizeof(struct proposer));
-    if (call->mode_state.block == NULL)
+    call->proposers = call_pool_get(client, call->count * sizeof(struct proposer));
+    if (call->proposers.block == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < call->count; i++) {
         struct key_op *key_op = &call->key_ops[i];
@@ -341,11 +340,6 @@ static int cas_bind(struct client *client, struct kv_call *call,
             cas_set_lineage(key_op, key_op->version, (struct version){0});
     }
     return 0;
-}
-
-static uint8_t cas_agreement(const struct kv_call *call)
-{
-    return (uint8_t)kho_max(call->write_quorum, call->read_quorum);
 }
 
 /* The mutations that carry a ballot into a new epoch. Returns true if one has done so. */
@@ -366,34 +360,18 @@ static bool cas_mutation_keeps_ballot(struct client *client, struct key_op *key_
 }
 
 /* Under a new map, the ballot of the old epoch is simply forgotten (R8.6). */
-static void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
+void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     if (cas_mutation_keeps_ballot(client, key_op, now))
         return;
     proposer_of(key_op)->step = PROPOSER_IDLE;
     proposer_of(key_op)->must_read |= key_op->call->held;
-    if (key_op->has_token && key_op->ballot_epoch == 0) /* from a register collection */
-        key_op_abort(client, key_op, KHO_ETOKEN, now);
-    else
-        cas_attempt(client, key_op, now);
+    cas_attempt(client, key_op, now);
 }
 
-static void cas_withdraw(struct key_op *key_op)
+void cas_withdraw(struct key_op *key_op)
 {
     if (!proposer_of(key_op)->rewriting)
         key_op->sent_before |= key_op_attempt_may_be_stored(key_op);
     cas_restore_own(key_op);
 }
-
-const struct kv_mode cas_mode = {
-    .bind = cas_bind,
-    .agreement = cas_agreement,
-    .start = cas_start,
-    .withdraw = cas_withdraw,
-    .retained_kind = REPLICA_OP_WRITE_BACK,
-    .check_quorum = ballot_advance,
-    .query_response = ballot_query_response,
-    .write_response = ballot_write_response,
-    .read_decide = chosen_decide,
-    .timer = cas_timer,
-};

@@ -1,8 +1,9 @@
 /* settle.c: a settle (settle.h), which is an internal call of kv/ that reads each key with its
- * value as it is stored. The collection's mode does the work, and the errors are those of a get. */
-#include "client/cas/settle.h"
+ * value as it is stored. The errors are those of a get. */
+#include "client/reconcile/settle.h"
 
-#include "client/cas/proposer.h"
+#include "client/kv/kv_call.h"
+#include "client/kv/proposer.h"
 #include "client/kv/replica_op.h"
 
 static void settle_ended(struct client *client, struct kv_call *call, struct kho_now now)
@@ -41,8 +42,7 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
         return status;
     for (uint32_t i = 0; i < settle->count; i++) {
         call->key_ops[i].want_value = true;
-        if (call->mode == client->modes[MAP_MODE_CAS])
-            proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
+        proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
     }
     call->call.done.context = settle;
     settle->call = &call->call;

@@ -1,8 +1,8 @@
-/* chosen.c: reads a record of a cas collection that is both chosen and current (R8.7, R8.8).
+/* chosen.c: reads a record that is both chosen and current (R8.7, R8.8).
  *
- * A version is chosen if max(W, Q) replicas of each placement report exactly that version. It is
- * current if the replicas that report it or a lower one have the votes of a quorum. Normally the
- * first responses show both, and the read takes one round trip (kv/read.c).
+ * A version is chosen if Q replicas of each placement report exactly that version. It is current if
+ * the replicas that report it or a lower one have the votes of a quorum. Normally the first
+ * responses show both, and the read takes one round trip (kv/read.c).
  *
  * If they do not, a write is usually in flight, so the read asks again after a short pause. If the
  * replicas still disagree after 20 ms, the writer has probably failed. The read then rewrites the
@@ -12,9 +12,9 @@
  * write (R11).
  *
  * The read fails like any other, and also if its rewrite does. */
-#include "client/cas/proposer.h"
 #include "client/kv/key_op.h"
 #include "client/kv/proof.h"
+#include "client/kv/proposer.h"
 #include "client/kv/read.h"
 
 #define CHOSEN_PAUSE_MIN_NS  UINT64_C(250000)
@@ -38,8 +38,7 @@ static bool chosen_look_below(const struct key_op *key_op, struct reader_view *v
 {
     struct version highest = view->highest;
     *view = reader_summarise(key_op, &highest);
-    return placements_voted(key_op->placements, view->votes, view->responded,
-                            key_op->call->read_quorum);
+    return placements_voted(key_op->placements, view->votes, view->responded, key_op->call->quorum);
 }
 
 /* Narrows the view to a version that the read may return. Returns false if there is none. */
@@ -48,8 +47,8 @@ static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
     do {
         if (version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
             return false;
-        if (placements_have_quorum(key_op->placements, view->holders, key_op->call->agreement) ||
-            KHO_MUTATION(read_chosen))
+        if (placements_have_quorum(key_op->placements, view->holders, key_op->call->quorum) ||
+            KHO_MUTATION(read_chosen) || KHO_MUTATION(read_quorum_one))
             return true;
     } while (chosen_look_below(key_op, view));
     return false;
@@ -64,12 +63,13 @@ static bool chosen_may_copy(const struct key_op *key_op, const struct reader_vie
     return KHO_MUTATION(write_back_chosen) ||
            (placements_joint(key_op->placements) &&
             replica_mask_has_at_least(view->holders & key_op->placements.previous,
-                                      key_op->call->write_quorum));
+                                      key_op->call->quorum));
 }
 
 static bool chosen_in_hand(const struct key_op *key_op, struct version version)
 {
-    return key_op->have_record && version_compare(key_op->version, version) == 0;
+    return key_op->have_record &&
+           (version_compare(key_op->version, version) == 0 || KHO_MUTATION(older_record_returned));
 }
 
 /* Returns true if some replica can supply the record of the view's highest version. */
@@ -163,7 +163,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
         proposer->wake_ns = 0;
         reader_want_value(client, key_op, now);
         if (chosen_obtain(client, key_op, view, now))
-            reader_write_back(client, key_op, view, key_op->call->agreement, now);
+            reader_write_back(client, key_op, view, now);
     } else if (proposer->overdue) {
         chosen_rewrite(client, key_op, view, now);
     } else {

@@ -1,8 +1,8 @@
 /* token.h: the token with which a caller retries a write that ended in doubt. */
-#ifndef KHO_CLIENT_KV_TOKEN_H
-#define KHO_CLIENT_KV_TOKEN_H
+#ifndef KHO_CLIENT_KV_STATE_TOKEN_H
+#define KHO_CLIENT_KV_STATE_TOKEN_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 void token_make(const struct key_op *key_op, struct kho_token *ret);
 /* Checks that the token belongs to this write, and stores its version in the key op. It replaces

@@ -1,14 +1,14 @@
-/* settle.h: reads keys of a cas collection for the client's own use, and makes sure that each has a
- * chosen version (R8).
+/* settle.h: reads keys for the client's own use, and makes sure that each has a chosen version
+ * (R8).
  *
  * Listing, repair and the feed find keys by fingerprint. If too few replicas have a key's highest
  * version, they must not copy or return it. They read the key from one of its records, and settle
  * it. That is a get which rewrites the highest record under a new ballot if necessary.
  *
- * The listing of a restricted client also settles the keys that it would otherwise copy, in either
- * mode, because only a get collects attestations (R11). */
-#ifndef KHO_CLIENT_CAS_SETTLE_H
-#define KHO_CLIENT_CAS_SETTLE_H
+ * The listing of a restricted client also settles the keys that it would otherwise copy, because
+ * only a get collects attestations (R11). */
+#ifndef KHO_CLIENT_RECONCILE_SETTLE_H
+#define KHO_CLIENT_RECONCILE_SETTLE_H
 
 #include <proto/record.h>
 
@@ -18,7 +18,7 @@ struct settle_key {
     /* The owner sets these members. The key is copied. */
     const uint8_t *key;
     uint16_t key_len;
-    struct version at_least; /* the result's ballot must not be lower; zero in the mode register */
+    struct version at_least; /* the result's ballot must not be lower */
 
     /* The result: 0, or an error of a get other than KHO_ENOTFOUND. */
     int status;

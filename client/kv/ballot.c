@@ -1,10 +1,9 @@
 /* ballot.c: one ballot of a key op, from drawing it to its being chosen or lost (R8.4 to R8.6).
  *
  * The key op draws a ballot from the nodes' time, and asks all replicas for a promise. With the
- * promises of a read quorum in each placement, it proposes a record to all replicas. W
- * acknowledgements make the record chosen. A ballot lives in one epoch, and is used for at most one
- * proposal. As in any version query, the promise of a suspect counts only if all replicas have
- * promised (R3).
+ * promises of a quorum in each placement, it proposes a record to all replicas. Q acknowledgements
+ * make the record chosen. A ballot lives in one epoch, and is used for at most one proposal. The
+ * promise of a suspect counts only if all replicas have promised (R3).
  *
  * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
  * op then releases its promises, so that the next writer need not wait for their holds. It tries
@@ -12,15 +11,17 @@
  * refused, the key op no longer waits for a slow replica, because the other replicas may accept a
  * new ballot.
  *
+ * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
+ *
  * In an attested rewrite, the replicas sign their promises, and the proposal carries them
  * (proof.h). Such a promise has no hold, so it is never released.
  *
  * The key op ends with an error if no ballot could succeed, because too many replicas are
  * unavailable, damaged or full. */
-#include "client/cas/cas.h"
-#include "client/cas/proposer.h"
+#include "client/kv/cas.h"
 #include "client/kv/key_op.h"
 #include "client/kv/proof.h"
+#include "client/kv/proposer.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/write_block.h"
@@ -35,7 +36,7 @@
 #define BALLOT_READER_LEAD_MS 15000u
 #define BALLOT_WRITER_LEAD_MS 30000u
 /* The age at which a node's reported time is outdated, and so is a ballot. */
-#define BALLOT_AGE_MAX_MS 60000u
+#define BALLOT_AGE_MAX_MS KHO_BALLOT_AGE_MAX_MS
 
 /* The replicas of a ballot, by what can still be expected from them. */
 struct ballot_view {
@@ -43,7 +44,7 @@ struct ballot_view {
     replica_mask_t able;    /* available, and could serve another ballot */
     replica_mask_t trusted; /* able, and not suspect */
     replica_mask_t awaited; /* the response is outstanding, and worth waiting for */
-    replica_mask_t sent;    /* the request has left the client, and has no response yet */
+    replica_mask_t sent;    /* the request has left the client once, and has no response yet */
 };
 
 /* Returns true if a replica refused a proposal only because its ballot is too low by now. */
@@ -66,7 +67,7 @@ static struct ballot_view ballot_summarise(const struct client *client, const st
         view.available |= bit;
         view.able |= able ? bit : 0;
         view.trusted |= able && !r->suspect ? bit : 0;
-        view.sent |= r->stage == REPLICA_OP_SENT ? bit : 0;
+        view.sent |= r->stage == REPLICA_OP_SENT && !r->sent_twice ? bit : 0;
         if (r->stage != REPLICA_OP_IDLE &&
             (patient || reader_session_healthy(client, r->session, now)))
             view.awaited |= bit;
@@ -89,8 +90,8 @@ static void ballot_fail(struct client *client, struct key_op *key_op, struct kho
 
 /* --- Drawing ---------------------------------------------------------------------------------- */
 
-/* Returns the latest time that the clocks of a read quorum have reached, or 0 if too few replicas
- * have reported their time recently. A minority of wrong clocks cannot move it in either direction.
+/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
+ * reported their time recently. A minority of wrong clocks cannot move it in either direction.
  *
  * An outdated report may be wrong, because the clock may have been set since. It still takes part,
  * so that it can outvote a slow clock while its node is down. It cannot move the result outside the
@@ -111,7 +112,7 @@ static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now
             session->wall_received_ns + BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns)
             recent |= replica_bit(k);
     }
-    if (!placements_have_quorum(key_op->placements, recent, key_op->call->read_quorum))
+    if (!placements_have_quorum(key_op->placements, recent, key_op->call->quorum))
         return 0;
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
         if (times[k] <= latest)
@@ -119,7 +120,7 @@ static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now
         replica_mask_t reached = 0;
         for (uint32_t other = 0; other < key_op->replica_count; other++)
             reached |= times[other] >= times[k] ? replica_bit(other) : 0;
-        if (placements_have_quorum(key_op->placements, reached, key_op->call->read_quorum))
+        if (placements_have_quorum(key_op->placements, reached, key_op->call->quorum))
             latest = times[k];
     }
     return latest;
@@ -174,7 +175,7 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
 static struct version ballot_draw(struct client *client, uint64_t floor, uint64_t wall_ms)
 {
     uint64_t serial = client->ballot_serial++;
-    uint64_t counter = version_next_counter(0, 0, wall_ms, serial);
+    uint64_t counter = version_counter_at(wall_ms) | (serial & ((1u << KHO_COUNTER_TIME_BITS) - 1));
     uint32_t writer = (uint32_t)(serial >> KHO_COUNTER_TIME_BITS);
     if (counter > floor)
         return (struct version){counter, writer};
@@ -183,10 +184,19 @@ static struct version ballot_draw(struct client *client, uint64_t floor, uint64_
     return (struct version){floor + 1, writer};
 }
 
+/* Returns true if the ballot needs no promises (R8.10). A joining replica may still lack the fences
+ * of a feed, and a read before the write means that the key is under a legal hold. */
+static bool ballot_may_skip_promises(const struct key_op *key_op)
+{
+    return key_op->fresh_key && !proposer_of(key_op)->own_saved &&
+           (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
+}
+
 void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    uint64_t wall_ms = ballot_node_time(key_op, now);
+    uint64_t wall_ms =
+        KHO_MUTATION(version_from_client_clock) ? now.wall_ms : ballot_node_time(key_op, now);
     if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
         key_op_abort(client, key_op, -ENOMEM, now);
         return;
@@ -211,6 +221,17 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     if (wall_ms != 0)
         proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, time_ms),
                                        time_ms + proposer->ahead_ms);
+    bool unprepared = wall_ms != 0 && ballot_may_skip_promises(key_op);
+    key_op->fresh_key &= wall_ms == 0;
+    if (unprepared) {
+        proposer->ballot.writer = KHO_WRITER_UNPREPARED;
+        /* The record replaces whatever is below its ballot, so that is its parent. */
+        proposer->promised_version = proposer->ballot;
+        cas_promised(client, key_op, now);
+        return;
+    }
+    if (proposer->ballot.writer == KHO_WRITER_UNPREPARED)
+        proposer->ballot.writer++;
     /* Any response tells the node's time, so a PROBE serves to learn it. */
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         replica_op_submit(client, r, wall_ms != 0 ? REPLICA_OP_PREPARE : REPLICA_OP_PROBE, now);
@@ -223,7 +244,7 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
         ballot_begin(client, key_op, now);
     else if (!placements_have_quorum(key_op->placements,
                                      ballot_summarise(client, key_op, now).available,
-                                     key_op->call->read_quorum))
+                                     key_op->call->quorum))
         ballot_fail(client, key_op, now);
 }
 
@@ -285,7 +306,7 @@ static bool ballot_has_promises(const struct key_op *key_op)
     if (KHO_MUTATION(both_placements))
         placements.current = placements.previous;
     return placements_voted(placements, key_op->votes, key_op->responded,
-                            key_op->call->read_quorum);
+                            KHO_MUTATION(promise_quorum_one) ? 1 : key_op->call->quorum);
 }
 
 /* Returns true if the responses show that the ballot was drawn from a time long past. The client's
@@ -320,12 +341,11 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
         proposer->contended = true;
     }
     struct ballot_view view = ballot_summarise(client, key_op, now);
-    if (!placements_voted(key_op->placements, view.trusted, view.able, call->read_quorum) ||
-        !placements_have_quorum(key_op->placements, view.available, call->write_quorum)) {
+    if (!placements_voted(key_op->placements, view.trusted, view.able, call->quorum)) {
         ballot_fail(client, key_op, now);
     } else if (view.awaited != 0 &&
                placements_voted(key_op->placements, key_op->votes | view.awaited,
-                                key_op->responded | view.awaited, call->read_quorum)) {
+                                key_op->responded | view.awaited, call->quorum)) {
         ballot_wait(client, key_op, now);
     } else {
         ballot_note_loss(client, proposer, now);
@@ -467,7 +487,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
 static void ballot_check_acks(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    uint32_t quorum = key_op->call->write_quorum;
+    uint32_t quorum = KHO_MUTATION(write_quorum_one) ? 1 : key_op->call->quorum;
     if (placements_have_quorum(key_op->placements, key_op->acks, quorum)) {
         if (proposer->rewriting)
             cas_read_done(client, key_op, now);
@@ -482,7 +502,10 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
         ballot_wait(client, key_op, now);
         return;
     }
-    if (!placements_have_quorum(key_op->placements, view.able, quorum)) {
+    /* Only a PREPARE shows whether a better ballot exists, as after the clocks were set back. */
+    bool unprepared = proposer->ballot.writer == KHO_WRITER_UNPREPARED;
+    if (!placements_have_quorum(key_op->placements, view.able, quorum) &&
+        !(unprepared && key_op->refusal == KHO_ETOOFAR)) {
         ballot_fail(client, key_op, now);
         return;
     }

@@ -7,24 +7,22 @@
  *   write   QUEUED -> QUERY -> WRITE -> ENDED (then retained until all R replicas have it)
  *   read    READ -> ENDED
  *
- * The call's mode (mode.h) decides on each transition. In the mode cas, a write may also read and a
- * read may also write, so a key op can pass through QUERY, WRITE and READ several times.
+ * The protocol (proposer.h) decides on each transition. A write may also read and a read may also
+ * write, so a key op can pass through QUERY, WRITE and READ several times.
  *
  * One allocation holds the struct kv_call with its key ops, results, replica ops, keys and values.
  * Only values that are read may need further allocations. The memory lives until the result has
  * been delivered and no replica op is outstanding. */
-#ifndef KHO_CLIENT_KV_TYPES_H
-#define KHO_CLIENT_KV_TYPES_H
+#ifndef KHO_CLIENT_KV_STATE_TYPES_H
+#define KHO_CLIENT_KV_STATE_TYPES_H
 
 #include <proto/attestation.h>
 
 #include "client/base/context.h"
 #include "client/base/quorum.h"
-#include "client/kv/kv_call.h"
 #include "client/rpc/session.h"
 
 struct kv_call;
-struct kv_mode;
 struct proof;
 struct request_frame;
 struct write_block;
@@ -56,7 +54,6 @@ struct replica_op {
     /* The outcome of the write at this replica. */
     bool acked : 1;
     bool refused : 1;
-    bool stale : 1;        /* refused as KHO_ESTALE */
     bool maybe_stored : 1; /* the write was sent and not definitely refused */
     bool sent_twice : 1;   /* an earlier send of the write may have been stored */
     bool attested : 1;     /* the request needs a frame with KHO_FRAME_ATTESTED */
@@ -96,7 +93,7 @@ struct key_op {
     /* The value to write, or the value that was read, in the encoding given by `codec`. */
     const uint8_t *value;
     const uint8_t *raw;  /* get: the uncompressed value for the caller */
-    uint8_t *lineage;    /* the record's lineage, in the call's `mode_state`, or NULL */
+    uint8_t *lineage;    /* the record's lineage; NULL until the call is resolved */
     struct proof *proof; /* in the call's memory; NULL until `attested` is first set */
     uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
@@ -107,17 +104,14 @@ struct key_op {
     uint8_t phase;
     uint8_t replica_count; /* replicas of either placement */
     struct placements placements;
-    /* Version query: `responded` has the replicas that responded, and `votes` has those among them
+    /* `responded` has the replicas that have promised the ballot, and `votes` has those among them
      * that are not suspect (R3). */
     replica_mask_t votes, responded;
     replica_mask_t acks;
     bool tombstone : 1;
-    bool has_version : 1; /* `version` has been chosen */
-    bool has_token : 1;   /* a retry with a token, so replicas may already have the version */
-    /* Append with a generated key: the version comes from node clocks, without a version query. */
-    bool skips_query : 1;
+    bool has_token : 1;      /* a retry with a token, so replicas may already have the version */
+    bool fresh_key : 1;      /* the client has generated the key, and has drawn no ballot for it */
     bool sent_before : 1;    /* an earlier attempt may have been stored */
-    bool live : 1;           /* the version query has found a record that is not a tombstone */
     bool have_record : 1;    /* read: the value or header of `version` has arrived */
     bool want_value : 1;     /* read: a get, or a stat that must write back */
     bool confirming : 1;     /* read: a probe checks that the source still has `version` */
@@ -135,11 +129,9 @@ struct key_op {
      * individually. */
     uint32_t replica_set;
     struct version version;
-    /* The highest version that the version query has found. Its initial value is the version of the
-     * previous write in the key queue. */
+    /* The next ballot must exceed this version. Its initial value is the version of the previous
+     * write in the key queue. */
     struct version highest_version;
-    uint64_t watermark;      /* the highest purge watermark that the version query has found */
-    uint64_t lowest_wall_ms; /* the lowest clock among the replicas that responded */
 };
 
 /* The condition of one write. */
@@ -158,10 +150,9 @@ struct value_arena {
 struct kv_call {
     struct call call; /* must be the first member */
     struct queue retained_link;
-    const struct kv_mode *mode;     /* NULL until the call is resolved */
-    struct pooled_block mode_state; /* what the mode keeps per key op; the block may be NULL */
+    struct pooled_block proposers; /* one per key op, once the call is resolved (proposer.h) */
     /* Set for a call that the client makes for its own use (kv_call_start_internal()). */
-    kv_call_end_fn internal_end;
+    void (*internal_end)(struct client *client, struct kv_call *call, struct kho_now now);
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
@@ -174,15 +165,14 @@ struct kv_call {
     bool resolved;         /* the collection was found and the keys are hashed */
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
-    bool needs_cas;        /* some item has a condition or an expiry time */
+    bool has_expiry;       /* some item has an expiry time */
     bool has_backed_off;   /* a key op has backed off, so its writes are due at once (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
     int unresolved_error;  /* why the current map does not resolve the call */
     uint32_t collection;
     struct key_scheme key_scheme;
-    uint8_t replicas, write_quorum, read_quorum;
-    uint8_t agreement; /* see kv_mode.agreement */
-    uint64_t bytes;    /* total size of keys and values */
+    uint8_t replicas, quorum;
+    uint64_t bytes; /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
     struct key_op *key_ops;
     struct kho_result *results;
@@ -258,8 +248,7 @@ static inline struct version key_op_origin(const struct key_op *key_op)
 /* Returns the encoded size of the key op's record. */
 static inline uint32_t key_op_record_size(const struct key_op *key_op)
 {
-    return KHO_RECORD_HEADER + key_op->key_len + (key_op->lineage != NULL ? KHO_LINEAGE_SIZE : 0) +
-           key_op->stored_len;
+    return KHO_RECORD_HEADER + key_op->key_len + KHO_LINEAGE_SIZE + key_op->stored_len;
 }
 static inline struct replica_op *replica_ops_begin(const struct key_op *key_op)
 {

@@ -1,8 +1,8 @@
 /* key_queue.h: orders one client's writes to the same key. */
-#ifndef KHO_CLIENT_KV_KEY_QUEUE_H
-#define KHO_CLIENT_KV_KEY_QUEUE_H
+#ifndef KHO_CLIENT_KV_STATE_KEY_QUEUE_H
+#define KHO_CLIENT_KV_STATE_KEY_QUEUE_H
 
-#include "client/kv/types.h"
+#include "client/kv/state/types.h"
 
 /* Adds a write to the queue of its key. Returns true if it is at the front and may start. */
 bool key_queue_join(struct client *client, struct key_op *key_op);

@@ -1,9 +1,10 @@
-/* register.c: models R1 and the register of one key. Once a write is acknowledged, every later read
- * returns it or a newer one, whatever crashes, and reads are monotonic.
+/* commits.c: models R1 for one key. Once a write is acknowledged, every later read returns it or a
+ * newer one, whatever crashes, and reads are monotonic.
  *
- * The protocol follows Attiya, Bar-Noy and Dolev. A put queries a majority for the highest version,
- * chooses a higher one, and sends it to all replicas. A get queries a majority, and writes the
- * highest version back unless that whole majority has it.
+ * R1 concerns the nodes, so the clients are simpler than those of ballots.c, and collect no
+ * promises. A put queries a majority for the highest version, chooses a higher one, and sends it to
+ * all replicas. A get queries a majority, and writes the highest version back unless that whole
+ * majority has it.
  *
  * Modelled:
  *
@@ -24,9 +25,7 @@
  *   acknowledged;
  * - node/store/store_write.c: decides when a write can be acknowledged without storing it;
  * - node/server/data/handle_write.c: chooses the sequence that a response waits for;
- * - node/store/recovery/recovery.c: flushes the log before the node serves;
- * - client/register/register.c: version query and write;
- * - client/kv/read.c: votes and write-back. */
+ * - node/store/recovery/recovery.c: flushes the log before the node serves. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -44,7 +43,7 @@ enum {
  * acknowledgement is one that no operation waits for. */
 enum { NO_OPERATION = OPS };
 
-enum register_clause {
+enum commits_clause {
     DURABLE,
     IN_ORDER,
     FLUSH,
@@ -56,7 +55,7 @@ enum register_clause {
     VERSION_ABOVE
 };
 
-static const struct clause register_clauses[] = {
+static const struct clause commits_clauses[] = {
     [DURABLE] = {"visible-durable", "a record is visible only once its commit is durable", "crash",
                  NULL},
     [IN_ORDER] = {"in-order", "a commit is applied after all earlier commits", "puts", NULL},
@@ -74,24 +73,24 @@ static const struct clause register_clauses[] = {
                        "puts", NULL},
 };
 
-struct register_bounds {
+struct commits_bounds {
     uint8_t puts, gets, restarts, power_failures, client_deaths;
     bool duplicated; /* messages of a put may be duplicated */
 };
 
-static const struct scenario register_scenarios[] = {
+static const struct scenario commits_scenarios[] = {
     {"reads", "1 put, 2 gets, a client dies, messages are duplicated",
-     &(struct register_bounds){.puts = 1, .gets = 2, .client_deaths = 1, .duplicated = true}},
+     &(struct commits_bounds){.puts = 1, .gets = 2, .client_deaths = 1, .duplicated = true}},
     {"crash", "1 put, 2 gets, 2 restarts, a power failure, a client dies, messages are duplicated",
-     &(struct register_bounds){.puts = 1,
-                               .gets = 2,
-                               .restarts = 2,
-                               .power_failures = 1,
-                               .client_deaths = 1,
-                               .duplicated = true}},
+     &(struct commits_bounds){.puts = 1,
+                              .gets = 2,
+                              .restarts = 2,
+                              .power_failures = 1,
+                              .client_deaths = 1,
+                              .duplicated = true}},
     {"puts", "2 puts, 1 get, a restart, a power failure",
-     &(struct register_bounds){.puts = 2, .gets = 1, .restarts = 1, .power_failures = 1}},
-    {"pairs", "2 puts, 2 gets", &(struct register_bounds){.puts = 2, .gets = 2}},
+     &(struct commits_bounds){.puts = 2, .gets = 1, .restarts = 1, .power_failures = 1}},
+    {"pairs", "2 puts, 2 gets", &(struct commits_bounds){.puts = 2, .gets = 2}},
 };
 
 /* The state of an operation's write at one node. */
@@ -211,7 +210,7 @@ static void node_restart(struct node *node, uint32_t kept, bool flushed)
 
 static void node_steps(struct search *search, const struct state *s, uint32_t i)
 {
-    const struct register_bounds *bounds = search_bounds(search);
+    const struct commits_bounds *bounds = search_bounds(search);
     const struct node *node = &s->nodes[i];
     int name = s->node_names[i];
     for (uint32_t k = 0; k < node->commit_count; k++) {
@@ -258,7 +257,7 @@ static void op_complete(struct state *s, uint32_t op, uint8_t version)
 static void put_chooses_version(struct search *search, const struct state *s, uint32_t op,
                                 uint8_t highest)
 {
-    const struct register_bounds *bounds = search_bounds(search);
+    const struct commits_bounds *bounds = search_bounds(search);
     bool above = search_enabled(search, VERSION_ABOVE);
     /* The new counter follows the clock, so it may be any value above the highest reported one.
      * More than one value is tried only if there is a second put, because only their order matters.
@@ -339,7 +338,7 @@ static void query_steps(struct search *search, const struct state *s, uint32_t o
 /* Messages in transit arrive, even if their sender has finished or died. */
 static void message_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    const struct register_bounds *bounds = search_bounds(search);
+    const struct commits_bounds *bounds = search_bounds(search);
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
         struct state next = *s;
@@ -360,7 +359,7 @@ static void message_steps(struct search *search, const struct state *s, uint32_t
 
 static void writing_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    const struct register_bounds *bounds = search_bounds(search);
+    const struct commits_bounds *bounds = search_bounds(search);
     struct state next = *s;
     uint32_t acks = 0;
     for (uint32_t i = 0; i < NODES; i++)
@@ -379,7 +378,7 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
 
 static void op_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    const struct register_bounds *bounds = search_bounds(search);
+    const struct commits_bounds *bounds = search_bounds(search);
     uint8_t phase = s->ops[op].phase;
     if (is_put(op) ? op >= bounds->puts : op - PUTS >= bounds->gets)
         return;
@@ -401,7 +400,7 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
 
 /* --- The model -------------------------------------------------------------------------------- */
 
-static void register_begin(void *state, const void *bounds)
+static void commits_begin(void *state, const void *bounds)
 {
     struct state *s = state;
     (void)bounds;
@@ -409,7 +408,7 @@ static void register_begin(void *state, const void *bounds)
         s->node_names[i] = (uint8_t)i;
 }
 
-static void register_expand(struct search *search, const void *state)
+static void commits_expand(struct search *search, const void *state)
 {
     const struct state *s = state;
     for (uint32_t op = 0; op < OPS; op++)
@@ -418,13 +417,13 @@ static void register_expand(struct search *search, const void *state)
         node_steps(search, s, i);
 }
 
-static void register_sort(void *state)
+static void commits_sort(void *state)
 {
     struct state *s = state;
     nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
 }
 
-static const char *register_violation(const void *state)
+static const char *commits_violation(const void *state)
 {
     static const char *const descriptions[] = {
         [STALE_READ] = "a read missed a version that was acknowledged or read before it",
@@ -433,17 +432,17 @@ static const char *register_violation(const void *state)
     return descriptions[((const struct state *)state)->violation];
 }
 
-const struct model model_register = {
-    .name = "register",
+const struct model model_commits = {
+    .name = "commits",
     .rules = "R1",
-    .scenarios = register_scenarios,
-    .scenario_count = KHO_COUNT_OF(register_scenarios),
-    .clauses = register_clauses,
-    .clause_count = KHO_COUNT_OF(register_clauses),
+    .scenarios = commits_scenarios,
+    .scenario_count = KHO_COUNT_OF(commits_scenarios),
+    .clauses = commits_clauses,
+    .clause_count = KHO_COUNT_OF(commits_clauses),
     .state_size = sizeof(struct state),
     .hashed_bytes = offsetof(struct state, node_names),
-    .init_state = register_begin,
-    .expand = register_expand,
-    .canonicalize = register_sort,
-    .violation = register_violation,
+    .init_state = commits_begin,
+    .expand = commits_expand,
+    .canonicalize = commits_sort,
+    .violation = commits_violation,
 };

@@ -3,11 +3,11 @@
  *   off len field
  *     0   4 magic      "khoT"
  *     4   1 format     2
- *     5   1 flags      1 for a deletion; 2 if the version is a ballot; 4 for KHO_IF_NEWER
+ *     5   1 flags      1 for a deletion; 2 for KHO_IF_NEWER
  *     6   2 reserved   0
  *     8   8 counter    the version's counter, 1 to KHO_COUNTER_CEILING
  *    16   4 writer
- *    20   4 value_len  for a ballot, the epoch in which it was proposed instead
+ *    20   4 epoch      in which the ballot was proposed
  *    24  16 key        key_hash() for collection 0, whose seed is the XXH3-64
  *                      of the collection's name
  *    40  16 content    content hash of the value; zero for a deletion. With KHO_IF_NEWER, the
@@ -16,12 +16,11 @@
  *
  * The token identifies the collection by name, so it can be checked at submission, without a
  * map. */
-#include "client/kv/token.h"
+#include "client/kv/state/token.h"
 
 #define TOKEN_MAGIC     0x546F686Bu
 #define TOKEN_TOMBSTONE 1u
-#define TOKEN_BALLOT    2u
-#define TOKEN_ORIGIN    4u
+#define TOKEN_ORIGIN    2u
 
 static void token_key(const struct key_op *key_op, uint8_t *to)
 {
@@ -48,14 +47,10 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
     to[5] = key_op->tombstone ? TOKEN_TOMBSTONE : 0;
     kho_store64(to + 8, fields->version.counter);
     kho_store32(to + 16, fields->version.writer);
-    kho_store32(to + 20, key_op->value_len);
+    kho_store32(to + 20, fields->ballot_epoch);
     token_key(key_op, to + 24);
     memcpy(to + 40, key_op->content_hash.bytes, 16);
-    if (fields->ballot_epoch != 0) {
-        to[5] |= TOKEN_BALLOT;
-        kho_store32(to + 20, fields->ballot_epoch);
-    }
-    if (fields->ballot_epoch != 0 && fields->condition.kind == KHO_IF_NEWER) {
+    if (fields->condition.kind == KHO_IF_NEWER) {
         to[5] |= TOKEN_ORIGIN;
         kho_store64(to + 44, fields->condition.version.counter);
         kho_store32(to + 52, fields->condition.version.writer);
@@ -74,7 +69,7 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
     const uint8_t *from = token->bytes;
     struct token_fields fields = {
         .version = {kho_load64(from + 8), kho_load32(from + 16)},
-        .ballot_epoch = (from[5] & TOKEN_BALLOT) != 0 ? kho_load32(from + 20) : 0,
+        .ballot_epoch = kho_load32(from + 20),
     };
     if ((from[5] & TOKEN_ORIGIN) != 0)
         fields.condition =
