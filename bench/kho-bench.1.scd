@@ -13,7 +13,7 @@ kho-bench - measure the throughput and latency of kho
 # ENVIRONMENT
 
 *KHO_CLUSTER*
-	The default of *--cluster*. It is ignored if *--local*, *--shards*, *--dir*, *--memory* or *--secure* asks for local nodes.
+	The default of *--cluster*. It is ignored if *--local*, *--shards*, *--dir*, *--memory*, *--secure* or *--insecure* asks for local nodes.
 
 *KHO_CERTS*
 	The default of *--certs*.

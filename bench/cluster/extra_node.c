@@ -59,15 +59,19 @@ static int address_choose(char *to, size_t size)
     return rc;
 }
 
-int extra_node_start(struct extra_node *node, const char *dir, const char *name, unsigned shards,
-                     const char *memory)
+int extra_node_start(struct extra_node *node, struct local_cluster *local, const char *name,
+                     unsigned shards, const char *memory)
 {
-    char program[4096], log[4300], data[4300], memory_text[32], count[16];
-    char words[5][12] = {"init", "run", "--shards", "--listen", "--memory"};
+    char program[4096], log[4300], data[4300], key[4300], certs[4300], memory_text[32], count[16];
+    char words[7][12] = {"init",     "run",     "--shards",  "--listen",
+                         "--memory", "--certs", "--key-file"};
+    bool secure = local->admin_certs != NULL;
     int status = -1;
     *node = (struct extra_node){.pid = 0};
     program_find(program, sizeof program);
-    snprintf(node->dir, sizeof node->dir, "%s/%s", dir, name);
+    snprintf(node->dir, sizeof node->dir, "%s/%s", local->dir, name);
+    snprintf(key, sizeof key, "%s/master-key", node->dir);
+    snprintf(certs, sizeof certs, "%s/certs", node->dir);
     snprintf(log, sizeof log, "%s/log", node->dir);
     snprintf(data, sizeof data, "%s/data", node->dir);
     snprintf(memory_text, sizeof memory_text, "%s", memory);
@@ -75,6 +79,10 @@ int extra_node_start(struct extra_node *node, const char *dir, const char *name,
     if (mkdir(node->dir, 0755) != 0 || address_choose(node->address, sizeof node->address) != 0) {
         fprintf(stderr, "kho-bench: cannot set up a standby node in %s: %s\n", node->dir,
                 strerror(errno));
+        return -1;
+    }
+    if (secure && local_cluster_equip(local, strrchr(node->dir, '/') + 1, key, certs) != 0) {
+        fprintf(stderr, "kho-bench: cannot create the keys of a standby node in %s\n", node->dir);
         return -1;
     }
     pid_t pid = spawn((char *[]){program, words[0], data, words[2], count, NULL}, log);
@@ -86,9 +94,9 @@ int extra_node_start(struct extra_node *node, const char *dir, const char *name,
                 program, data);
         return -1;
     }
-    node->pid = spawn(
-        (char *[]){program, words[1], data, words[3], node->address, words[4], memory_text, NULL},
-        log);
+    node->pid = spawn((char *[]){program, words[1], data, words[3], node->address, words[4],
+                                 memory_text, secure ? words[5] : NULL, certs, words[6], key, NULL},
+                      log);
     if (node->pid < 0) {
         fprintf(stderr, "kho-bench: cannot start a standby node: %s\n", strerror(errno));
         node->pid = 0;

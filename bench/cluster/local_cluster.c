@@ -181,10 +181,35 @@ static int service_issue(struct local_cluster *local)
     char ca[sizeof local->dir + 8],
         words[5][8] = {"cert", "issue", "service", LOCAL_SERVICE, "--ca"};
     snprintf(ca, sizeof ca, "%s/pki", local->dir);
-    snprintf(local->admin_certs, sizeof local->admin_certs, "%s/admin/local", ca);
-    snprintf(local->service_certs, sizeof local->service_certs, "%s/service/" LOCAL_SERVICE, ca);
+    snprintf(local->admin_path, sizeof local->admin_path, "%s/admin/local", ca);
+    snprintf(local->service_path, sizeof local->service_path, "%s/service/" LOCAL_SERVICE, ca);
+    local->admin_certs = local->admin_path;
+    local->service_certs = local->service_path;
     return run_program(
         (char *[]){local->kho, words[0], words[1], words[2], words[3], words[4], ca, NULL}, -1);
+}
+
+int local_cluster_equip(struct local_cluster *local, char *name, char *key_file, char *certs)
+{
+    char ca[sizeof local->dir + 8],
+        words[7][8] = {"key", "add", "cert", "issue", "node", "--ca", "--out"};
+    snprintf(ca, sizeof ca, "%s/pki", local->dir);
+    char *add[] = {local->kho, words[0], words[1], key_file, NULL};
+    char *issue[] = {local->kho, words[2], words[3], words[4], name,
+                     words[5],   ca,       words[6], certs,    NULL};
+    return run_program(add, -1) == 0 && run_program(issue, -1) == 0 ? 0 : -1;
+}
+
+struct collections local_cluster_collection(const struct local_cluster *local,
+                                            const char *const *name)
+{
+    bool secure = local->admin_certs != NULL;
+    return (struct collections){.seeds = local->cluster,
+                                .certs = local->admin_certs,
+                                .service = secure ? LOCAL_SERVICE : NULL,
+                                .names = name,
+                                .count = 1,
+                                .audit = secure};
 }
 
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
@@ -193,8 +218,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
     char verb[] = "up", words[7][16] = {"--memory", "", "--nodes", "", "--shards", "", "--secure"};
     char *options[LOCAL_OPTIONS_MAX + 1] = {words[0], words[1], words[2],
                                             words[3], words[4], words[5]};
-    bool secure = security != NULL && security->secure;
-    if (secure)
+    if (security->secure)
         options[6] = words[6];
     *local = (struct local_cluster){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
@@ -212,7 +236,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
             local->kho, local->dir, rc);
     if (rc == 0)
         rc = local_read_status(local);
-    if (rc == 0 && secure)
+    if (rc == 0 && security->secure)
         rc = service_issue(local);
     if (rc != 0)
         local_cluster_down(local, false);

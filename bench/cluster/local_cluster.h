@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "bench/cluster/collections.h"
 #include "bench/util/proc_stats.h"
 #include "bench/util/security.h"
 
@@ -19,8 +20,10 @@ struct local_cluster {
     char dir[4096]; /* parent of the nodes' data directories */
     bool up;
     char cluster[2048]; /* the nodes' addresses, as HOST:PORT,… */
-    /* The certificate directories of a secured cluster's admin and of LOCAL_SERVICE. */
-    char admin_certs[4200], service_certs[4200];
+    /* The certificate directories of a secured cluster's admin and of LOCAL_SERVICE. They are NULL
+     * in an insecure cluster. */
+    const char *admin_certs, *service_certs;
+    char admin_path[4200], service_path[4200];
     size_t node_count;
     struct {
         char name[64];
@@ -30,10 +33,17 @@ struct local_cluster {
 
 /* Starts up to LOCAL_NODES_MAX nodes, each with the limit `memory` (such as "2G"). Their data goes
  * into a new directory inside `parent`, so an existing cluster is never touched. If `parent` is
- * NULL, it is $TMPDIR or /var/tmp. `security` may be NULL for nodes without TLS and encryption.
+ * NULL, it is $TMPDIR or /var/tmp.
  * Returns 0, or -1 after a message on stderr. After a failure, no node is left running. */
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
                      unsigned shards, const char *memory, const struct security_options *security);
+/* Returns the settings for creating one collection, which a secured cluster audits and grants to
+ * LOCAL_SERVICE. `name` is borrowed. */
+struct collections local_cluster_collection(const struct local_cluster *local,
+                                            const char *const *name);
+/* Creates the master key and the certificate directory of another node of a secured cluster.
+ * Returns 0 or -1. */
+int local_cluster_equip(struct local_cluster *local, char *name, char *key_file, char *certs);
 /* Returns the directory that local_cluster_up() uses for `parent`, and creates it if necessary. */
 const char *local_cluster_parent(const char *parent);
 /* These functions kill a node with SIGKILL, and start it again. They return 0 once the node has

@@ -75,6 +75,7 @@ static const struct arg option_table[] = {
     {"compression", "NAME", ARG_CUSTOM, AT(zstd), .default_text = "lz4", .parse = parse_compression,
      .help = "How compaction compresses the new collection: lz4 or zstd."},
     SECURE_OPTION(AT(security)),
+    INSECURE_OPTION(AT(security)),
     AUDIT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir), 1,
@@ -213,7 +214,7 @@ static bool is_open_loop(const struct load_options *o)
 static bool wants_local_nodes(const struct load_options *o)
 {
     return o->local != 0 || o->shards != 0 || o->dir != NULL || o->memory != NULL ||
-           o->security.secure;
+           o->security.secure || o->security.insecure;
 }
 
 static void options_fill_defaults(struct load_options *o)

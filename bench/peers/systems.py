@@ -76,11 +76,11 @@ _KHO = System(
     "and index each record on receipt. Reads by key query a majority and are linearizable.",
     "One libkho client makes the calls. With up to 512 in flight, each has one record, and the library "
     "combines them into messages.",
-    _KHO_CASES, generator="kho-bench")
+    _with_options(_KHO_CASES, "--insecure"), generator="kho-bench")
 
 _KHO_SECURED = replace(
     _KHO, method="", name="kho-secured", label="kho, secured", colour="#93bade",
-    guarantees="All connections use mutual TLS, and the nodes check the client's grant.",
+    guarantees="All connections use mutual TLS. The nodes check the client's grant, audit and encrypt.",
     cases=_with_options(_without(_KHO_CASES, "put.512"), "--secure"))
 
 # --- Replicated logs ------------------------------------------------------------------------------

@@ -34,6 +34,7 @@ enum phase { WARM, STEADY_1, DRAIN, STEADY_2, REPLACE, STEADY_3, OUTAGE, REPAIR,
 struct options {
     uint64_t records, value, rate, reads, clients, shards, seed, max_rate;
     double seconds, outage;
+    struct security_options security;
     const char *dir, *json;
     bool check, keep, replace_only;
 };
@@ -62,6 +63,8 @@ static const struct arg option_table[] = {
     {"shards", "N", ARG_COUNT, AT(shards), 1, 64, .default_text = "1", .help = "Shards per node."},
     {"seed", "N", ARG_COUNT, AT(seed), 0, UINT32_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
+    SECURE_OPTION(AT(security)),
+    INSECURE_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"keep", NULL, ARG_FLAG, AT(keep), .help = "Do not delete the nodes' data at the end."},
@@ -486,19 +489,18 @@ static int prepare(struct churn *c)
     const struct options *o = c->options;
     char memory[32];
     local_cluster_memory(memory, 4 * o->records, o->records * o->value);
-    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory, NULL) != 0)
+    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory, &o->security) != 0)
         return -1;
     for (size_t i = 0; i < 2; i++)
-        if (extra_node_start(&c->standbys[i], c->local.dir, i == 0 ? "standby-1" : "standby-2",
+        if (extra_node_start(&c->standbys[i], &c->local, i == 0 ? "standby-1" : "standby-2",
                              (unsigned)o->shards, memory) != 0)
             return -1;
-    int error = connection_open(&c->connection, c->local.cluster, NULL, false);
-    if (error == 0)
-        error = connection_create_collection(&c->connection, CHURN_COLLECTION, false);
-    connection_close(&c->connection);
-    if (error != 0)
-        return report_error(c, c->local.cluster, error);
+    const char *name = CHURN_COLLECTION;
+    struct collections collection = local_cluster_collection(&c->local, &name);
+    if (collections_prepare(&collection) != 0)
+        return -1;
     c->load = (struct churn_load){.seeds = c->local.cluster,
+                                  .certs = c->local.service_certs,
                                   .values = &c->values,
                                   .records = o->records,
                                   .rate = (double)o->rate,
@@ -508,7 +510,7 @@ static int prepare(struct churn *c)
     announce("loading the records");
     if (churn_load_start(&c->load) != 0)
         return -1;
-    error = connection_open(&c->connection, c->local.cluster, NULL, false);
+    int error = connection_open(&c->connection, c->local.cluster, c->local.admin_certs, false);
     return error == 0 ? 0 : report_error(c, c->local.cluster, error);
 }
 
@@ -556,7 +558,8 @@ int churn_main(int argc, char **argv)
     char message[ARGS_ERROR_MAX];
     struct options options = {.dir = NULL};
     struct churn c = {.options = &options};
-    if (args_parse(&churn_command, argc - 1, argv + 1, &options, message, sizeof message) != 0)
+    if (args_parse(&churn_command, argc - 1, argv + 1, &options, message, sizeof message) != 0 ||
+        security_check(&options.security, NULL, message, sizeof message) != 0)
         return args_usage_error(&churn_command, message);
     if (options.check && options.replace_only)
         return args_usage_error(
@@ -573,6 +576,7 @@ int churn_main(int argc, char **argv)
                        ? "Measuring how fast a lost node is replaced"
                        : "Measuring the latency while nodes are drained, replaced and repaired");
     report_cluster(&c.report, NULL, NODES);
+    security_report(&c.report, &options.security);
     putchar('\n');
     interrupt_catch();
     run(&c);

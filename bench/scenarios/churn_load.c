@@ -221,7 +221,7 @@ static int client_run(const struct churn_load *load, size_t index)
     int error = UV_ENOMEM;
     if (c->acked != NULL && c->sent != NULL && c->written_in != NULL && c->value != NULL &&
         c->bytes != NULL)
-        error = connection_open(&c->connection, load->seeds, NULL, false);
+        error = connection_open(&c->connection, load->seeds, load->certs, false);
     if (error == 0)
         error = preload(c);
     if (error == 0) {

@@ -25,7 +25,7 @@ struct churn_figures {
 };
 
 struct churn_load {
-    const char *seeds;
+    const char *seeds, *certs; /* as for connection_open() */
     const struct values *values;
     uint64_t records; /* total over all clients */
     double rate;      /* operations per second, over all clients */

@@ -26,6 +26,7 @@ enum { NODES = 3, BATCH = 256, BATCHES = 8, WRITES_IN_FLIGHT = 4096 };
 struct options {
     uint64_t records, value, rate;
     double seconds;
+    struct security_options security;
     const char *dir, *json;
 };
 
@@ -40,6 +41,8 @@ static const struct arg option_table[] = {
      .help = "Single puts per second while the delivery time is measured."},
     {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.1, 600, .default_text = "5s",
      .help = "Length of that measurement."},
+    SECURE_OPTION(AT(security)),
+    INSECURE_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"json", "FILE", ARG_TEXT, AT(json),
@@ -260,9 +263,8 @@ static double rate_since(uint64_t records, uint64_t began_ns)
 static int load(struct bench *b)
 {
     double rate;
-    int error = connection_open(&b->writer.connection, b->local.cluster, NULL, false);
-    if (error == 0)
-        error = connection_create_collection(&b->writer.connection, COLLECTION, false);
+    int error =
+        connection_open(&b->writer.connection, b->local.cluster, b->local.service_certs, false);
     if (error == 0)
         error = run_batches(b, kho_put, &rate);
     /* These gets fill the nodes' caches for both measurements. */
@@ -275,7 +277,8 @@ static int measure_catch_up(struct bench *b)
     double get_rate = 0;
     int error = run_batches(b, kho_get, &get_rate);
     if (error == 0)
-        error = connection_open(&consumer->connection, b->local.cluster, NULL, false);
+        error =
+            connection_open(&consumer->connection, b->local.cluster, b->local.service_certs, false);
     if (error == 0)
         error = kho_feed_open(consumer->connection.client, COLLECTION, NULL, &consumer->feed);
     uint64_t began_ns = uv_hrtime();
@@ -347,8 +350,11 @@ static bool run(struct bench *b)
     if (!succeeds(allocate(b), "generate the test values"))
         return false;
     local_cluster_memory(memory, b->total, b->total * (VALUE_KEY + b->options->value));
-    return local_cluster_up(&b->local, b->options->dir, NODES, 1, memory, NULL) == 0 &&
-           succeeds(load(b), "load the records") &&
+    if (local_cluster_up(&b->local, b->options->dir, NODES, 1, memory, &b->options->security) != 0)
+        return false;
+    const char *name = COLLECTION;
+    struct collections collection = local_cluster_collection(&b->local, &name);
+    return collections_prepare(&collection) == 0 && succeeds(load(b), "load the records") &&
            succeeds(measure_catch_up(b), "catch up with the loaded records") &&
            succeeds(measure_delivery(b), "follow the new records");
 }
@@ -358,7 +364,8 @@ int feed_main(int argc, char **argv)
     char message[ARGS_ERROR_MAX];
     struct options options = {.dir = NULL};
     struct bench b = {.options = &options};
-    if (args_parse(&feed_command, argc - 1, argv + 1, &options, message, sizeof message) != 0)
+    if (args_parse(&feed_command, argc - 1, argv + 1, &options, message, sizeof message) != 0 ||
+        security_check(&options.security, NULL, message, sizeof message) != 0)
         return args_usage_error(&feed_command, message);
     if (report_check_path("--json", options.json) != 0)
         return 1;
@@ -366,6 +373,7 @@ int feed_main(int argc, char **argv)
     report_reserve_stdout(&b.report, options.json);
     report_heading(&b.report, "Measuring how fast the change feed catches up and delivers");
     report_cluster(&b.report, NULL, NODES);
+    security_report(&b.report, &options.security);
     putchar('\n');
     interrupt_catch();
     bool ok = run(&b);

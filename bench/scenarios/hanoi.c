@@ -52,6 +52,7 @@ static const struct arg option_table[] = {
      .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
              "543,906 activation events."},
     SECURE_OPTION(AT(security)),
+    INSECURE_OPTION(AT(security)),
     AUDIT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
     {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
@@ -356,14 +357,6 @@ static void run_scenario(struct hanoi *h)
     }
     report_phases(h);
     population_flush(p);
-    if (security->secure) { /* A service may not read the nodes' statistics. */
-        connection_close(&p->connection);
-        error = connection_open(&p->connection, p->collections.seeds, p->collections.certs, false);
-    }
-    if (error != 0) {
-        population_fail(p, p->collections.seeds, error);
-        return;
-    }
     population_verify(p, "verify", record_count(h));
     population_measure_space(p);
 }
@@ -435,7 +428,8 @@ static int cluster_choose(struct hanoi_options *o, char *error, size_t error_siz
         return args_fail(
             error, error_size,
             "--cluster uses a running cluster and --local starts a new one; use only one of them");
-    if (o->cluster == NULL && o->local == 0 && o->dir == NULL && !o->security.secure)
+    if (o->cluster == NULL && o->local == 0 && o->dir == NULL && !o->security.secure &&
+        !o->security.insecure)
         o->cluster = args_environment("KHO_CLUSTER");
     if (o->local == 0)
         o->local = LOCAL_NODES;

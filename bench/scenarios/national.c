@@ -35,6 +35,7 @@ struct national_options {
     uint64_t citizens, replicas;
     uint64_t seed;
     uint64_t batch, inflight;
+    struct security_options security;
     const char *dir;  /* the parent of the local nodes' directory, or NULL */
     bool keep;        /* The nodes' data is not removed at the end. */
     const char *json; /* path of the JSON report, or NULL */
@@ -54,6 +55,8 @@ static const struct arg option_table[] = {
      .help = "Records per call."},
     {"inflight", "N", ARG_COUNT, AT(inflight), 1, 1024, .default_text = "8",
      .help = "Calls in flight."},
+    SECURE_OPTION(AT(security)),
+    INSECURE_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"keep", NULL, ARG_FLAG, AT(keep), .help = "Do not delete the nodes' data at the end."},
@@ -134,7 +137,7 @@ static bool may_continue(const struct population *p)
 
 static void client_open(struct population *p)
 {
-    int error = connection_open(&p->connection, p->local.cluster, NULL, false);
+    int error = connection_open(&p->connection, p->local.cluster, p->local.service_certs, false);
     if (error != 0)
         population_fail(p, p->local.cluster, error);
 }
@@ -198,8 +201,7 @@ static void node_crash(struct population *p, uint64_t citizens)
 
 static void steps_run(struct population *p, const struct national_options *options)
 {
-    p->collections =
-        (struct collections){.seeds = p->local.cluster, .names = collection_names, .count = 1};
+    p->collections = local_cluster_collection(&p->local, collection_names);
     p->failures += collections_prepare(&p->collections) != 0;
     if (may_continue(p))
         client_open(p);
@@ -225,13 +227,14 @@ static void cluster_run(struct population *p, const struct national_options *opt
                    "Measuring the load of %s citizens, and the restart of a killed node",
                    format_thousands(citizens, (double)options->citizens));
     report_line(&p->report, "Replicas", "%u, each on a new local node", replicas);
+    security_report(&p->report, &options->security);
     putchar('\n');
     fflush(stdout);
     snprintf(memory, sizeof memory, "%" PRIu64 "M", node_memory_bytes(options) / MIB);
     report_row(&p->report, "citizens", (double)options->citizens, "records");
     report_row(&p->report, "replicas", replicas, "");
     if (replicas == 0 ||
-        local_cluster_up(&p->local, options->dir, replicas, 1, memory, NULL) != 0) {
+        local_cluster_up(&p->local, options->dir, replicas, 1, memory, &options->security) != 0) {
         p->failures++;
         return;
     }
@@ -267,7 +270,8 @@ int national_main(int argc, char **argv)
 {
     char error[ARGS_ERROR_MAX];
     struct national_options options = {.dir = NULL};
-    if (args_parse(&national_command, argc - 1, argv + 1, &options, error, sizeof error) != 0)
+    if (args_parse(&national_command, argc - 1, argv + 1, &options, error, sizeof error) != 0 ||
+        security_check(&options.security, NULL, error, sizeof error) != 0)
         return args_usage_error(&national_command, error);
     if (report_check_path("--json", options.json) != 0)
         return 1;

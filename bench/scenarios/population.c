@@ -138,17 +138,22 @@ static void on_verified(struct kho *client, int status, const struct kho_verify_
     connection_done(client, status, call->connection);
 }
 
+static int admin_open(struct population *p)
+{
+    return connection_open(&p->admin, p->collections.seeds, p->collections.certs, false);
+}
+
 void population_verify(struct population *p, const char *name, uint64_t records)
 {
-    struct verify_call call = {.connection = &p->connection};
+    struct verify_call call = {.connection = &p->admin};
+    int error = admin_open(p);
     uint64_t began_ns = uv_hrtime();
-    for (size_t i = 0; i < p->collections.count; i++) {
-        int error = connection_wait(&p->connection,
-                                    kho_verify(p->connection.client, p->collections.names[i],
-                                               CONNECTION_DEADLINE_MS, on_verified, &call));
-        if (error != 0)
-            population_fail(p, "cannot verify the replicas", error);
-    }
+    for (size_t i = 0; error == 0 && i < p->collections.count; i++)
+        error = connection_wait(&p->admin, kho_verify(p->admin.client, p->collections.names[i],
+                                                      CONNECTION_DEADLINE_MS, on_verified, &call));
+    connection_close(&p->admin);
+    if (error != 0)
+        population_fail(p, "cannot verify the replicas", error);
     double differing = call.sum.partitions_differing, found = (double)call.sum.records;
     double unreached = call.sum.partitions_unreached, damaged = call.sum.partitions_damaged;
     report_prefixed_row(p, name, "differing", differing, "partitions");
@@ -170,8 +175,10 @@ void population_flush(struct population *p)
     uint64_t began_ns = uv_hrtime();
     struct node_stats stats;
     /* The flush would wait a minute for a dead node, and then fail without naming it. */
-    if (p->local.up && node_stats_read(&p->connection, LOCAL_STATS_MS, &stats) == 0)
+    if (p->local.up && admin_open(p) == 0 &&
+        node_stats_read(&p->admin, LOCAL_STATS_MS, &stats) == 0)
         p->failures += node_stats_report_failed(&stats, NODE_STATS_LOCAL_REMEDY);
+    connection_close(&p->admin);
     int error =
         connection_wait(&p->connection, kho_flush(p->connection.client, CONNECTION_DEADLINE_MS,
                                                   connection_done, &p->connection));
@@ -226,13 +233,16 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         report_row(&p->report, "disk.per_record", disk / records, "bytes");
     if (count > 0 && records / (double)count >= MEMORY_ROW_RECORDS_MIN)
         report_row(&p->report, "memory.per_record", index / records, "bytes");
-    connection_done(client, status, &p->connection);
+    connection_done(client, status, &p->admin);
 }
 
 void population_measure_space(struct population *p)
 {
-    int error = connection_wait(
-        &p->connection, kho_status(p->connection.client, CONNECTION_DEADLINE_MS, on_status, p));
+    int error = admin_open(p);
+    if (error == 0)
+        error = connection_wait(&p->admin,
+                                kho_status(p->admin.client, CONNECTION_DEADLINE_MS, on_status, p));
+    connection_close(&p->admin);
     if (error != 0)
         population_fail(p, "cannot read the status of the nodes", error);
     for (size_t i = 0; i < p->local.node_count; i++) {

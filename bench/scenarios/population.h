@@ -20,6 +20,7 @@ struct population {
     struct local_cluster local;
     struct collections collections;
     struct connection connection;
+    struct connection admin; /* open only during a call that a service may not make */
     struct report report;
     uint64_t batch, inflight;
     struct phase_figures *phases; /* one per call of population_measure() */

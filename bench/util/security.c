@@ -4,15 +4,19 @@
 int security_check(struct security_options *options, const char *cluster, char *why,
                    size_t why_size)
 {
-    if (cluster != NULL && options->secure)
+    if (options->secure && options->insecure)
+        return args_fail(why, why_size, "give only one of --secure and --insecure");
+    if (cluster != NULL && (options->secure || options->insecure))
         return args_fail(why, why_size,
-                         "--secure applies only to local nodes; with --cluster, use --certs");
+                         "--%s applies only to local nodes; a secured --cluster needs --certs",
+                         options->secure ? "secure" : "insecure");
+    options->secure = cluster == NULL && !options->insecure;
     if (cluster == NULL && options->certs != NULL)
-        return args_fail(why, why_size, "--certs needs --cluster; for local nodes, use --secure");
+        return args_fail(why, why_size, "--certs needs --cluster");
     if (cluster != NULL && options->certs == NULL)
         options->certs = args_environment("KHO_CERTS");
     if (options->audit && !options->secure && options->certs == NULL)
-        return args_fail(why, why_size, "--audit needs --secure, or --cluster with --certs");
+        return args_fail(why, why_size, "--audit needs a secured cluster");
     options->audit |= options->secure;
     return 0;
 }

@@ -1,4 +1,4 @@
-/* security.h: the options --secure, --audit and --certs, and how reports state them. */
+/* security.h: the options --secure, --insecure, --audit and --certs, and how reports state them. */
 #ifndef KHO_BENCH_UTIL_SECURITY_H
 #define KHO_BENCH_UTIL_SECURITY_H
 
@@ -7,6 +7,7 @@
 
 struct security_options {
     bool secure;       /* the local nodes use TLS, grants, audit and encryption */
+    bool insecure;     /* they use none of these */
     bool audit;        /* the benchmark's collections are audited */
     const char *certs; /* an admin's certificate directory for --cluster, or NULL */
 };
@@ -15,8 +16,13 @@ struct security_options {
 #define SECURE_OPTION(at)                                                                          \
     {                                                                                              \
         "secure", NULL, ARG_FLAG, (at) + offsetof(struct security_options, secure),                \
-            .help =                                                                                \
-                "Use TLS, audit and encryption on the local nodes, and run the load as a service." \
+            .help = "Use local nodes with TLS, audit and encryption, and run the load as a "       \
+                    "service with a grant. This is the default for local nodes."                   \
+    }
+#define INSECURE_OPTION(at)                                                                        \
+    {                                                                                              \
+        "insecure", NULL, ARG_FLAG, (at) + offsetof(struct security_options, insecure),            \
+            .help = "Use local nodes without TLS, grants, audit and encryption."                   \
     }
 #define AUDIT_OPTION(at)                                                                           \
     {                                                                                              \
@@ -29,8 +35,8 @@ struct security_options {
             .help = "With --cluster, connect with this admin's certificate. Default: $KHO_CERTS."  \
     }
 
-/* Checks the options against the value of --cluster, and applies KHO_CERTS. Returns 0, or -1 with
- * a message in `why`. */
+/* Checks the options against the value of --cluster, and applies KHO_CERTS and the default. Returns
+ * 0, or -1 with a message in `why`. */
 int security_check(struct security_options *options, const char *cluster, char *why,
                    size_t why_size);
 /* States in the report who runs the load: "off" (plaintext), "service" or "admin". The text omits

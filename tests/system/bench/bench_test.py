@@ -119,8 +119,7 @@ def test_goals_measures_the_feed():
 
 
 def test_service_runs_the_load_on_secured_nodes_while_a_crowd_connects():
-    result = run(BENCH, "get", "--secure",
-                 "--connect", "5", "--records", "500",
+    result = run(BENCH, "get", "--connect", "5", "--records", "500",
                  "--seconds", "1", "--warmup", "0", "--json", "-", within=120)
     rows = {row["name"]: row["value"] for row in result.json()["rows"]}
     assert (result.json()["security"] == "service" and rows["rate"] > 0 and rows["connect.rate"] > 0 and

@@ -78,8 +78,8 @@ static void running_cluster(void **state)
 /* KHO_CLUSTER applies unless an option names another cluster or needs local nodes. */
 static void environment(void **state)
 {
-    static const char *const local[] = {"--local 3", "--shards 1", "--dir d", "--memory 1G",
-                                        "--secure"};
+    static const char *const local[] = {"--local 3",   "--shards 1", "--dir d",
+                                        "--memory 1G", "--secure",   "--insecure"};
     (void)state;
     setenv("KHO_CLUSTER", "a:1", 1);
     assert_int_equal(parse(LOAD_GET, "--loaded"), 0);
@@ -89,6 +89,7 @@ static void environment(void **state)
     for (size_t i = 0; i < sizeof local / sizeof local[0]; i++) {
         assert_int_equal(parse(LOAD_GET, local[i]), 0);
         assert_true(options.cluster == NULL && options.local == 3);
+        assert_int_equal(options.security.secure, strcmp(local[i], "--insecure") != 0);
     }
     setenv("KHO_CLUSTER", "", 1);
     assert_int_equal(parse(LOAD_GET, ""), 0);
