@@ -7,6 +7,7 @@
 #include "client/client.h"
 
 #include "client/base/flush.h"
+#include "client/base/send_buffer.h"
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"
@@ -18,7 +19,6 @@
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
-#include "client/rpc/send_buffer.h"
 #include "client/rpc/trust.h"
 #include "client/send.h"
 

@@ -16,6 +16,7 @@
  * queued. */
 #include "client/send.h"
 
+#include "client/base/send_buffer.h"
 #include "client/kv/cas.h"
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
@@ -23,7 +24,6 @@
 #include "client/kv/replica_op.h"
 #include "client/kv/state/types.h"
 #include "client/kv/write_block.h"
-#include "client/rpc/send_buffer.h"
 #include "client/rpc/session.h"
 
 /* The bytes of a buffer that a large value may use while other frames are waiting. */

@@ -12,11 +12,11 @@
  * certificate (trust.h), the session retries only at the longest backoff. */
 #include "client/rpc/session.h"
 
+#include "client/base/send_buffer.h"
 #include "client/rpc/cause.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
-#include "client/rpc/send_buffer.h"
 #include "client/rpc/trust.h"
 
 static void session_state_set(struct session *session, enum session_state state, struct kho_now now)

@@ -1,6 +1,6 @@
 /* send_buffer.h: a pool of buffers that each hold the largest frame. */
-#ifndef KHO_CLIENT_RPC_SEND_BUFFER_H
-#define KHO_CLIENT_RPC_SEND_BUFFER_H
+#ifndef KHO_CLIENT_BASE_SEND_BUFFER_H
+#define KHO_CLIENT_BASE_SEND_BUFFER_H
 
 #include "client/base/context.h"
 

@@ -1,5 +1,5 @@
 /* send_buffer.c: owns the pool of buffers for sends and for partly received frames. */
-#include "client/rpc/send_buffer.h"
+#include "client/base/send_buffer.h"
 
 #define SEND_POOL_MAX 16u /* buffers kept for reuse: 4 MiB */
 
