@@ -164,7 +164,8 @@ static void test_backing_off_ends_deferring(void **state)
         story_flush(s);
         for (unsigned node = 0; before && node < 2; node++) /* the first key loses one ballot */
             assert_int_equal(raw_write(&s->nodes[node], keys[2], "v", counter_in(s, 500), true), 0);
-        if (!before) /* another client holds the second key */
+        reach(s, 1, N0 | N1);
+        if (!before) /* another client holds the second key on both reachable nodes */
             propose_to(s, 1, losing[1], 0, 0, &calls[2]);
         reach(s, 0, N0 | N1);
         assert_int_equal(puts_ended_soon(s, deferring, &calls[0]), 0);
