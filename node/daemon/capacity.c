@@ -178,6 +178,13 @@ uint32_t capacity_clients(uint32_t wanted, uint32_t shards, char *ret_text)
     uint64_t sockets = (limit.rlim_max - kho_min(other_files, limit.rlim_max / 2)) / shards;
     uint64_t clients = kho_min(wanted, sockets - kho_min(CAPACITY_ADMIN_CONNECTIONS, sockets / 2));
     clients = kho_max(clients, 1);
+    if (clients == wanted) {
+        snprintf(ret_text, CAPACITY_TEXT_MAX,
+                 "the limit of open files is %llu, which leaves few for the segments of a large "
+                 "node; raise it to %llu (LimitNOFILE, ulimit -n)",
+                 (unsigned long long)limit.rlim_max, (unsigned long long)needed);
+        return wanted;
+    }
     snprintf(ret_text, CAPACITY_TEXT_MAX,
              "the limit of open files is %llu, but --connections %u needs %llu: serving only "
              "%llu clients at once; raise the limit (LimitNOFILE, ulimit -n)",

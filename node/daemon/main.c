@@ -48,7 +48,7 @@ static const char help_setup[] =
     "SYNOPSIS\n"
     "  kho-node check DIR [--config FILE] [--json] ...\n"
     "  kho-node init DIR [--segment-size SIZE] [--shards N] [--json] ...\n"
-    "  kho-node run DIR [--listen HOST:PORT] [--certs DIR] [--config FILE] ...\n"
+    "  kho-node run DIR [--listen HOST:PORT] [--certs DIR --key-file FILE] ...\n"
     "  kho-node help | version\n"
     "\n"
     "EXAMPLE\n"

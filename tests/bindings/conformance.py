@@ -21,7 +21,7 @@ import time
 
 import pytest
 
-from certs import CA
+from certs import CA, secured
 from harness import BIN, KHO, Node, Program, check, fail, path, run, say, wait_for
 
 tomllib = pytest.importorskip("tomllib", reason="reading the suite requires tomllib (Python 3.11 or later)")
@@ -317,7 +317,8 @@ class Nodes:
               "fail_audit_log"}
 
     def __init__(self, clusters):
-        self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
+        # Most cases name no certificates.
+        self.nodes = {name: clusters.member(name, secure=False, options=("--config", self.configure(name, "")))
                       for name in "abc"}
         self.cluster = clusters.of(list(self.nodes.values()), partitions=64)
         self.seeds = self.cluster.cluster
@@ -366,7 +367,7 @@ class Nodes:
         ca = CA("pki")
         admin = ca.issue("admin", "lan")
         ca.issue("service", "tax")
-        self.secured = Node("secured", "--certs", ca.issue("node", "a"))
+        self.secured = Node("secured", *secured(ca.issue("node", "a")))
         self.secured.start()
         address = f"127.0.0.1:{self.secured.port}"
         self.admin = (KHO, "--cluster", address, "--certs", admin)

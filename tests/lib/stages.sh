@@ -22,6 +22,7 @@ tsan              full   the tests of threads with ThreadSanitizer
 fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
+upgrade           full   the steps of a rolling upgrade, between equal builds
 packages          full   the Debian packages and the installation guide under systemd'
 
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
@@ -61,8 +62,8 @@ run_ctest() {
 # Real processes often wait, so more tests run at once than there are cores.
 run_pytest() {
     local paths=("${@:3}")
-    [ $# -gt 2 ] || paths=(tests/system tests/bindings)
-    KHO_BIN=$1/bin tests/system/run "${paths[@]}" -n 3 --dist loadfile --durations 20 -m "$2"
+    [ $# -gt 2 ] || paths=(tests/bindings tests/system)
+    KHO_BIN=$1/bin tests/system/run "${paths[@]}" -n 4 --dist loadfile --durations 20 -m "$2"
 }
 
 # --- The quick tier -------------------------------------------------------------------------------
@@ -185,6 +186,11 @@ stage_tidy() {
 stage_portable() {
     tests/lib/make-build
     tests/lib/portable
+}
+
+stage_upgrade() {
+    build_release
+    tests/upgrade "$release/bin" "$release/bin"
 }
 
 stage_packages() { tests/packages; }

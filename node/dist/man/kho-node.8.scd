@@ -16,8 +16,7 @@ _/var/lib/kho/data_
 
 _/var/lib/kho/data/node-key_
 	The private key with which the node signs attestations, audit blocks and
-	erasure statements. The first start with *--certs* or a master key
-	creates it.
+	erasure statements. The first start with *--certs* creates it.
 
 # SEE ALSO
 

@@ -32,6 +32,7 @@ with *kho node ok-to-stop* that the cluster can spare the node.
 data = /var/lib/kho/data
 listen = 10.0.0.1:7700
 certs = /etc/kho/certs/node
+key-file = /etc/kho/master-key
 memory = 4G
 ```
 

@@ -5,7 +5,7 @@
  * remembers that gap, and whether it held only zeros. All blocks of an accepted commit are
  * verified. The intact blocks of a damaged commit are still used: after a corrupt block header, the
  * next one is searched for in steps of 64 bytes. Both searches pass over values, in which clients
- * cannot imitate the headers of a protected segment (manifest.h).
+ * cannot imitate the headers of an encrypted segment.
  *
  * Failure: recovery stops instead of guessing if there is no memory for the index or for a damage
  * marker. */

@@ -67,7 +67,8 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         map_install->map = (struct map){0};
         return error == -ENOMEM || error == KHO_EVERSION ? error : KHO_EMAP;
     }
-    if (shared->map.bytes == NULL && !manifest_has_segments(&shared->manifest))
+    if (shared->map.bytes == NULL && !manifest_has_segments(&shared->manifest) &&
+        shared->manifest.map_epoch == 0)
         state_undo_first_map(shared);
     error = map_check(shared, &map_install->map, ret_done);
     bool tagged = manifest_encrypts(&shared->manifest);
