@@ -20,6 +20,7 @@
 #include "client/erasure/erasure_call.h"
 #include "client/erasure/verify.h"
 #include "client/kv/kv_call.h"
+#include "client/rpc/clock_relay.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/routing.h"
 
@@ -145,7 +146,7 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     struct receipt_claim *claim = &call->request;
     int status = claim_resolve(client, call);
     if (!call->has_time_limit)
-        claim->time_ms = cluster_time_ms(client, now);
+        claim->time_ms = clock_relay_time(client, cluster_time_ms(client, now), now);
     struct key_list groups = {0};
     for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
         struct kho_receipt_key given = call->groups.entries[i], *entry;
@@ -518,6 +519,9 @@ static void erasure_start(struct client *client, struct admin_call *base, struct
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         count += client->endpoints[i]->shards;
     int status = erasure_admit(client, call);
+    /* Each shard reports its clocks before it responds to the request of ERASE_CONNECT. */
+    if (status == 0 && !call->started && !call->has_time_limit)
+        status = clock_relay_start_all(client, cluster_time_ms(client, now), now);
     if (status == 0) {
         call->shards = client_allocate_zeroed(client, count * sizeof *call->shards);
         status = call->shards == NULL ? -ENOMEM : 0;

@@ -81,12 +81,9 @@ static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint6
 {
     if (now.mono_ns < feed->relay_ns)
         return 0;
-    for (uint32_t node = 0; node < client->endpoint_count; node++)
-        for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++)
-            if (routing_session(client, node, shard, now) == NULL)
-                return -ENOMEM;
+    if (clock_relay_start_all(client, wall_ms != 0 ? wall_ms : now.wall_ms, now) != 0)
+        return -ENOMEM;
     feed->relay_ns = now.mono_ns + FEED_RELAY_NS;
-    clock_relay_start(client, wall_ms != 0 ? wall_ms : now.wall_ms, now);
     return 0;
 }
 

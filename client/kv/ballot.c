@@ -169,6 +169,20 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
         clock_relay_start(client, wall_ms, now);
 }
 
+/* Notes whether an attested ballot may exceed the counter that a replica has reported (R11.7). */
+static void ballot_note_reach(const struct client *client, struct replica_op *replica_op,
+                              uint64_t counter, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(replica_op->key_op);
+    uint64_t time_ms =
+        kho_max(ballot_node_time(replica_op->key_op, now),
+                logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], now.mono_ns));
+    proposer->far_replicas &= (replica_mask_t)~replica_op_bit(replica_op);
+    if (counter >= version_counter_at(time_ms + BALLOT_READER_LEAD_MS) &&
+        counter >= proposer->bound.counter + KHO_COUNTER_STEP)
+        proposer->far_replicas |= replica_op_bit(replica_op);
+}
+
 /* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
  * ballot from the clock carries a serial number in its low bits and in its writer id. A ballot that
  * follows another counter gets a random writer id instead. */
@@ -185,10 +199,12 @@ static struct version ballot_draw(struct client *client, uint64_t floor, uint64_
 }
 
 /* Returns true if the ballot needs no promises (R8.10). A joining replica may still lack the fences
- * of a feed, and a read before the write means that the key is under a legal hold. */
-static bool ballot_may_skip_promises(const struct key_op *key_op)
+ * of a feed, and a read before the write means that the key is under a legal hold. A ballot
+ * ahead of `wall_ms` could overrule a later delete by a client that knows only the wall clocks. */
+static bool ballot_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
 {
     return key_op->fresh_key && !proposer_of(key_op)->own_saved &&
+           proposer_of(key_op)->ballot.counter >> KHO_COUNTER_TIME_BITS == wall_ms &&
            (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
 }
 
@@ -221,7 +237,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     if (wall_ms != 0)
         proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, time_ms),
                                        time_ms + proposer->ahead_ms);
-    bool unprepared = wall_ms != 0 && ballot_may_skip_promises(key_op);
+    bool unprepared = wall_ms != 0 && ballot_may_skip_promises(key_op, wall_ms);
     key_op->fresh_key &= wall_ms == 0;
     if (unprepared) {
         proposer->ballot.writer = KHO_WRITER_UNPREPARED;
@@ -400,7 +416,8 @@ static bool ballot_note_too_far(struct client *client, struct key_op *key_op, ui
     struct proposer *proposer = proposer_of(key_op);
     uint64_t counter = proposer->ballot.counter;
     clock_relay_start(client, ballot_node_time(key_op, now), now);
-    if (counter <= ballot_counter_in(client, key_op, BALLOT_WRITER_LEAD_MS, now))
+    uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
+    if (counter <= ballot_counter_in(client, key_op, lead_ms, now))
         return true;
     /* If no replica has forced the ballot that high, the caller's version has, or the clocks have
      * been set back. In the second case, the refusals bring the new time. */
@@ -450,6 +467,8 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
             refusal = WIRE_REFUSED_UNABLE;
         } else if (refusal != WIRE_REFUSED_UNABLE) {
             ballot_note_counter(client, key_op, heard, now);
+            if (key_op->attested)
+                ballot_note_reach(client, replica_op, heard, now);
         }
         if (refusal == WIRE_REFUSED_TOO_FAR && !ballot_note_too_far(client, key_op, wall_ms, now)) {
             replica_op_note_error(replica_op, KHO_ETOOFAR);

@@ -365,6 +365,7 @@ void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
     if (cas_mutation_keeps_ballot(client, key_op, now))
         return;
     proposer_of(key_op)->step = PROPOSER_IDLE;
+    proposer_of(key_op)->far_replicas = 0;
     proposer_of(key_op)->must_read |= key_op->call->held;
     cas_attempt(client, key_op, now);
 }

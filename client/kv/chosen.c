@@ -72,11 +72,13 @@ static bool chosen_in_hand(const struct key_op *key_op, struct version version)
            (version_compare(key_op->version, version) == 0 || KHO_MUTATION(older_record_returned));
 }
 
-/* Returns true if some replica can supply the record of the view's highest version. */
+/* Returns true if some replica can supply the record of the view's highest version, and promise a
+ * ballot for it. */
 static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable)
+        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable &&
+            (proposer_of(key_op)->far_replicas & replica_op_bit(r)) == 0)
             return true;
     return false;
 }

@@ -48,6 +48,8 @@ struct proposer {
     bool overdue : 1; /* the replicas have disagreed for too long, so the read will rewrite */
     uint8_t asks;     /* how often the read has asked again */
 
+    replica_mask_t far_replicas; /* their promises are beyond the limit of an attested ballot */
+
     uint16_t ahead_ms; /* how far ahead of the nodes' time the ballot is drawn */
     uint64_t drawn_ns;
     struct version ballot;

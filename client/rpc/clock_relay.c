@@ -7,6 +7,11 @@
  * Failed requests are not repeated. A caller that still needs the relay starts another one. */
 #include "client/rpc/clock_relay.h"
 
+#include <proto/clock_statement.h>
+#include <proto/map_signature.h>
+
+#include "client/rpc/routing.h"
+
 #define RELAY_INTERVAL_NS (200 * CLIENT_MS_NS)
 #define RELAY_TIMEOUT_NS  (10000 * CLIENT_MS_NS)
 
@@ -17,9 +22,17 @@ static void relay_frame(struct client *client, struct request *request,
     struct client_clocks *clocks = &client->clocks;
     if (request->count != 0 || header->count != 1 || len != WIRE_CLOCK_STATEMENT)
         return;
-    for (int kind = 0; kind < LOGICAL_CLOCKS; kind++)
-        if (!logical_clock_plausible(wire_clock_time(body, kind), clocks->wall_ms))
+    bool is_new = !clocks->answered;
+    for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
+        uint64_t ms = wire_clock_time(body, kind);
+        if (!logical_clock_plausible(ms, clocks->wall_ms))
             return;
+        is_new |= ms > logical_clock_read(&clocks->latest[kind], now.mono_ns);
+    }
+    /* If the shards refused the statement, they would refuse all ballots from its time too. */
+    if (!is_new || (map_is_signed(&client->map) &&
+                    clock_statement_verify(client->crypto, &client->map, body) != 0))
+        return;
     /* The results of an earlier relay are dropped, because their node or epoch may be gone. */
     if (!clocks->answered)
         memset(clocks->latest, 0, sizeof clocks->latest);
@@ -80,4 +93,15 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
     client->clocks.answered = false;
     QUEUE_FOREACH_SAFE (link, &client->sessions)
         relay_send(client, KHO_CONTAINER_OF(link, struct session, link), false, now);
+}
+
+int clock_relay_start_all(struct client *client, uint64_t wall_ms, struct kho_now now)
+{
+    for (uint32_t node = 0; node < client->endpoint_count; node++)
+        for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++)
+            if (routing_session(client, node, shard, now) == NULL)
+                return -ENOMEM;
+    client->clocks.next_relay_ns = 0;
+    clock_relay_start(client, wall_ms, now);
+    return 0;
 }

@@ -7,6 +7,8 @@
 /* Starts a relay among the shards that the client has sessions with, unless one has just started.
  * `wall_ms` is the time of the nodes' wall clocks. */
 void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now now);
+/* Starts a relay among all shards of the map at once. Returns 0 or -ENOMEM. */
+int clock_relay_start_all(struct client *client, uint64_t wall_ms, struct kho_now now);
 
 /* Returns the time for a new ballot or fence, given that of the nodes' wall clocks. */
 static inline uint64_t clock_relay_time(const struct client *client, uint64_t wall_ms,

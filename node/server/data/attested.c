@@ -8,6 +8,8 @@
  * A proof is refused as a whole if any of its attestations is invalid. */
 #include "node/server/data/attested.h"
 
+#include <proto/clock_statement.h>
+
 /* Computing the digest of this many bytes takes about as long as checking a signature. */
 enum { DIGEST_BYTES_PER_SIGNATURE = 64 << 10 };
 
@@ -25,13 +27,6 @@ static int subject_of(struct conn *conn, const struct record *record,
     attested_charge(conn, record->stored_len / DIGEST_BYTES_PER_SIGNATURE);
     return attestation_subject_of(server->options->crypto, store_map(server->store), record,
                                   ret_subject);
-}
-
-static struct attestation_subject subject_of_clocks(const uint8_t *statement)
-{
-    return (struct attestation_subject){
-        .key.hash = {.low = wire_clock_time(statement, LOGICAL_VERSION),
-                     .high = wire_clock_time(statement, LOGICAL_LIMIT)}};
 }
 
 /* --- Signing ---------------------------------------------------------------------------------- */
@@ -88,7 +83,7 @@ int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare 
 
 int attested_sign_clocks(struct conn *conn, uint8_t statement[WIRE_CLOCK_STATEMENT])
 {
-    struct attestation_subject subject = subject_of_clocks(statement);
+    struct attestation_subject subject = clock_statement_subject(statement);
     if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF)
         return 0;
     attested_charge(conn, 1);
@@ -117,15 +112,11 @@ int attested_check_prepare(struct conn *conn, const struct access_policy *policy
 
 int attested_check_clocks(struct conn *conn, const uint8_t statement[WIRE_CLOCK_STATEMENT])
 {
-    struct attestation_subject subject = subject_of_clocks(statement);
-    const uint8_t *attestation = statement + WIRE_CLOCK_TIMES;
-    if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF ||
-        KHO_MUTATION(clock_unsigned))
+    const struct map *map = store_map(conn->shared->store);
+    if (map->security.level == KHO_SECURITY_OFF || KHO_MUTATION(clock_unsigned))
         return 0;
     attested_charge(conn, 1);
-    if (attestation_kind(attestation) != ATTESTATION_CLOCK)
-        return KHO_ESIGNATURE;
-    return verify(server_of(conn), 0, &subject, attestation);
+    return clock_statement_verify(server_of(conn)->options->crypto, map, statement);
 }
 
 /* The promises among the replicas of one placement. */

@@ -19,6 +19,18 @@
 /* A page ends after this many batches even if it has few entries, so that the client sees the
  * progress of a long sweep. They are about 2 million index entries. */
 enum { CHANGES_BATCHES_MAX = 1 << 16 };
+/* Allows for the difference between this node's clock and the time that a client has derived. */
+enum { CHANGES_LEAD_MARGIN_MS = 1000 };
+
+/* Returns the highest fence that a client may set. Writers ignore a small lead of the version clock
+ * (R15), so a fence that followed it would overtake all of their ballots. */
+static uint64_t changes_fence_limit(const struct store *store, struct kho_now now)
+{
+    uint64_t time_ms = store_clock(store, LOGICAL_VERSION, now);
+    if (time_ms <= now.wall_ms + LOGICAL_LEAD_MIN_MS + KHO_FEED_LAG_MS + CHANGES_LEAD_MARGIN_MS)
+        time_ms = kho_max(now.wall_ms, KHO_FEED_LAG_MS);
+    return kho_max(version_counter_at(time_ms - KHO_FEED_LAG_MS), store_map(store)->watermark);
+}
 
 static int changes_check(struct conn *conn, const struct wire_list_request *range,
                          struct access_policy *policy)
@@ -42,9 +54,7 @@ enum frame_result handle_changes(struct conn *conn, const struct wire_header *he
     if (header->count != 1 || len != WIRE_CHANGES_REQUEST ||
         !wire_changes_request_decode(body, &query))
         return FRAME_MALFORMED;
-    uint64_t time_ms = store_time(server->store, LOGICAL_VERSION, now);
-    uint64_t latest_ms = kho_max(time_ms, KHO_FEED_LAG_MS) - KHO_FEED_LAG_MS;
-    uint64_t fence = kho_min(query.fence, version_counter_at(latest_ms));
+    uint64_t fence = kho_min(query.fence, changes_fence_limit(server->store, now));
     int status = changes_check(conn, &query.range, &policy);
     if (status == 0 && !KHO_MUTATION(feed_fences))
         status = store_fence_collection(server->store, query.range.collection, fence + 1, now);

@@ -17,6 +17,10 @@
 #include <proto/erasure.h>
 #include <stdio.h>
 
+/* The version clock's lead may have shrunk by this much since the client chose the receipt's time.
+ */
+enum { LEAD_MARGIN_MS = 1000 };
+
 /* The state of an ERASE request, which is kept in request->body. */
 struct erase {
     struct erasure_request asked;
@@ -120,6 +124,18 @@ static int log_request(const struct request *request, const struct erasure_reque
     return 0;
 }
 
+/* If the version clock leads, the receipt has its time (R15). A fence keeps later writes above that
+ * time, even if their clients know only the wall clocks. The receipt would otherwise erase them. */
+static int fence_later_writes(struct server *server, uint32_t collection)
+{
+    struct kho_now now = server->shared.now;
+    uint64_t time_ms = store_clock(server->store, LOGICAL_VERSION, now);
+    if (time_ms + LEAD_MARGIN_MS <= now.wall_ms + LOGICAL_LEAD_MIN_MS ||
+        map_collection_by_id(store_map(server->store), collection) < 0)
+        return 0;
+    return store_fence_collection(server->store, collection, version_counter_at(time_ms), now);
+}
+
 /* Checks the request, and begins its boundary if it asks for one. */
 static int erase_begin(struct request *request, const struct erasure_request *asked,
                        const uint8_t *body, uint32_t len)
@@ -139,6 +155,8 @@ static int erase_begin(struct request *request, const struct erasure_request *as
         return status;
     status =
         check_keys(request->conn, asked->collection, body + ERASURE_REQUEST_SIZE, request->count);
+    if (status == 0)
+        status = fence_later_writes(server, asked->collection);
     return status != 0 ? status : store_boundary_begin(server->store, &erase->boundary);
 }
 

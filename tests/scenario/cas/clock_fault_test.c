@@ -227,12 +227,118 @@ static void test_hostile_service(void **state)
     story_end(s);
 }
 
+/* Sets the highest fence that a node allows, and returns it. */
+static uint64_t highest_fence(unsigned node)
+{
+    uint8_t body[WIRE_CHANGES_REQUEST], response[WIRE_CHANGES_HEADER];
+    struct wire_changes_header header;
+    struct wire_changes_request query = {.range = {.collection = 1, .partition_to = 1},
+                                         .after = KHO_COUNTER_MAX,
+                                         .fence = KHO_COUNTER_MAX};
+    s->cluster->raw_crypto = &reader_crypto.crypto;
+    wire_changes_request_encode(&query, body);
+    assert_int_equal(request(node, WIRE_CHANGES, body, sizeof body, response), 0);
+    wire_changes_header_decode(response, &header);
+    return header.fence;
+}
+
+/* After a crash, writers draw their ballots from the wall clocks, so fences stay behind those. */
+static void test_fence_after_crash(void **state)
+{
+    (void)state;
+    begin();
+    node_kill(&s->nodes[0]);
+    story_start(s, 0);
+    uint64_t fence = highest_fence(0);
+    assert_in_range(fence, 1, version_counter_at(node_now(&s->nodes[0]).wall_ms - KHO_FEED_LAG_MS));
+    story_end(s);
+}
+
+static int sign_wrongly(const struct crypto *crypto, struct crypto_bytes message,
+                        uint8_t *ret_signature)
+{
+    (void)crypto, (void)message;
+    memset(ret_signature, 1, CRYPTO_NODE_SIGNATURE_SIZE);
+    return 0;
+}
+
+/* One node claims a time in 50 years. Writes succeed, and follow that time only if it is signed. */
+static void test_hostile_node(void **state)
+{
+    (void)state;
+    for (int is_signed = 0; is_signed < 2; is_signed++) {
+        begin();
+        s->nodes[0].skew_ms = 5 * DECADE_MS;
+        highest_fence(0);
+        s->nodes[0].skew_ms = 0;
+        if (!is_signed)
+            s->nodes[0].credentials.crypto.node_sign = sign_wrongly;
+        for (char key[] = "a"; key[0] < 'z'; key[0]++)
+            put(key, "2");
+        assert_int_equal(put("new", "2") > 1000, is_signed);
+        story_end(s);
+    }
+}
+
+/* An append collects promises if its ballot is ahead of the wall clocks. */
+static void test_append(void **state)
+{
+    struct call_result result = {0};
+    struct kho_item item = {.value = "event", .value_len = 5};
+    (void)state;
+    begin();
+    fault(HOUR_MS, 2);
+    sim_client_restart_as(writer, &writer_crypto.crypto);
+    for (char key[] = "a"; key[0] < 'i'; key[0]++) { /* so that all shards learn the clocks */
+        put(key, "2");
+        story_run_ms(s, 5000);
+    }
+    assert_int_equal(submit_records(&result, writer, CLIENT_APPEND, "records", &item, 1, 0), 0);
+    assert_true(call_result_wait(&result, writer, 60 * SIM_S));
+    assert_int_equal(result.results[0].status, 0);
+    assert_int_not_equal(result.results[0].version.writer, KHO_WRITER_UNPREPARED);
+    call_result_fini(&result);
+    story_end(s);
+}
+
+/* Writes a record with a version from another cluster, as a mirror does. Returns the status. */
+static int put_newer(struct sim_client *client, const char *key, int64_t lead_ms)
+{
+    struct call_result result = {0};
+    struct kho_item item = {.key = key, .key_len = strlen(key), .condition = KHO_IF_NEWER};
+    item.version.counter = version_counter_at(sim_client_now(client).wall_ms + (uint64_t)lead_ms);
+    assert_int_equal(submit_records(&result, client, CLIENT_PUT, "records", &item, 1, 0), 0);
+    assert_true(call_result_wait(&result, client, 60 * SIM_S));
+    int status = result.results[0].status;
+    call_result_fini(&result);
+    return status;
+}
+
+/* Another cluster's versions may lead by 30 s for a service, and by a day for an admin. */
+static void test_versions_of_another_cluster(void **state)
+{
+    (void)state;
+    begin();
+    assert_int_equal(put_newer(writer, "a", 29000), 0);
+    assert_int_equal(put_newer(writer, "b", 40000), KHO_ETOOFAR);
+    assert_int_equal(put_newer(s->client, "c", 23 * HOUR_MS), 0);
+    assert_int_equal(put_newer(s->client, "d", 25 * HOUR_MS), KHO_ETOOFAR);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_writes_recover),     cmocka_unit_test(test_single_keys),
-        cmocka_unit_test(test_lead_ends),          cmocka_unit_test(test_feed),
-        cmocka_unit_test(test_admin_during_fault), cmocka_unit_test(test_hostile_service),
+        cmocka_unit_test(test_writes_recover),
+        cmocka_unit_test(test_single_keys),
+        cmocka_unit_test(test_lead_ends),
+        cmocka_unit_test(test_feed),
+        cmocka_unit_test(test_admin_during_fault),
+        cmocka_unit_test(test_hostile_service),
+        cmocka_unit_test(test_fence_after_crash),
+        cmocka_unit_test(test_hostile_node),
+        cmocka_unit_test(test_append),
+        cmocka_unit_test(test_versions_of_another_cluster),
     };
     return cmocka_run_group_tests_name("clock_fault", tests, NULL, NULL);
 }

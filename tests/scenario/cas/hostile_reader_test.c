@@ -739,8 +739,34 @@ static void test_two_far_promises(void **state)
 }
 
 /* The replicas have three versions, and the one with the highest has a promise that is too far
- * ahead. A reader relays its clock, and rewrites that version. */
+ * ahead. A reader rewrites the highest version of the other two. */
+static void read_past_promise(uint64_t lead)
+{
+    begin();
+    assert_int_equal(write_to(replicas[1], "second", clock_now()), 0);
+    assert_int_equal(write_to(replicas[0], "third", clock_now() + 1), 0);
+    assert_int_equal(prepare_as(&s->cluster->admin, 1, replicas[0], clock_now() + lead).refusal, 0);
+    sim_client_restart_as(s->client, &reader.crypto);
+    story_expect(s, "k", "second");
+    assert_in_range(node_stat(replicas[0], STAT_promises_refused), 1, 3);
+    story_end(s);
+}
+
 static void test_far_promise_on_highest_version(void **state)
+{
+    (void)state;
+    read_past_promise(DAY / 2);
+}
+
+static void test_promise_between_the_limits(void **state)
+{
+    (void)state;
+    read_past_promise(29 * SECOND);
+}
+
+/* The promise comes from a clock fault, and the reader needs that replica. It relays the replica's
+ * clock, and rewrites the highest version. */
+static void test_far_promise_on_needed_replica(void **state)
 {
     (void)state;
     begin();
@@ -749,6 +775,7 @@ static void test_far_promise_on_highest_version(void **state)
     replicas[0]->skew_ms = KHO_COUNTER_AHEAD_MS / 2;
     assert_int_equal(writer_prepare(replicas[0], clock_now()), WIRE_PROMISED);
     replicas[0]->skew_ms = 0;
+    node_kill(replicas[2]);
     story_run_ms(s, 1000);
     sim_client_restart_as(s->client, &reader.crypto);
     story_expect(s, "k", "third");
@@ -837,6 +864,8 @@ int main(void)
         cmocka_unit_test(test_limits_of_ballots),
         cmocka_unit_test(test_two_far_promises),
         cmocka_unit_test(test_far_promise_on_highest_version),
+        cmocka_unit_test(test_promise_between_the_limits),
+        cmocka_unit_test(test_far_promise_on_needed_replica),
         cmocka_unit_test(test_far_promise_on_chosen_version),
     };
     return cmocka_run_group_tests_name("hostile_reader", tests, NULL, NULL);

@@ -192,6 +192,37 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
     end();
 }
 
+/* The versions are an hour ahead of the corrected clocks, and no client knows that yet (R15). */
+static void the_time_of_an_erasure_follows_the_versions(void **state)
+{
+    (void)state;
+    begin(3);
+    for (unsigned i = 0; i < 3; i++)
+        s->nodes[i].skew_ms = 3600 * 1000;
+    story_put(s, "42/name", "An");
+    plant("42/late");
+    for (unsigned i = 0; i < 3; i++) {
+        node_kill(&s->nodes[i]);
+        s->nodes[i].skew_ms = 0;
+    }
+    bring_back(0);
+    bring_back(1);
+    sim_client_restart_as(officer, &officer_keys.crypto);
+    assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+    sim_client_restart_as(s->client, &s->cluster->admin.crypto);
+    story_put(s, "42/new", "new");
+    bring_back(2);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect(s, "42/late", "late");
+    assert_int_equal(advance(officer, 0), 0);
+    assert_false(entry("42/late")->superseded);
+    assert_int_equal(story_repair(s, NULL), 0);
+    complete();
+    story_expect(s, "42/late", NULL);
+    story_expect(s, "42/new", "new");
+    end();
+}
+
 /* The other nodes get the old record after they have signed their boundaries, and no listing shows
  * it any more. They must still rewrite the segments that hold it. */
 static void a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries(void **state)
@@ -629,6 +660,7 @@ int main(void)
         cmocka_unit_test(a_service_erases_a_group_with_a_node_away),
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
+        cmocka_unit_test(the_time_of_an_erasure_follows_the_versions),
         cmocka_unit_test(a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries),
         cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),

@@ -130,4 +130,9 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
         clock.move(0)
     # The clients continue normally once the clocks are correct.
     story.wait_for_progress(load, 500)
+    # Versions may stay ahead, but no further than a clock has been (R15).
+    written = members.kho("--json", "put", "others", "after the faults", "v").json()["written_ms"]
+    lead_ms = written - time.time() * 1000
+    assert -60000 < lead_ms < YEARS / 1e6 + 60000, \
+        "a new key's version leads by at most the largest jump: %d ms" % lead_ms
     story.verify()
