@@ -8,7 +8,7 @@
  * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
  * op then releases its promises, so that the next writer need not wait for their holds. It tries
  * again after a random pause, with a ballot above everything that it has heard. Once a replica has
- * refused, the key op no longer waits for a slow replica, because the other replicas may accept a
+ * refused, the key op limits its wait for a slow replica, because the other replicas may accept a
  * new ballot.
  *
  * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
@@ -32,6 +32,11 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
+/* The longest mean pause, in round trips. It halves each time a key op has waited this long. */
+#define BALLOT_BACKOFF_ROUND_TRIPS 16u
+#define BALLOT_BACKOFF_HALVING_NS  (300 * CLIENT_MS_NS)
+/* How long a contended proposal waits for a replica that has promised its ballot. */
+#define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
 /* How far ahead of its clock a node lets a restricted client go (R11.7). */
 #define BALLOT_READER_LEAD_MS 15000u
 #define BALLOT_WRITER_LEAD_MS 30000u
@@ -53,6 +58,23 @@ static bool ballot_was_overtaken(int status)
     return status == KHO_EPROMISED || status == KHO_ESTALE;
 }
 
+/* Returns true if a replica's response is worth waiting for, although another one has refused. A
+ * replica that has promised will most likely accept the proposal, however slow its disk is. Without
+ * its response, the write would need a verdict, which the next writers soon hide. */
+static bool ballot_expects(const struct client *client, const struct replica_op *replica_op,
+                           struct kho_now now)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    const struct proposer *proposer = proposer_of(key_op);
+    uint64_t wait_ns = CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns;
+    if (!proposer->rewriting && (key_op->responded & replica_op_bit(replica_op)) != 0)
+        wait_ns += BALLOT_COMMIT_WAIT_NS;
+    /* Half of the call's remaining time is kept for another ballot. */
+    wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - proposer->drawn_ns) / 2);
+    return reader_session_healthy(client, replica_op->session, now) ||
+           (replica_op->session->state == SESSION_UP && now.mono_ns < proposer->drawn_ns + wait_ns);
+}
+
 static struct ballot_view ballot_summarise(const struct client *client, const struct key_op *key_op,
                                            struct kho_now now)
 {
@@ -68,8 +90,7 @@ static struct ballot_view ballot_summarise(const struct client *client, const st
         view.able |= able ? bit : 0;
         view.trusted |= able && !r->suspect ? bit : 0;
         view.sent |= r->stage == REPLICA_OP_SENT && !r->sent_twice ? bit : 0;
-        if (r->stage != REPLICA_OP_IDLE &&
-            (patient || reader_session_healthy(client, r->session, now)))
+        if (r->stage != REPLICA_OP_IDLE && (patient || ballot_expects(client, r, now)))
             view.awaited |= bit;
     }
     return view;
@@ -266,6 +287,18 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
 
 /* --- Losing ----------------------------------------------------------------------------------- */
 
+/* Returns the mean pause before the next ballot. It grows with the losses, so that competitors
+ * spread out. It then shrinks with time, so that the one that has waited longest is likely to win.
+ */
+static uint64_t ballot_pause_ns(const struct proposer *proposer, struct kho_now now)
+{
+    uint64_t round_trips = kho_min(1u << 2 * proposer->losses, BALLOT_BACKOFF_ROUND_TRIPS);
+    uint64_t halvings = (now.mono_ns - proposer->first_loss_ns) / BALLOT_BACKOFF_HALVING_NS;
+    uint64_t measured_ns = round_trips * proposer->round_trip_ns >> kho_min(halvings, 5);
+    uint64_t least_ns = kho_min(BALLOT_BACKOFF_MIN_NS << proposer->losses, CAS_PATIENCE_NS);
+    return kho_max(kho_min(measured_ns, BALLOT_BACKOFF_HALVING_NS), least_ns);
+}
+
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -280,7 +313,9 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
         else
             replica_op_detach(client, r);
     }
-    uint64_t mean_ns = kho_min(BALLOT_BACKOFF_MIN_NS << proposer->losses, CAS_PATIENCE_NS);
+    if (proposer->losses == 0)
+        proposer->first_loss_ns = now.mono_ns;
+    uint64_t mean_ns = ballot_pause_ns(proposer, now);
     if (proposer->losses < BALLOT_LOSSES_MAX)
         proposer->losses++;
     proposer->wake_ns = 0;
@@ -456,8 +491,9 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
                            uint64_t wall_ms, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
-    const struct proposer *proposer = proposer_of(key_op);
+    struct proposer *proposer = proposer_of(key_op);
     if (proposer->step == PROPOSER_PREPARING) {
+        proposer_note_round_trip(proposer, proposer->drawn_ns, now);
         enum wire_refusal refusal = ballot_refusal(proposer, response);
         uint64_t heard = kho_max(response->promise, response->probe.version.counter);
         heard = kho_max(heard, response->probe.watermark);

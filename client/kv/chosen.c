@@ -5,11 +5,11 @@
  * responses show both, and the read takes one round trip (kv/read.c).
  *
  * If they do not, a write is usually in flight, so the read asks again after a short pause. If the
- * replicas still disagree after 20 ms, the writer has probably failed. The read then rewrites the
- * highest record under a ballot of its own. It must not copy that record, because a later ballot
- * may have overruled it. Only during a rebalance does it copy, and only a version that is chosen in
- * the old placement. A restricted client never copies, and rewrites with attestations unless it may
- * write (R11).
+ * replicas still disagree after a few round trips, the writer has probably failed. The read then
+ * rewrites the highest record under a ballot of its own. It must not copy that record, because a
+ * later ballot may have overruled it. Only during a rebalance does it copy, and only a version that
+ * is chosen in the old placement. A restricted client never copies, and rewrites with attestations
+ * unless it may write (R11).
  *
  * The read fails like any other, and also if its rewrite does. */
 #include "client/kv/key_op.h"
@@ -27,6 +27,7 @@ void chosen_read(struct client *client, struct key_op *key_op, struct kho_now no
     proposer->wake_ns = 0;
     proposer->overdue = false;
     proposer->asks = 0;
+    proposer->asked_ns = now.mono_ns;
     reader_start(client, key_op, now);
 }
 
@@ -160,6 +161,9 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
             cas_read_done(client, key_op, now);
         return;
     }
+    if (proposer->asked_ns != 0)
+        proposer_note_round_trip(proposer, proposer->asked_ns, now);
+    proposer->asked_ns = 0;
     reader_probe_all(client, key_op, now);
     if (!client_is_restricted(client) && chosen_may_copy(key_op, view)) {
         proposer->wake_ns = 0;
@@ -171,20 +175,26 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
     } else {
         if (proposer->disagreed_ns == 0)
             proposer->disagreed_ns = now.mono_ns;
-        cas_sleep(client, key_op, CHOSEN_PAUSE_MIN_NS << proposer->asks, now);
+        /* Asking again discards the outstanding responses, which may settle the read. */
+        uint64_t pending_ns =
+            view->pending != 0 && proposer->asks > 0 ? proposer->round_trip_ns : 0;
+        cas_sleep(client, key_op, kho_max(CHOSEN_PAUSE_MIN_NS << proposer->asks, pending_ns), now);
     }
 }
 
 void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    proposer->overdue = now.mono_ns >= proposer->disagreed_ns + CAS_PATIENCE_NS;
+    uint64_t patience_ns =
+        kho_max(CAS_PATIENCE_NS, CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns);
+    proposer->overdue = now.mono_ns >= proposer->disagreed_ns + patience_ns;
     if (proposer->overdue) {
         reader_advance(client, key_op, now);
         return;
     }
     if (proposer->asks < CHOSEN_DOUBLINGS_MAX)
         proposer->asks++;
+    proposer->asked_ns = now.mono_ns;
     reader_ask(client, key_op, now);
     /* Asking all replicas at the same moment gives the best chance that a busy key agrees. */
     reader_probe_all(client, key_op, now);

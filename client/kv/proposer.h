@@ -14,8 +14,12 @@
 
 struct reader_view;
 
-/* How long a replica holds a promise, and how long a read waits for the replicas to agree. */
-#define CAS_PATIENCE_NS (20 * CLIENT_MS_NS)
+/* A read waits for the replicas to agree for this time or this many round trips, whichever is
+ * longer. */
+#define CAS_PATIENCE_NS          (20 * CLIENT_MS_NS)
+#define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
+/* A slower response is taken for a stall, which says nothing about the next round trip. */
+#define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
 
 enum proposer_step {
     PROPOSER_IDLE,
@@ -50,8 +54,10 @@ struct proposer {
 
     replica_mask_t far_replicas; /* their promises are beyond the limit of an attested ballot */
 
-    uint16_t ahead_ms; /* how far ahead of the nodes' time the ballot is drawn */
+    uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
+    uint32_t round_trip_ns; /* of the latest PREPARE or read */
     uint64_t drawn_ns;
+    uint64_t asked_ns; /* when the read last asked the replicas, or 0 once that is measured */
     struct version ballot;
     struct version bound;            /* a promise counts only if it reports at most this version */
     struct version promised_version; /* the highest version that the promises report */
@@ -60,6 +66,7 @@ struct proposer {
 
     /* The members from here on are rarely used, and are not initialised. */
     struct version base_origin;
+    uint64_t first_loss_ns; /* valid if `losses` is not 0 */
     struct record own;
     uint8_t own_lineage[KHO_LINEAGE_SIZE];
 };
@@ -67,6 +74,13 @@ struct proposer {
 static inline struct proposer *proposer_of(const struct key_op *key_op)
 {
     return (struct proposer *)key_op->call->proposers.block + key_op->index;
+}
+
+static inline void proposer_note_round_trip(struct proposer *proposer, uint64_t sent_ns,
+                                            struct kho_now now)
+{
+    uint64_t took_ns = now.mono_ns - kho_min(sent_ns, now.mono_ns);
+    proposer->round_trip_ns = (uint32_t)kho_min(took_ns, CAS_ROUND_TRIP_MAX_NS);
 }
 
 /* --- cas.c ------------------------------------------------------------------------------------ */

@@ -209,6 +209,9 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))
         return KHO_EPROMISED;
+    if (order > 0 && !copy)
+        promises_note_write(&store->promises, record->collection, fingerprint, record->version,
+                            now.mono_ns);
     /* A version that is not newer than the durable one is normally not stored. If the durable value
      * is damaged, it is stored anyway (check_below_damaged()). */
     if (order <= 0 && durable->location != LOCATION_UNKNOWN && !KHO_MUTATION(lower_replaces)) {

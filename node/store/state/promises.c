@@ -15,16 +15,18 @@
 #include <assert.h>
 #include <errno.h>
 
-enum { HUGE_PAGE = 2 << 20 };
+enum { HUGE_PAGE = 2 << 20, HOLD_FACTOR = 4 };
 
 static_assert(sizeof(struct promise_bucket) == 64, "a bucket is one CPU cache line");
 
 static const uint64_t READER_BIT = KHO_COUNTER_MAX + 1;
+static const uint64_t HOLD_HALVING_NS = UINT64_C(10000000000);
 
 void promises_init(struct promises *promises, struct shard_env *env, uint64_t seed)
 {
     *promises = (struct promises){.env = env, .seed = seed, .bucket_count = PROMISE_BUCKETS_MIN};
     promises->buckets = promises->built_in;
+    promises->hold_ms = PROMISE_HOLD_MS;
 }
 
 void promises_fini(struct promises *promises)
@@ -151,18 +153,23 @@ static uint16_t short_ms(uint64_t mono_ns)
 
 static void hold_begin(struct promise_entry *entry, uint64_t mono_ns)
 {
-    uint16_t end_ms = (uint16_t)(short_ms(mono_ns) + PROMISE_HOLD_MS);
-    entry->hold_end_ms = end_ms != 0 ? end_ms : UINT16_MAX;
+    uint16_t start_ms = short_ms(mono_ns);
+    entry->hold_start_ms = start_ms != 0 ? start_ms : UINT16_MAX;
+}
+
+static uint32_t hold_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
+{
+    return (uint16_t)(short_ms(mono_ns) - entry->hold_start_ms);
 }
 
 /* Returns true if the entry's hold is running, or has ended less than `extra_ms` ago.
  *
  * An expired hold seems to return each time the 16-bit clock wraps around. That only delays a
  * client briefly, and a writer only if the promised write never came. */
-static bool hold_running(const struct promise_entry *entry, uint32_t extra_ms, uint64_t mono_ns)
+static bool hold_running(const struct promises *promises, const struct promise_entry *entry,
+                         uint32_t extra_ms, uint64_t mono_ns)
 {
-    uint16_t left_ms = (uint16_t)(entry->hold_end_ms + extra_ms - short_ms(mono_ns));
-    return entry->hold_end_ms != 0 && left_ms >= 1 && left_ms <= PROMISE_HOLD_MS + extra_ms;
+    return entry->hold_start_ms != 0 && hold_age_ms(entry, mono_ns) < promises->hold_ms + extra_ms;
 }
 
 /* Raises the key's promise, and returns its entry, which has no hold. */
@@ -196,7 +203,8 @@ struct version promises_holder(const struct promises *promises, uint32_t collect
                                struct key_fingerprint key, uint64_t mono_ns)
 {
     const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
-    bool held = entry != NULL && !given_to_reader(entry) && hold_running(entry, 0, mono_ns);
+    bool held =
+        entry != NULL && !given_to_reader(entry) && hold_running(promises, entry, 0, mono_ns);
     return held ? ballot_of(entry) : (struct version){0};
 }
 
@@ -206,12 +214,27 @@ void promises_give(struct promises *promises, uint32_t collection, struct key_fi
     hold_begin(entry_raise(promises, collection, key, ballot), mono_ns);
 }
 
+void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
+                         struct version ballot, uint64_t mono_ns)
+{
+    const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
+    if (entry == NULL || entry->hold_start_ms == 0 || given_to_reader(entry) ||
+        version_compare(ballot_of(entry), ballot) != 0)
+        return;
+    uint64_t needed_ms = kho_max(HOLD_FACTOR * hold_age_ms(entry, mono_ns), PROMISE_HOLD_MS);
+    if (needed_ms < promises->hold_ms && mono_ns < promises->hold_set_ns + HOLD_HALVING_NS)
+        return;
+    needed_ms = kho_max(needed_ms, promises->hold_ms / 2);
+    promises->hold_ms = (uint32_t)kho_min(needed_ms, PROMISE_HOLD_MAX_MS);
+    promises->hold_set_ns = mono_ns;
+}
+
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                       struct version ballot)
 {
     struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
     if (entry != NULL && version_compare(ballot_of(entry), ballot) == 0)
-        entry->hold_end_ms = 0;
+        entry->hold_start_ms = 0;
 }
 
 /* --- Readers ---------------------------------------------------------------------------------- */
@@ -228,7 +251,7 @@ void promises_note_refused_writer(struct promises *promises, uint32_t collection
                                   struct key_fingerprint key, uint64_t mono_ns)
 {
     struct promise_entry *entry = entry_at(place_of(promises, collection, key));
-    if (given_to_reader(entry) && entry->hold_end_ms == 0)
+    if (given_to_reader(entry) && entry->hold_start_ms == 0)
         hold_begin(entry, mono_ns);
 }
 
@@ -239,7 +262,7 @@ bool promises_reader_waits(const struct promises *promises, uint32_t collection,
     const struct promise_entry *entry = entry_at(place);
     bool writer_finished = entry->tag == place.tag && !given_to_reader(entry) &&
                            version_compare(version, ballot_of(entry)) >= 0;
-    return !writer_finished && hold_running(entry, PROMISE_READER_WAIT_MS, mono_ns);
+    return !writer_finished && hold_running(promises, entry, PROMISE_READER_WAIT_MS, mono_ns);
 }
 
 /* --- Many keys at once ------------------------------------------------------------------------ */

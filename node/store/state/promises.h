@@ -20,7 +20,8 @@
 #include "node/base/env.h"
 
 enum {
-    PROMISE_HOLD_MS = 20,
+    PROMISE_HOLD_MS = 20, /* the shortest hold; see promises_note_write() */
+    PROMISE_HOLD_MAX_MS = 500,
     PROMISE_READER_WAIT_MS = 100,  /* how long readers give way to a writer */
     PROMISE_WAYS = 4,              /* entries per bucket, which fill one CPU cache line */
     PROMISE_BUCKETS_MIN = 1 << 6,  /* 4 KiB */
@@ -31,8 +32,8 @@ enum {
 struct promise_entry {
     uint64_t counter; /* its top bit is set if the promise is a reader's */
     uint32_t writer;
-    uint16_t tag;         /* bits of the key's hash that did not select the bucket */
-    uint16_t hold_end_ms; /* monotonic time modulo 2^16, or 0 if there is no hold */
+    uint16_t tag;           /* bits of the key's hash that did not select the bucket */
+    uint16_t hold_start_ms; /* monotonic time modulo 2^16, or 0 if there is no hold */
 };
 
 struct promise_bucket {
@@ -45,6 +46,8 @@ struct promises {
     uint64_t seed;
     struct promise_bucket *buckets; /* `built_in` until promises_grow() succeeds */
     uint32_t bucket_count;
+    uint32_t hold_ms;
+    uint64_t hold_set_ns; /* when `hold_ms` was last set */
     uint64_t floor;
     uint64_t ceiling; /* a floor at this counter would refuse all that the promises refuse */
     uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
@@ -72,10 +75,15 @@ struct version promises_get(const struct promises *promises, uint32_t collection
 /* Returns the ballot that has the key's hold at this time, or version zero. */
 struct version promises_holder(const struct promises *promises, uint32_t collection,
                                struct key_fingerprint key, uint64_t mono_ns);
-/* Raises the key's promise to `ballot`, which must not be below it, and gives that ballot the hold
- * for PROMISE_HOLD_MS. */
+/* Raises the key's promise to `ballot`, which must not be below it, and gives that ballot the
+ * hold. */
 void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                    struct version ballot, uint64_t mono_ns);
+/* Notes that the write for a ballot has arrived. Holds last four times as long as the slowest
+ * recent writer took from its promise to its write, within PROMISE_HOLD_MS and PROMISE_HOLD_MAX_MS.
+ */
+void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
+                         struct version ballot, uint64_t mono_ns);
 /* Ends the key's hold if `ballot` has it. The promise remains. */
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                       struct version ballot);

@@ -104,6 +104,25 @@ static void test_plain_puts(void **state)
     }
 }
 
+/* At a round trip of 30 ms, none of 24 writers of one key reaches its deadline, and under 1 % of
+ * their writes stay in doubt. */
+static void test_distant_writers(void **state)
+{
+    enum { WRITERS = 24, WRITES_EACH = 42 };
+    static struct race race = {.next = racer_put};
+    (void)state;
+    struct story *s = race.story = cas_begin(3, WRITERS);
+    vnet_options(s->cluster->net)->distance_ns = 15 * SIM_MS;
+    for (unsigned i = 0; i < WRITERS; i++) {
+        race.racers[i] = (struct racer){.race = &race, .client = i, .left = WRITES_EACH};
+        racer_put(&race.racers[i]);
+    }
+    assert_true(call_results_wait_all(s->cluster, 120 * SIM_S));
+    assert_int_equal(race.applied + race.in_doubt, WRITERS * WRITES_EACH);
+    assert_in_range(race.in_doubt, 0, 9);
+    story_end(s);
+}
+
 /* Exactly one client creates a key, and the others learn its version. */
 static void test_one_creator(void **state)
 {
@@ -183,6 +202,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_counter),
         cmocka_unit_test(test_plain_puts),
+        cmocka_unit_test(test_distant_writers),
         cmocka_unit_test(test_one_creator),
         cmocka_unit_test(test_backing_off_ends_deferring),
     };

@@ -108,6 +108,22 @@ static void hold_expires(void **state)
     }
 }
 
+/* A slow writer lengthens the holds up to their limit, and fast ones shorten them gradually. */
+static void hold_follows_writers(void **state)
+{
+    static const struct {
+        uint64_t at_ms, took_ms, hold_ms;
+    } steps[] = {{1000, 1, 20}, {2000, 30, 120}, {3000, 1, 120}, {13000, 1, 60}, {14000, 900, 500}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(steps); i++) {
+        uint64_t ms = steps[i].at_ms, end_ms = ms + steps[i].hold_ms;
+        promises_give(&promises, 1, key(1), ballot(ms), ms * MS);
+        promises_note_write(&promises, 1, key(1), ballot(ms), (ms + steps[i].took_ms) * MS);
+        assert_int_equal(promises_holder(&promises, 1, key(1), (end_ms - 1) * MS).counter, ms);
+        assert_int_equal(promises_holder(&promises, 1, key(1), end_ms * MS).counter, 0);
+    }
+}
+
 /* A key is not held by the ballots of other keys, even if they fill its bucket. */
 static void hold_is_per_key(void **state)
 {
@@ -153,9 +169,10 @@ int main(void)
 {
 #define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        PROMISES_TEST(never_falls),  PROMISES_TEST(keys_rarely_collide),
-        PROMISES_TEST(hold_expires), PROMISES_TEST(hold_is_per_key),
-        PROMISES_TEST(growth_fails), PROMISES_TEST(large_table_uses_huge_pages),
+        PROMISES_TEST(never_falls),          PROMISES_TEST(keys_rarely_collide),
+        PROMISES_TEST(hold_expires),         PROMISES_TEST(hold_is_per_key),
+        PROMISES_TEST(hold_follows_writers), PROMISES_TEST(hold_is_per_key),
+        PROMISES_TEST(growth_fails),         PROMISES_TEST(large_table_uses_huge_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
