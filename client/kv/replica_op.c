@@ -460,7 +460,8 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
     int status = request_frame_record_matches(key_op, record) ? 0 : KHO_EDAMAGED;
-    if (status == 0 && record->value != NULL)
+    /* The header of an empty value is a complete record, but its hash may be withheld (wire.h). */
+    if (status == 0 && record->value != NULL && key_op->want_value)
         status = request_frame_check_value(client, key_op, record, wanted, &read->raw);
     if (wanted && status == 0) {
         uint8_t *value = kv_call_allocate_value(client, key_op->call, record->stored_len);

@@ -95,6 +95,19 @@ static void bring_back(unsigned node)
     story_run_ms(s, 5000);
 }
 
+/* The officer gets no content hashes, which must not make an empty value look damaged. */
+static void a_service_erases_an_empty_value(void **state)
+{
+    (void)state;
+    begin(3);
+    story_put(s, "42/flag", "");
+    story_flush(s);
+    assert_int_equal(story_read(s, officer, CLIENT_STAT, "42/flag", 0).status, 0);
+    assert_int_equal(erase(officer, "42/flag", 0), 0);
+    story_expect(s, "42/flag", NULL);
+    end();
+}
+
 static void a_service_erases_a_group_with_a_node_away(void **state)
 {
     (void)state;
@@ -658,6 +671,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_service_erases_a_group_with_a_node_away),
+        cmocka_unit_test(a_service_erases_an_empty_value),
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
         cmocka_unit_test(the_time_of_an_erasure_follows_the_versions),
