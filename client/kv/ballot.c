@@ -267,6 +267,8 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         cas_promised(client, key_op, now);
         return;
     }
+    proposer->ballot.writer =
+        proposer->ballot.writer << 1 | (proposer->rewriting ? CAS_WRITER_REWRITE : 0);
     if (proposer->ballot.writer == KHO_WRITER_UNPREPARED)
         proposer->ballot.writer++;
     /* Any response tells the node's time, so a PROBE serves to learn it. */

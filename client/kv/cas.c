@@ -172,6 +172,42 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
     }
 }
 
+static void cas_propose(struct client *client, struct key_op *key_op, struct version parent,
+                        struct kho_now now)
+{
+    cas_restore_own(key_op);
+    cas_set_lineage(key_op, proposer_of(key_op)->ballot, parent);
+    key_op->ballot_epoch = (uint32_t)client->map.epoch;
+    client->has_written = true;
+    ballot_propose(client, key_op, now);
+}
+
+/* Reads the origin of the rewritten record that the promises report, because the token of its
+ * writer names only that origin. A write must be able to replace an unreadable record, so the
+ * record's ballot serves as the parent if no replica supplies the header in time. */
+static void cas_read_parent(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    proposer->step = PROPOSER_READING_PARENT;
+    proposer->wake_ns = 0;
+    key_op->want_value = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->replied)
+            replica_op_submit(client, r, REPLICA_OP_READ, now);
+    cas_sleep(client, key_op,
+              CAS_PATIENCE_ROUND_TRIPS * kho_max(proposer->round_trip_ns, CAS_PATIENCE_NS), now);
+}
+
+void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
+                         struct kho_now now)
+{
+    struct version promised = proposer_of(key_op)->promised_version;
+    if (record != NULL && cas_same(record->version, promised))
+        cas_propose(client, key_op, record_origin(record), now);
+    else if (!reader_read_outstanding(client, key_op, false, now))
+        cas_propose(client, key_op, promised, now);
+}
+
 void cas_promised(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -182,13 +218,13 @@ void cas_promised(struct client *client, struct key_op *key_op, struct kho_now n
         cas_end_changed(client, key_op, proposer->promised_version, now);
     } else if (!holds) {
         ballot_back_off(client, key_op, now);
+    } else if (proposer->has_base) {
+        cas_propose(client, key_op, proposer->base_origin, now);
+    } else if ((proposer->promised_version.writer & CAS_WRITER_REWRITE) != 0 &&
+               key_op_condition(key_op).kind != KHO_IF_VERSION) {
+        cas_read_parent(client, key_op, now);
     } else {
-        cas_restore_own(key_op);
-        cas_set_lineage(key_op, proposer->ballot,
-                        proposer->has_base ? proposer->base_origin : proposer->promised_version);
-        key_op->ballot_epoch = (uint32_t)client->map.epoch;
-        client->has_written = true;
-        ballot_propose(client, key_op, now);
+        cas_propose(client, key_op, proposer->promised_version, now);
     }
 }
 
@@ -303,6 +339,8 @@ void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
         proposer->wake_ns = 0;
         if (proposer->step == PROPOSER_READING)
             chosen_wake(client, key_op, now);
+        else if (proposer->step == PROPOSER_READING_PARENT)
+            cas_propose(client, key_op, proposer->promised_version, now);
         else if (proposer->step == PROPOSER_BACKING_OFF)
             cas_attempt(client, key_op, now);
         else

@@ -21,11 +21,16 @@ struct reader_view;
 /* A slower response is taken for a stall, which says nothing about the next round trip. */
 #define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
 
+/* This bit of a ballot's writer id marks a rewrite. It is only a hint that the record's origin is
+ * not its ballot. */
+#define CAS_WRITER_REWRITE 1u
+
 enum proposer_step {
     PROPOSER_IDLE,
     PROPOSER_READING,
     PROPOSER_AWAITING_CLOCKS, /* too few replicas have reported their time recently */
     PROPOSER_PREPARING,
+    PROPOSER_READING_PARENT, /* the ballot has its promises, which report a rewrite */
     PROPOSER_PROPOSING,
     PROPOSER_BACKING_OFF /* the promises of a lost ballot are released meanwhile */
 };
@@ -91,6 +96,9 @@ void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, 
 void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now now);
 /* The ballot for the caller's record has its promises. */
 void cas_promised(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Handles a READ's response in the step READING_PARENT. `record` is NULL if it has none. */
+void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
+                         struct kho_now now);
 /* The key op holds a chosen record that is current, and at least `at_least`. */
 void cas_read_done(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Ends a write as applied. The key op holds a chosen record, which is its own or a later one. */

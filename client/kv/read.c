@@ -549,6 +549,10 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
                           const struct reader_record *read, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase == KEY_OP_QUERY && proposer_of(key_op)->step == PROPOSER_READING_PARENT) {
+        cas_parent_response(client, key_op, read != NULL ? &read->record : NULL, now);
+        return;
+    }
     if (key_op->phase != KEY_OP_READ)
         return;
     if (status == -ENOMEM) {

@@ -138,6 +138,21 @@ static void test_token_not_applied(void **state)
     story_end(s);
 }
 
+/* A rewrite does not count as a later write, whether a put or a delete follows it. */
+static void test_token_after_rewrite(void **state)
+{
+    static const char *const later[] = {"later", NULL};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(later); i++) {
+        struct story *s = begin();
+        struct kho_result lone = leave_in_doubt(s, 1, item_of("new"), N0);
+        expect_get(s, 2, N0 | N1, "new");
+        expect_result(write_item(s, 3, item_of(later[i])), 0, KHO_APPLIED);
+        expect_result(present(s, 0, "new", &lone), 0, KHO_APPLIED);
+        story_end(s);
+    }
+}
+
 /* A token needs no condition. It finds an applied write under one later write, but not two. */
 static void test_token_applied(void **state)
 {
@@ -588,6 +603,7 @@ int main(void)
         cmocka_unit_test(test_stat_rewrites),
         cmocka_unit_test(test_condition_fails_against_chosen),
         cmocka_unit_test(test_token_not_applied),
+        cmocka_unit_test(test_token_after_rewrite),
         cmocka_unit_test(test_token_applied),
         cmocka_unit_test(test_token_of_copy),
         cmocka_unit_test(test_token_below_watermark),
