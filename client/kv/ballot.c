@@ -426,6 +426,8 @@ static void ballot_note_promise(struct replica_op *replica_op,
 {
     struct key_op *key_op = replica_op->key_op;
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(version_compare(probe->version, proposer->ballot) < 0); /* R8.4 */
+    KHO_ASSERT(version_compare(probe->version, proposer->bound) <= 0);
     int order = version_compare(probe->version, proposer->promised_version);
     if (order > 0 || (order == 0 && proposer->promised_state == WIRE_VALUE_UNKNOWN)) {
         proposer->promised_version = probe->version;
@@ -526,6 +528,8 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
 void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(version_compare(proposer->promised_version, proposer->ballot) <= 0);
+    KHO_ASSERT((key_op->votes & ~key_op->responded) == 0);
     write_block_leave(client, key_op);
     key_op->standalone = key_op->attested; /* a write block has no room for attestations */
     key_op_set_phase(client, key_op, KEY_OP_WRITE);

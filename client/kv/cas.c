@@ -175,6 +175,8 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
 static void cas_propose(struct client *client, struct key_op *key_op, struct version parent,
                         struct kho_now now)
 {
+    /* A second proposal could apply the write twice, and a token asks only for a verdict. */
+    KHO_ASSERT(!key_op->sent_before && !key_op->has_token);
     cas_restore_own(key_op);
     cas_set_lineage(key_op, proposer_of(key_op)->ballot, parent);
     key_op->ballot_epoch = (uint32_t)client->map.epoch;
@@ -211,6 +213,7 @@ void cas_parent_response(struct client *client, struct key_op *key_op, const str
 void cas_promised(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(proposer->step == PROPOSER_PREPARING && kv_call_is_write(key_op->call));
     bool holds = proposer->has_base ? cas_same(proposer->promised_version, proposer->bound)
                                     : cas_condition_proven(key_op);
     proposer->must_read = !holds;
