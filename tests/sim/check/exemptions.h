@@ -38,6 +38,7 @@
       "a digest differs from the disk, because the shard has lost or discarded newer records")     \
     X(purge_lags, 30,                                                                              \
       "replicas differ until a further repair, because one has not yet checked its tombstones")    \
+    X(no_auditor, 100, "audit blocks are dropped in a run that never lists an auditor (R13.5)")    \
     /* clocks */                                                                                   \
     X(version_ahead, 400,                                                                          \
       "a version is far ahead, because all clocks were, or a buggy client used one that was")      \
@@ -52,7 +53,7 @@
     X(checked.audit_lost, checked.audited, 30,                                                     \
       "a crash has lost the audit entry of a response, and the next block declares the gap")       \
     X(checked.audit_dropped, checked.audited, 20,                                                  \
-      "an audit block is damaged, or was dropped while no auditor was listed")                     \
+      "an audit block is damaged, or was dropped before the auditor was listed")                   \
     X(checked.audit_uncollected, checked.audited, 60,                                              \
       "an audit entry's disk was lost before the auditor had collected it")
 enum { EXEMPT_VOLUME_SLACK = 20000 };

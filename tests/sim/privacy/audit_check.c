@@ -589,7 +589,8 @@ static void missing_check(struct workload *w, const struct expected *e)
         return;
     }
     if (was_in_hole(w->audit, e)) {
-        w->checked.audit_dropped++;
+        if (!workload_exempts(w, EXEMPT_no_auditor, !w->plan.lists_auditor))
+            w->checked.audit_dropped++;
         return;
     }
     const char *defect = crash_defect(w->audit, e);
