@@ -8,12 +8,12 @@ library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of Go and Java
 abi               ci     the binary interface of libkho is unchanged
-asan-core         ci     unit tests, scenarios and fuzz replays with ASan and UBSan
 guards            ci     the system tests that guard durability and access
+asan              ci     unit tests, fuzz replays and the quick guards with ASan and UBSan
 system-long       full   the remaining system tests that need the release build
 asan-system       full   the remaining system tests with ASan and UBSan
 posix             full   the tests of a single node and of TLS on the posix I/O engine
-asan-simulator    full   simulator and crash states with ASan and UBSan
+asan-simulator    full   scenarios, simulator and crash states with ASan and UBSan
 failures          full   a failure of each allocation site and kind of I/O
 models            full   the exhaustive models of the protocol
 mutations         full   the tests find every deliberate bug
@@ -107,16 +107,19 @@ stage_abi() {
     tests/lib/abi "$release"
 }
 
-stage_asan_core() {
-    build_asan
-    run_ctest "$asan" -LE 'sim|crash|failure|sites'
+stage_guards() {
+    build_release
+    # These tests mostly wait, so the build for the next stage runs beside them, at the lowest
+    # priority. That stage reports its errors.
+    (renice -n 19 -p $BASHPID && build_asan) &>/dev/null &
+    trap wait EXIT
+    run_pytest "$release" 'guard and not quick'
 }
 
-stage_guards() {
+stage_asan() {
     build_asan
-    run_pytest "$asan" 'guard and not unsanitized'
-    build_release
-    run_pytest "$release" 'guard and unsanitized and not quick'
+    run_ctest "$asan" -L 'unit|fuzz'
+    run_pytest "$asan" 'guard and quick and not unsanitized'
 }
 
 # --- The full tier --------------------------------------------------------------------------------
@@ -128,7 +131,7 @@ stage_system_long() {
 
 stage_asan_system() {
     build_asan
-    run_pytest "$asan" 'not unsanitized and not guard'
+    run_pytest "$asan" 'not unsanitized and not (guard and quick)'
 }
 
 stage_posix() {
@@ -138,7 +141,7 @@ stage_posix() {
 
 stage_asan_simulator() {
     build_asan
-    run_ctest "$asan" -L 'sim|crash'
+    run_ctest "$asan" -L 'scenario|sim|crash'
 }
 
 stage_failures() {

@@ -14,7 +14,7 @@
  *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 sequence     of the commit that contains the block
  *     16  16 cluster
- *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
+ *     32  16 incarnation
  *     48   4 shard
  *     52   4 collection   of all its records, or 0 if they belong to several collections
  *     56   8 segment      id
@@ -59,7 +59,7 @@ enum {
  * and in an encrypted segment its tag proves them. */
 struct identity {
     struct kho_id cluster;
-    struct kho_id incarnation; /* in a protected segment, the shard's secret (manifest.h) */
+    struct kho_id incarnation;
     uint32_t shard;
     struct encryption encryption;
 };

@@ -21,7 +21,7 @@
  *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
  *      8   8 segment      id
  *     16  16 cluster
- *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
+ *     32  16 incarnation
  *     48   4 shard
  *     52   4 length       of header, body and the zero padding up to segment_padded_end()
  *     56   8 offset       of this header in the segment
