@@ -77,7 +77,7 @@ static const char *map_remedy(const struct recovery *recovery)
 {
     if (!manifest_encrypts(&recovery->shared->manifest))
         return "copy the newest 'map' file from another node of this cluster";
-    return "copy it from another shard or node that has the same map, or else reinitialise the "
+    return "copy it from another node or shard that has the same map, or else reinitialise the "
            "data directory and run 'kho node readmit'";
 }
 
