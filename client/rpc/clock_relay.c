@@ -90,7 +90,11 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
         return;
     client->clocks.next_relay_ns = now.mono_ns + RELAY_INTERVAL_NS;
     client->clocks.wall_ms = wall_ms;
-    client->clocks.answered = false;
+    /* A shard with a request in flight is not asked again, so its earlier statement must stay. */
+    bool overlaps = false;
+    QUEUE_FOREACH (link, &client->sessions)
+        overlaps |= KHO_CONTAINER_OF(link, struct session, link)->clock_request.session != NULL;
+    client->clocks.answered &= overlaps;
     QUEUE_FOREACH_SAFE (link, &client->sessions)
         relay_send(client, KHO_CONTAINER_OF(link, struct session, link), false, now);
 }

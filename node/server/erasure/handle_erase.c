@@ -17,10 +17,6 @@
 #include <proto/erasure.h>
 #include <stdio.h>
 
-/* The version clock's lead may have shrunk by this much since the client chose the receipt's time.
- */
-enum { LEAD_MARGIN_MS = 1000 };
-
 /* The state of an ERASE request, which is kept in request->body. */
 struct erase {
     struct erasure_request asked;
@@ -130,8 +126,7 @@ static int fence_later_writes(struct server *server, uint32_t collection)
 {
     struct kho_now now = server->shared.now;
     uint64_t time_ms = store_clock(server->store, LOGICAL_VERSION, now);
-    if (time_ms + LEAD_MARGIN_MS <= now.wall_ms + LOGICAL_LEAD_MIN_MS ||
-        map_collection_by_id(store_map(server->store), collection) < 0)
+    if (time_ms <= now.wall_ms || map_collection_by_id(store_map(server->store), collection) < 0)
         return 0;
     return store_fence_collection(server->store, collection, version_counter_at(time_ms), now);
 }
