@@ -9,9 +9,9 @@ system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of Go and Java
 abi               ci     the binary interface of libkho is unchanged
 guards            ci     the system tests that guard durability and access
-asan              ci     unit tests, fuzz replays and the quick guards with ASan and UBSan
+asan              ci     unit tests and fuzz replays with ASan and UBSan
 system-long       full   the remaining system tests that need the release build
-asan-system       full   the remaining system tests with ASan and UBSan
+asan-system       full   all other system tests with ASan and UBSan
 posix             full   the tests of a single node and of TLS on the posix I/O engine
 asan-simulator    full   scenarios, simulator and crash states with ASan and UBSan
 failures          full   a failure of each allocation site and kind of I/O
@@ -119,7 +119,6 @@ stage_guards() {
 stage_asan() {
     build_asan
     run_ctest "$asan" -L 'unit|fuzz'
-    run_pytest "$asan" 'guard and quick and not unsanitized'
 }
 
 # --- The full tier --------------------------------------------------------------------------------
@@ -131,7 +130,7 @@ stage_system_long() {
 
 stage_asan_system() {
     build_asan
-    run_pytest "$asan" 'not unsanitized and not (guard and quick)'
+    run_pytest "$asan" 'not unsanitized'
 }
 
 stage_posix() {

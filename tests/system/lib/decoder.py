@@ -59,8 +59,8 @@ def _value(stored, size):
 def _values(body):
     at = 0
     while at < len(body):
-        key_len, flags, codec, size, stored = struct.unpack_from("<4xHBB12xII", body, at)
-        at += 48 + key_len + (24 if flags & 2 else 0) + stored
+        key_len, codec, size, stored = struct.unpack_from("<4xHxB12xII", body, at)
+        at += 48 + key_len + 24 + stored
         yield _value(body[at - stored:at], size) if codec else body[at - stored:at]
 
 

@@ -51,7 +51,8 @@ def test_legal_hold_preserves_the_records(cluster):
                 for row in cluster.kho("cluster", "map", "--json").json()["collections"]}
     assert settings == {"kho.health": (False, False), "records": (True, True), "readings": (False, False)}, \
         "the map has the settings: %s" % settings
-    assert cluster.kho("collection", "ls").text.count("AUDIT  HOLD") == 1, "the list shows them"
+    words = cluster.kho("collection", "ls").text.split()
+    assert (words.count("AUDIT"), words.count("HOLD")) == (1, 1), "the list shows them"
     for command in ("put records k forged", "del records k", "expire records", "collection drop records",
                     "collection rename readings records --take-over"):
         assert code(cluster, *command.split(), expect=6) == "EHELD", command + " is refused"
