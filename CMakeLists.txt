@@ -47,7 +47,7 @@ elseif(KHO_TESTS)
   message(FATAL_ERROR "The tests need the node; set KHO_NODE=ON or KHO_TESTS=OFF")
 endif()
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
-pkg_check_modules(CURL REQUIRED libcurl>=7.76) # only its headers: see client/io/libcurl.h
+pkg_check_modules(CURL REQUIRED libcurl>=7.76) # only its headers: see client/lib/io/libcurl.h
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)

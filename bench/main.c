@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
-#include <base/std_fds.h>
+#include <internal/base/std_fds.h>
 #include <kho/kho.h>
 
 #include "bench/engine/engine.h"

@@ -1,8 +1,8 @@
 # libkho consists of the core (kho_client_core), which does no I/O, and the libuv driver with the
 # public API. The command line uses only the public API, and kho_security for certificates.
-kho_sources(KHO_CLIENT_DRIVER api io)
-kho_sources(KHO_CLIENT_CORE erasure repair admin scan feed observe reconcile kv map rpc placement base)
-list(APPEND KHO_CLIENT_CORE ${CMAKE_CURRENT_SOURCE_DIR}/client.c ${CMAKE_CURRENT_SOURCE_DIR}/send.c)
+kho_sources(KHO_CLIENT_DRIVER lib/api lib/io)
+kho_sources(KHO_CLIENT_CORE lib)
+list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})
 
 add_library(kho_client_core STATIC ${KHO_CLIENT_CORE})
 set_target_properties(kho_client_core PROPERTIES C_VISIBILITY_PRESET hidden LINKER_LANGUAGE C)

@@ -1,6 +1,6 @@
 # The code that calls OpenSSL, which the drivers of the node and the client and the command line
 # share. Its symbols are hidden, because its objects become part of libkho.
-kho_sources(KHO_SECURITY security)
+kho_sources(KHO_SECURITY internal/security)
 add_library(kho_security STATIC ${KHO_SECURITY})
 set_target_properties(kho_security PROPERTIES C_VISIBILITY_PRESET hidden)
 target_link_libraries(kho_security PRIVATE kho_flags PUBLIC PkgConfig::OPENSSL PkgConfig::XXHASH)

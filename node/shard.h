@@ -16,9 +16,9 @@
 #ifndef KHO_NODE_SHARD_H
 #define KHO_NODE_SHARD_H
 
-#include <base/base.h>
-#include <proto/map.h>
-#include <proto/wire.h>
+#include <internal/base/base.h>
+#include <internal/proto/map.h>
+#include <internal/proto/wire.h>
 
 #include "node/base/config.h"
 #include "node/base/op.h"

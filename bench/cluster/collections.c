@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/cluster/connection.h"
 

@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 /* A node's memory limit covers its buffers, its cache and its index, with a margin for growth. The
  * cache takes an eighth of the limit. */

@@ -12,7 +12,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/util/interrupt.h"
 #include "node/io/logger.h"

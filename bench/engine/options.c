@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/engine/rows.h"
 

@@ -7,7 +7,7 @@
 #include "bench/rig/baseline_disk.h"
 #include "bench/rig/shard_rig.h"
 
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 struct stored {
     struct engine *engine;

@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/load/pipeline.h"
 

@@ -16,7 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/cluster/collections.h"
 #include "bench/cluster/local_cluster.h"

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <base/base.h>
-#include <base/units.h>
+#include <internal/base/base.h>
+#include <internal/base/units.h>
 
 #include "bench/cluster/collections.h"
 #include "bench/cluster/local_cluster.h"

@@ -5,7 +5,7 @@
 #include <math.h>
 #include <stdio.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "bench/load/workload.h"
 

@@ -13,7 +13,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 void pipeline_add(struct pipeline *p, struct pipeline_call *call)
 {

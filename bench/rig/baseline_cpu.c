@@ -2,7 +2,7 @@
  * the compiler cannot remove the work. */
 #include "bench/rig/baseline_cpu.h"
 
-#include <proto/block_codec.h>
+#include <internal/proto/block_codec.h>
 
 #include "bench/util/clock.h"
 

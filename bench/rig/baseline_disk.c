@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/util/clock.h"
 #include "bench/util/histogram.h"

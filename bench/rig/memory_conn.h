@@ -5,7 +5,7 @@
 
 #include "bench/rig/shard_rig.h"
 
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 struct memory_conn {
     struct shard_rig *node;

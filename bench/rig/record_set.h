@@ -3,7 +3,7 @@
 #ifndef KHO_BENCH_RIG_RECORD_SET_H
 #define KHO_BENCH_RIG_RECORD_SET_H
 
-#include <proto/record.h>
+#include <internal/proto/record.h>
 
 #include "bench/data/citizen.h"
 

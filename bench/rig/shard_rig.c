@@ -8,8 +8,8 @@
 #include <assert.h>
 #include <errno.h>
 
+#include <internal/proto/map.h>
 #include <kho/kho.h>
-#include <proto/map.h>
 
 #include "bench/util/clock.h"
 #include "node/io/logger.h"

@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/cluster/connection.h"
 #include "bench/load/pipeline.h"

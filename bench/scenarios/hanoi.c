@@ -14,8 +14,8 @@
 #include <string.h>
 #include <uv.h>
 
-#include <base/base.h>
-#include <base/hash.h>
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
 
 #include "bench/scenarios/population.h"
 #include "bench/util/interrupt.h"

@@ -16,7 +16,7 @@
 #include <string.h>
 #include <sys/statvfs.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/scenarios/population.h"
 #include "bench/util/interrupt.h"

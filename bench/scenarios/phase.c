@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "bench/load/pipeline.h"
 #include "bench/util/interrupt.h"

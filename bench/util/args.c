@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/base.h>
-#include <base/units.h>
+#include <internal/base/base.h>
+#include <internal/base/units.h>
 
 enum { HELP_WIDTH = 80, HELP_INDENT = 21, LIMITS_SIZE = 2 * UNITS_TEXT_SIZE + 16 };
 

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 /* The rate rises more slowly than it falls, because an overloaded trial takes long to drain. */
 enum { AGREEING_TRIALS = 2, RISE_FACTOR = 2, FALL_FACTOR = 4 };

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <base/std_fds.h>
+#include <internal/base/std_fds.h>
 
 #include "client/cli/audit/commands.h"
 #include "client/cli/backup/backup.h"

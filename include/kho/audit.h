@@ -2,8 +2,8 @@
  *
  * Each shard of each node has its own chain of signed blocks. This call only transports them. The
  * caller must verify the signatures and the chain, as `kho audit collect` does. The format of a
- * block is described in include/proto/audit.h of kho's source. The rules of kho.h for asynchronous
- * calls apply. */
+ * block is described in include/internal/proto/audit.h of kho's source. The rules of kho.h for
+ * asynchronous calls apply. */
 #ifndef KHO_AUDIT_H
 #define KHO_AUDIT_H
 

@@ -23,7 +23,7 @@
 
 #include "node/base/config.h"
 
-#include <proto/audit.h>
+#include <internal/proto/audit.h>
 
 enum {
     AUDIT_FRAME_ALIGNMENT = 512,

@@ -15,8 +15,8 @@
 #include "node/audit/audit_retention.h"
 #include "node/base/map_changes.h"
 
-#include <proto/map_signature.h>
-#include <proto/wire.h>
+#include <internal/proto/map_signature.h>
+#include <internal/proto/wire.h>
 
 #include <stdio.h>
 

@@ -12,7 +12,7 @@
 #include "node/audit/audit_state.h"
 #include "node/base/atomic_file.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 enum audit_phase {
     AUDIT_LOADING,  /* the state file is being read */

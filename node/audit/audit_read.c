@@ -6,7 +6,7 @@
 #include "node/audit/audit_log.h"
 #include "node/audit/audit_retention.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 uint64_t audit_log_next(const struct audit_log *log)
 {

@@ -2,7 +2,7 @@
  * Nothing in it can fail: if the table is full, two removed auditors share an entry. */
 #include "node/audit/audit_retention.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 static struct audit_auditor *auditor_find(struct audit_state *state, const char *name)
 {

@@ -9,7 +9,7 @@
 
 #include "node/audit/audit_state.h"
 
-#include <proto/map_security.h>
+#include <internal/proto/map_security.h>
 
 #define AUDIT_REMOVAL_MS (UINT64_C(30) * 24 * 3600 * 1000)
 

@@ -1,7 +1,7 @@
 /* audit_state.c: encodes and decodes the audit log's state file (audit_state.h). */
 #include "node/audit/audit_state.h"
 
-#include <proto/map_security.h>
+#include <internal/proto/map_security.h>
 
 #define STATE_MAGIC    0x556F686Bu /* "khoU" */
 #define FILE_BYTES_MAX (UINT64_C(1) << 50)

@@ -5,7 +5,7 @@
  * leftover file. */
 #include "node/base/atomic_file.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 enum { STEP_IDLE, STEP_OPEN, STEP_WRITE, STEP_SYNC, STEP_RENAME, STEP_CLOSE, STEP_SYNC_DIR };
 

@@ -2,8 +2,8 @@
 #ifndef KHO_NODE_BASE_CONFIG_H
 #define KHO_NODE_BASE_CONFIG_H
 
-#include <base/base.h>
-#include <proto/cipher.h>
+#include <internal/base/base.h>
+#include <internal/proto/cipher.h>
 
 /* The default and the maximum of shard_options.footer_entries. */
 enum { FOOTER_ENTRIES = 16384 };

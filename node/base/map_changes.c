@@ -6,8 +6,8 @@
 
 #include <stdarg.h>
 
-#include <base/address.h>
-#include <proto/audit_directory.h>
+#include <internal/base/address.h>
+#include <internal/proto/audit_directory.h>
 
 /* The room that is kept for "; and N more changes". */
 enum { TAIL_SIZE = 40 };

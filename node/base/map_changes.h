@@ -2,7 +2,7 @@
 #ifndef KHO_NODE_BASE_MAP_CHANGES_H
 #define KHO_NODE_BASE_MAP_CHANGES_H
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 enum { MAP_CHANGES_TEXT_SIZE = 800 };
 

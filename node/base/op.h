@@ -18,7 +18,7 @@
 #ifndef KHO_NODE_BASE_OP_H
 #define KHO_NODE_BASE_OP_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum op_kind {
     /* Opens `name` as handle `file`. The flags are OP_OPEN_CREATE (O_CREAT | O_EXCL, after

@@ -23,7 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/certs.h"

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/master_keys.h"

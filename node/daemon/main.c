@@ -11,9 +11,9 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include <base/signals.h>
-#include <base/std_fds.h>
-#include <base/units.h>
+#include <internal/base/signals.h>
+#include <internal/base/std_fds.h>
+#include <internal/base/units.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/certs.h"

@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <security/key_source.h>
+#include <internal/security/key_source.h>
 
 #include "node/io/logger.h"
 #include "node/shard.h"

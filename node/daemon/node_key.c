@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <security/openssl_cipher.h>
+#include <internal/security/openssl_cipher.h>
 
 #include "node/io/logger.h"
 

@@ -7,8 +7,8 @@
 #ifndef KHO_NODE_DAEMON_NODE_KEY_H
 #define KHO_NODE_DAEMON_NODE_KEY_H
 
-#include <proto/cipher.h>
-#include <security/credentials.h>
+#include <internal/proto/cipher.h>
+#include <internal/security/credentials.h>
 
 #include "node/io/datadir.h"
 

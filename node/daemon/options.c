@@ -14,8 +14,8 @@
 #include <getopt.h>
 #include <ini.h>
 
-#include <base/address.h>
-#include <base/units.h>
+#include <internal/base/address.h>
+#include <internal/base/units.h>
 
 #include "node/base/op.h"
 #include "node/daemon/capacity.h"

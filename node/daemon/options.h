@@ -5,7 +5,7 @@
 #ifndef KHO_NODE_DAEMON_OPTIONS_H
 #define KHO_NODE_DAEMON_OPTIONS_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 #include <kho/kho.h>
 
 #include "node/base/config.h"

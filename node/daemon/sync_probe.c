@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <proto/wire.h>
+#include <internal/proto/wire.h>
 
 #include "node/io/datadir.h"
 

@@ -18,10 +18,10 @@
 #include "node/io/datadir.h"
 
 #include <assert.h>
-#include <base/hash.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <internal/base/hash.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>

@@ -12,10 +12,10 @@
 #include "node/io/handshake.h"
 
 #include <errno.h>
+#include <internal/proto/wire_codec.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <proto/wire_codec.h>
 #include <sys/socket.h>
 #include <unistd.h>
 

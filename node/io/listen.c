@@ -13,7 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "node/io/logger.h"
 

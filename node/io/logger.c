@@ -20,7 +20,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/notify.h>
+#include <internal/base/notify.h>
 
 /* Escaping for JSON at most doubles a text. A line stays below PIPE_BUF, so its write is atomic. */
 enum { TEXT_MAX_BYTES = 1000, LINE_MAX_BYTES = 2 * TEXT_MAX_BYTES + 100 };

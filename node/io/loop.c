@@ -21,7 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <security/openssl_cipher.h>
+#include <internal/security/openssl_cipher.h>
 
 #include "node/io/disk.h"
 #include "node/io/engine/io_engine.h"

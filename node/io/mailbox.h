@@ -7,10 +7,10 @@
 #ifndef KHO_NODE_IO_MAILBOX_H
 #define KHO_NODE_IO_MAILBOX_H
 
-#include <base/base.h>
-#include <proto/map.h>
-#include <proto/wire.h>
-#include <security/tls.h>
+#include <internal/base/base.h>
+#include <internal/proto/map.h>
+#include <internal/proto/wire.h>
+#include <internal/security/tls.h>
 
 #include "node/base/config.h"
 

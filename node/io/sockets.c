@@ -20,8 +20,8 @@
 #include "node/io/sockets.h"
 
 #include <errno.h>
+#include <internal/proto/wire_codec.h>
 #include <poll.h>
-#include <proto/wire_codec.h>
 #include <sys/socket.h>
 #include <unistd.h>
 

@@ -26,8 +26,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/notify.h>
-#include <base/signals.h>
+#include <internal/base/notify.h>
+#include <internal/base/signals.h>
 
 #include "node/io/listen.h"
 #include "node/io/logger.h"

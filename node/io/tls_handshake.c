@@ -23,7 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 #include "node/io/logger.h"
 

@@ -10,7 +10,7 @@
 
 #include "node/rpc/auditing.h"
 
-#include <proto/erasure.h>
+#include <internal/proto/erasure.h>
 #include <stdio.h>
 
 #define ROLE(name) (1u << KHO_ROLE_##name)

@@ -9,7 +9,7 @@
 
 #include "node/rpc/context.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 /* What a request does. access.c has the roles and the rights that allow each kind. */
 enum access_kind {

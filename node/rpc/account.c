@@ -5,7 +5,7 @@
  * Nothing can fail after the table is allocated. */
 #include "node/rpc/account.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 #include <errno.h>
 

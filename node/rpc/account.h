@@ -8,7 +8,7 @@
 
 #include "node/base/env.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 /* Making or checking a signature is charged as this many operations. */
 enum { ACCOUNT_SIGNATURE_OPERATIONS = 100 };

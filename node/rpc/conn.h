@@ -18,7 +18,7 @@
 #include "node/rpc/account.h"
 #include "node/rpc/buffers.h"
 
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 enum {
     CONN_REQUESTS_MAX = 256,   /* the limit on requests in flight */

@@ -5,7 +5,7 @@
 #include "node/rpc/conn.h"
 #include "node/rpc/metrics.h"
 
-#include <proto/audit.h>
+#include <internal/proto/audit.h>
 
 enum {
     SERVER_READS_MAX = 512,         /* reads in flight per shard */

@@ -2,7 +2,7 @@
 #ifndef KHO_NODE_RPC_METRICS_H
 #define KHO_NODE_RPC_METRICS_H
 
-#include <proto/wire_metrics.h>
+#include <internal/proto/wire_metrics.h>
 
 /* What is counted for one request when it finishes. */
 struct tally {

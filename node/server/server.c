@@ -22,7 +22,7 @@
 #include "node/server/dispatch.h"
 #include "node/server/erasure/handle_erase.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 #include <errno.h>
 

@@ -12,10 +12,10 @@
 #ifndef KHO_NODE_STORE_STORE_H
 #define KHO_NODE_STORE_STORE_H
 
-#include <proto/logical_clock.h>
-#include <proto/map.h>
-#include <proto/wire.h>
-#include <proto/wire_metrics.h>
+#include <internal/proto/logical_clock.h>
+#include <internal/proto/map.h>
+#include <internal/proto/wire.h>
+#include <internal/proto/wire_metrics.h>
 
 #include "node/base/config.h"
 #include "node/base/env.h"

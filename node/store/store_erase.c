@@ -16,7 +16,7 @@
 #include "node/store/state/damage.h"
 #include "node/store/store_internal.h"
 
-#include <proto/erasure.h>
+#include <internal/proto/erasure.h>
 
 static const uint64_t HOUR_MS = 3600000;
 static const uint64_t CHECK_NS = 1000000000;

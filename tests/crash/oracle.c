@@ -1,7 +1,7 @@
 /* oracle.c: tracks writes and their acknowledgements (see oracle.h). */
 #include "tests/crash/oracle.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
 

@@ -7,10 +7,10 @@
 
 #include <errno.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
-#include "client/admin/bootstrap_spec.h"
-#include "client/client.h"
+#include "client/lib/admin/bootstrap_spec.h"
+#include "client/lib/client.h"
 
 enum { LINES = 3 };
 

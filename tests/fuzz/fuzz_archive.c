@@ -13,7 +13,7 @@
 #include "client/cli/audit/archive/search.h"
 #include "client/cli/audit/archive/verification.h"
 #include "client/cli/encryption/encrypted_file.h"
-#include "client/erasure/verify.h"
+#include "client/lib/erasure/verify.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/fake_receipt.h"
 

@@ -5,7 +5,7 @@
 #include "tests/fuzz/lib/codecs.h"
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 #include "node/store/format/block.h"
 

@@ -10,12 +10,12 @@
 #include <errno.h>
 #include <lz4.h>
 
-#include "client/client.h"
+#include "client/lib/client.h"
 #include "tests/lib/fake_crypto.h"
-#include <proto/attestation.h>
-#include <proto/map_signature.h>
-#include <proto/wire_codec.h>
-#include <proto/wire_metrics.h>
+#include <internal/proto/attestation.h>
+#include <internal/proto/map_signature.h>
+#include <internal/proto/wire_codec.h>
+#include <internal/proto/wire_metrics.h>
 
 enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BODY_MAX = 4096 };
 enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };

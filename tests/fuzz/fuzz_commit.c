@@ -4,7 +4,7 @@
 #include "tests/fuzz/lib/codecs.h"
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <base/hash.h>
+#include <internal/base/hash.h>
 
 #include "node/store/format/segment.h"
 

@@ -6,7 +6,7 @@
  * selects the number of partitions. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "client/feed/cursor.h"
+#include "client/lib/feed/cursor.h"
 
 enum { SIZE = sizeof(struct kho_feed_cursor), CHECKED = SIZE - 4 };
 

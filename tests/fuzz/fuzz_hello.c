@@ -3,7 +3,7 @@
  * is reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 static void from_client(uint8_t *hello)
 {

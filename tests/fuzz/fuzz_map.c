@@ -4,10 +4,10 @@
  * genuine one, both as it is and after an admin has signed it. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
-#include "client/base/quorum.h"
-#include "client/placement/placement.h"
+#include "client/lib/base/quorum.h"
+#include "client/lib/placement/placement.h"
 #include "node/base/map_changes.h"
 #include "node/store/state/state.h"
 #include "tests/lib/fake_crypto.h"

@@ -8,7 +8,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/options.h"

@@ -5,7 +5,7 @@
  * the parsers behind them are reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <base/hash.h>
+#include <internal/base/hash.h>
 
 #include "client/cli/backup/point.h"
 

@@ -8,9 +8,9 @@
 
 #include <errno.h>
 
-#include "client/client.h"
-#include "client/kv/state/token.h"
-#include "client/kv/state/types.h"
+#include "client/lib/client.h"
+#include "client/lib/kv/state/token.h"
+#include "client/lib/kv/state/types.h"
 
 static struct client *g_client;
 static const struct kho_now g_now = {.mono_ns = 1000000000, .wall_ms = 1700000000000};

@@ -3,10 +3,10 @@
  * the code after that check is under test. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <proto/map.h>
-#include <proto/value_codec.h>
-#include <proto/wire_codec.h>
-#include <proto/wire_metrics.h>
+#include <internal/proto/map.h>
+#include <internal/proto/value_codec.h>
+#include <internal/proto/wire_codec.h>
+#include <internal/proto/wire_metrics.h>
 
 static volatile uint64_t g_sink;
 static uint8_t g_chunk[KHO_CHUNK_MAX];

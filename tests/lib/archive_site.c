@@ -4,7 +4,7 @@
 #include <dirent.h>
 #include <unistd.h>
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 #define SITE_SEED 42u
 

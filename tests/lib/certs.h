@@ -8,7 +8,7 @@
 #ifndef KHO_TESTS_LIB_CERTS_H
 #define KHO_TESTS_LIB_CERTS_H
 
-#include <security/credentials.h>
+#include <internal/security/credentials.h>
 
 /* The default period of a certificate, from 2001 to 2096, and a time within it. */
 #define TEST_CERT_FROM_S  UINT64_C(1000000000)

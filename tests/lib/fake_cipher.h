@@ -5,7 +5,7 @@
 #ifndef KHO_TESTS_LIB_FAKE_CIPHER_H
 #define KHO_TESTS_LIB_FAKE_CIPHER_H
 
-#include <proto/cipher.h>
+#include <internal/proto/cipher.h>
 
 #include "tests/lib/fake_crypto.h"
 

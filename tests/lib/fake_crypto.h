@@ -6,8 +6,8 @@
 #ifndef KHO_TESTS_LIB_FAKE_CRYPTO_H
 #define KHO_TESTS_LIB_FAKE_CRYPTO_H
 
+#include <internal/proto/crypto.h>
 #include <kho/error.h>
-#include <proto/crypto.h>
 
 #define FAKE_SIGNATURE_SIZE 16u
 #define FAKE_FOREVER_S      (UINT64_C(1) << 40)

@@ -5,9 +5,9 @@
 #ifndef KHO_TESTS_LIB_FAKE_RECEIPT_H
 #define KHO_TESTS_LIB_FAKE_RECEIPT_H
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
-#include "client/erasure/receipt.h"
+#include "client/lib/erasure/receipt.h"
 #include "tests/lib/fake_crypto.h"
 
 enum { FAKE_RECEIPT_NODES = 3, FAKE_RECEIPT_SHARDS = 2, FAKE_RECEIPT_PARTITIONS = 8 };

@@ -15,11 +15,11 @@
  * Not modelled: the single steps of an epoch change and the end of a rebalance (see ballots.c),
  * holds, and the limits on ballots, which affect only progress.
  *
- * The implementation is in include/proto/attestation.h, node/server/data/attested.c and
+ * The implementation is in include/internal/proto/attestation.h, node/server/data/attested.c and
  * node/store/store_promise.c. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 /* Nodes 0 to 2 are the old placement. During a rebalance, nodes 1 to 3 are the new one. */
 enum { NODES = 4, OLD_PLACEMENT = 0x7, NEW_PLACEMENT = 0xE, BALLOTS = 5, WRITERS = 2 };

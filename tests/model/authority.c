@@ -26,13 +26,13 @@
  * The second guarantee excludes conflicts that only `kho repair` resolves: the newest maps differ
  * within one epoch, or they come from an authority that was replaced by force.
  *
- * The implementation is in client/map/relay.c (evidence that a map is committed, and finishing a
- * forced change), client/map/map_push.c and client/map/map_update.c (the new authority gets a
- * forced map last, and seals it), and node/server/admin/handle_admin.c (the check of a relayed
- * map). */
+ * The implementation is in client/lib/map/relay.c (evidence that a map is committed, and finishing
+ * a forced change), client/lib/map/map_push.c and client/lib/map/map_update.c (the new authority
+ * gets a forced map last, and seals it), and node/server/admin/handle_admin.c (the check of a
+ * relayed map). */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES_MAX = 5, OLD_AUTHORITY = 0, NO_NODE = 0xFF };
 enum { FIRST_MAP, SECOND_MAP, THIRD_MAP, FORCED_A, FORCED_B, SEALED_A, SEALED_B, MAPS };

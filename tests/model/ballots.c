@@ -39,9 +39,10 @@
  * The implementation is in:
  *
  * - node/store/: promises, fences, the promise mark, and which writes are accepted;
- * - client/kv/: writes, reads, rewrites and verdicts;
- * - client/reconcile/ and client/repair/: copies, discards, and fences for repaired replicas;
- * - client/feed/: rounds and cursors. */
+ * - client/lib/kv/: writes, reads, rewrites and verdicts;
+ * - client/lib/reconcile/ and client/lib/repair/: copies, discards, and fences for repaired
+ * replicas;
+ * - client/lib/feed/: rounds and cursors. */
 #include "tests/model/ballots.h"
 
 static const struct clause ballots_clauses[] = {

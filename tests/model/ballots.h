@@ -5,7 +5,7 @@
 
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES_MAX = 5, BALLOTS_MAX = 4, OLD_PLACEMENT = 0x07 };
 

@@ -6,10 +6,10 @@
  * that the honest service may wait for one tick. No step lowers a promise, so `ballots` applies
  * unchanged.
  *
- * The implementation is in node/store/store_promise.c and client/rpc/clock_relay.c. */
+ * The implementation is in node/store/store_promise.c and client/lib/rpc/clock_relay.c. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES = 3, LEAD = 1, WALL_MAX = 3, RESTARTS_MAX = 2, COUNTER_MAX = 8 };
 

@@ -28,7 +28,7 @@
  * - node/store/recovery/recovery.c: flushes the log before the node serves. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum {
     NODES = 3,

@@ -19,7 +19,7 @@
  * - late messages of an older epoch, and placement changes (mapchange.c);
  * - a lost value whose version is known. That replica votes normally, a reader that needs the value
  *   waits, and a version that was never acknowledged may be discarded
- *   (client/repair/repair_discard.c);
+ *   (client/lib/repair/repair_discard.c);
  * - a loss that the replica does not notice. The checkpoint in the manifest confines that to the
  *   window that node/doc/durability.md states, and the simulator checks it
  *   (tests/sim/disk/ledger.h).
@@ -29,16 +29,16 @@
  * - node/store/state/damage.c and node/store/recovery/replay.c: set damage markers;
  * - node/store/store_query.c: a damaged replica responds "unknown";
  * - node/store/store_map.c: a marker is cleared only in a later epoch than it was set in;
- * - client/repair/repair_partition.c: proves that a replica's versions are at least as new as those
- *   of other replicas, which it then "dominates";
- * - client/repair/repair.c: raises the epoch;
- * - client/kv/ballot.c and client/kv/read.c: a suspect's response is not a vote.
+ * - client/lib/repair/repair_partition.c: proves that a replica's versions are at least as new as
+ * those of other replicas, which it then "dominates";
+ * - client/lib/repair/repair.c: raises the epoch;
+ * - client/lib/kv/ballot.c and client/lib/kv/read.c: a suspect's response is not a vote.
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
  * both others. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES = 3, MAJORITY = 2, PUTS = 2, GETS = 2, OPS = PUTS + GETS, COUNTER_MAX = 3 };
 

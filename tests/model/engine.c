@@ -6,7 +6,7 @@
  * search could be mistaken for a successful one. */
 #include "tests/model/engine.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include <stdarg.h>
 #include <xxhash.h>

@@ -16,10 +16,10 @@
  * happen after the receipt is complete. The node's generation shows that it may have happened.
  *
  * The implementation is in node/store/store_erase.c, node/store/store_write.c and
- * client/erasure/. */
+ * client/lib/erasure/. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES = 3 };
 enum content { ABSENT, VALUE, TOMBSTONE };

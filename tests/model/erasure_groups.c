@@ -9,10 +9,10 @@
  * deleted and purged or its collection is dropped. Node 2 may leave the map, and its disk is then
  * destroyed.
  *
- * The implementation is in client/erasure/erase.c. */
+ * The implementation is in client/lib/erasure/erase.c. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES = 3 };
 enum boundary { MISSING, OF_EARLIER_ATTEMPT, OF_THIS_ATTEMPT };

@@ -14,12 +14,12 @@
  * all requests of that tick can raise a counter step by step. All clocks agree. These rules treat a
  * put and a delete alike.
  *
- * The implementation is in include/proto/version.h and node/store/store_write.c (the limits of a
- * counter), client/kv/ballot.c (`insist`, which gives a ballot the limits of a copy), and
- * node/store/store_purge.c (the age of a tombstone). */
+ * The implementation is in include/internal/proto/version.h and node/store/store_write.c (the
+ * limits of a counter), client/lib/kv/ballot.c (`insist`, which gives a ballot the limits of a
+ * copy), and node/store/store_purge.c (the age of a tombstone). */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 /* DAY, CENTURY and STEP are the three limits. The clock advances by TICK_LENGTH per tick. */
 enum {

@@ -13,7 +13,7 @@
  * expected, 1 if not, and 2 for a usage error. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include <getopt.h>
 #include <time.h>

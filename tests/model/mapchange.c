@@ -23,22 +23,24 @@
  *
  * The implementation is in:
  *
- * - client/base/quorum.h, used by client/kv/ballot.c and client/kv/read.c: majorities in
- *   both placements;
- * - client/rpc/epoch.c: chooses the epoch that a client works in;
- * - client/kv/kv_call.c: restarts an operation;
+ * - client/lib/base/quorum.h, used by client/lib/kv/ballot.c and client/lib/kv/read.c: majorities
+ * in both placements;
+ * - client/lib/rpc/epoch.c: chooses the epoch that a client works in;
+ * - client/lib/kv/kv_call.c: restarts an operation;
  * - node/server/dispatch.c: refuses requests of another epoch;
  * - node/server/data/handle_write.c: does not acknowledge a write accepted in a lower epoch;
- * - client/repair/repair_partition.c: proves which replicas were listed, which have all the data
+ * - client/lib/repair/repair_partition.c: proves which replicas were listed, which have all the
+ * data
  *   ("complete"), and which have no newer version than a repaired replica, and so are dominated;
- * - client/repair/repair.c: ends the change only if the placements, and the epochs in which their
- *   replicas joined, are those of the proof (the map's epoch may have risen since);
- * - node/server/admin/handle_admin.c and client/map/map_update.c: the compare-and-swap of the map;
- * - client/admin/membership/membership_edit.c: cancels a change, and keeps the old placement beside
- *   a third one. */
+ * - client/lib/repair/repair.c: ends the change only if the placements, and the epochs in which
+ * their replicas joined, are those of the proof (the map's epoch may have risen since);
+ * - node/server/admin/handle_admin.c and client/lib/map/map_update.c: the compare-and-swap of the
+ * map;
+ * - client/lib/admin/membership/membership_edit.c: cancels a change, and keeps the old placement
+ * beside a third one. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES = 6, MAJORITY = 2, PUTS = 2, GETS = 2, OPS = PUTS + GETS, ADMINS = 2 };
 enum { COUNTER_MAX = 3 };

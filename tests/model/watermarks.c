@@ -25,16 +25,16 @@
  * The implementation is in:
  *
  * - node/store/store_write.c: refuses stale writes and compares purge generations;
- * - client/reconcile/reconcile.c: gets the purge generations before it reads the source;
- * - client/kv/cas.c: decides whether a refused write may get a new version;
- * - client/repair/purge.c: checks the replicas, raises the watermark, and purges;
+ * - client/lib/reconcile/reconcile.c: gets the purge generations before it reads the source;
+ * - client/lib/kv/cas.c: decides whether a refused write may get a new version;
+ * - client/lib/repair/purge.c: checks the replicas, raises the watermark, and purges;
  * - node/store/maintenance/purge_check.c: finds tombstones that shadow no older version;
  * - node/store/store_purge.c: purges, and purges again at startup;
  * - node/store/store_map.c and node/store/recovery/index_load.c: discard a former replica's
  *   data. */
 #include "tests/model/models.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NODES = 3, MAJORITY = 2, OPS = 2, COUNTER_MAX = 5, OTHER_KEY_WATERMARK = 3 };
 enum { PUT, DELETE };

@@ -8,9 +8,9 @@
 #ifndef KHO_TESTS_SIM_SIM_H
 #define KHO_TESTS_SIM_SIM_H
 
-#include <base/base.h>
-#include <base/hash.h>
-#include <proto/version.h>
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
+#include <internal/proto/version.h>
 
 #define SIM_US 1000ull
 #define SIM_MS (1000 * SIM_US)

@@ -14,9 +14,9 @@ foreach(source ${KHO_UNIT_TESTS})
 endforeach()
 
 # The client's driver runs on a real loop.
-target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/net.c
-  ${PROJECT_SOURCE_DIR}/client/io/os.c ${PROJECT_SOURCE_DIR}/client/io/certs.c
-  ${PROJECT_SOURCE_DIR}/client/api/options.c)
+target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/io/net.c
+  ${PROJECT_SOURCE_DIR}/client/lib/io/os.c ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c
+  ${PROJECT_SOURCE_DIR}/client/lib/api/options.c)
 target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
 
 # The node's I/O engines are tested on the real kernel. The test can hold up their syncs.
@@ -42,20 +42,20 @@ set_property(TEST unit.api_test unit.completion_queue_test unit.io_engine_test A
 set_property(TEST unit.api_test unit.completion_queue_test unit.net_test APPEND PROPERTY LABELS realtime)
 
 # The options and the accessors of the map need no other part of the library.
-target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/options.c
-  ${PROJECT_SOURCE_DIR}/client/io/certs.c)
-target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/map_view.c)
+target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/options.c
+  ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c)
+target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/map_view.c)
 
 # The node table that the CLI prints.
 target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 
 # The conclusions that the CLI draws from a snapshot.
 target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/findings.c
   ${PROJECT_SOURCE_DIR}/client/cli/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 
 # The file formats of a backup point, and of its encryption.
 target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
@@ -68,42 +68,42 @@ target_link_libraries(unit_search_test PRIVATE kho_test_archive)
 
 # The expiry pass runs on a stand-in for the library.
 target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/expiry.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 target_link_libraries(unit_expiry_test PRIVATE PkgConfig::UV)
 
 # So does the splitting of an erasure into parts.
 target_sources(unit_receipt_call_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/erasure/receipt_call.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
 
 # The retries of an import.
 target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
   ${PROJECT_SOURCE_DIR}/client/cli/transfer/key_set.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 
 # The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 
 # The job record of the repair daemon, and its description of map changes.
 target_sources(unit_map_diff_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/map_diff.c
-  ${PROJECT_SOURCE_DIR}/client/api/map_view.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
-  ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/lib/api/map_view.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
+  ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 target_sources(unit_job_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/job.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
-  ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 target_link_libraries(unit_job_test PRIVATE PkgConfig::UV)
 
 # These tests make the N-th allocation fail.
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 target_link_options(unit_preview_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
-target_sources(unit_preview_memory_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/preview.c
-  ${PROJECT_SOURCE_DIR}/client/api/options.c ${PROJECT_SOURCE_DIR}/client/io/certs.c)
+target_sources(unit_preview_memory_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/preview.c
+  ${PROJECT_SOURCE_DIR}/client/lib/api/options.c ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c)
 
 target_compile_definitions(unit_wire_vectors_test PRIVATE
-  KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/proto/wire_vectors.txt")
+  KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/internal/proto/wire_vectors.txt")
 
 # This test counts the scans of the index.
 target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)
@@ -112,7 +112,7 @@ target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)
 target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=buffers_get)
 
 # The JSON messages exchanged with etcd.
-target_sources(unit_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/etcd_json.c)
+target_sources(unit_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/io/etcd_json.c)
 target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)
 
 # What the monitor derives from snapshots.
@@ -120,5 +120,5 @@ set(KHO_MONITOR_DATA monitor/events.c monitor/forecast.c monitor/history.c monit
   monitor/site.c cluster/node_table.c util/args.c util/help.c util/logger.c util/print.c)
 list(TRANSFORM KHO_MONITOR_DATA PREPEND ${PROJECT_SOURCE_DIR}/client/cli/)
 target_sources(unit_monitor_data_test PRIVATE ${KHO_MONITOR_DATA}
-  ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
 target_link_libraries(unit_monitor_data_test PRIVATE kho_cli_page Threads::Threads)

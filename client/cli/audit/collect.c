@@ -9,9 +9,9 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include <base/notify.h>
-#include <proto/map_signature.h>
-#include <security/credentials.h>
+#include <internal/base/notify.h>
+#include <internal/proto/map_signature.h>
+#include <internal/security/credentials.h>
 
 #include "client/cli/audit/collector.h"
 #include "client/cli/audit/commands.h"

@@ -13,8 +13,8 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include <internal/proto/map_signature.h>
 #include <kho/audit.h>
-#include <proto/map_signature.h>
 
 #include "client/cli/audit/archive/array.h"
 #include "client/cli/audit/report.h"

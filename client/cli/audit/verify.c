@@ -1,5 +1,5 @@
 /* verify.c: the command `kho audit verify`, which prints the findings of verification.c. */
-#include <security/credentials.h>
+#include <internal/security/credentials.h>
 
 #include "client/cli/audit/archive/verification.h"
 #include "client/cli/audit/commands.h"

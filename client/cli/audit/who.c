@@ -6,7 +6,7 @@
 #include <inttypes.h>
 #include <time.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "client/cli/audit/archive/search.h"
 #include "client/cli/audit/commands.h"

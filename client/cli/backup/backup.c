@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <signal.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/backup/catalog.h"
 #include "client/cli/backup/copy.h"

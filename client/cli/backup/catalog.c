@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <time.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/util/print.h"
 

@@ -15,9 +15,9 @@
 
 #include <errno.h>
 
-#include <base/address.h>
-#include <base/base.h>
-#include <base/notify.h>
+#include <internal/base/address.h>
+#include <internal/base/base.h>
+#include <internal/base/notify.h>
 
 #include "client/cli/backup/copy.h"
 #include "client/cli/backup/mirror_state.h"

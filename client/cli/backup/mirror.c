@@ -7,7 +7,7 @@
  * Failure: the state is deleted last, so an interrupted promotion can be repeated. */
 #include <errno.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/backup/backup.h"
 #include "client/cli/backup/follow.h"

@@ -12,8 +12,8 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include <base/base.h>
-#include <base/notify.h>
+#include <internal/base/base.h>
+#include <internal/base/notify.h>
 
 #include "client/cli/backup/copy.h"
 #include "client/cli/util/member.h"

@@ -11,8 +11,8 @@
 #include <errno.h>
 #include <lz4.h>
 
-#include <base/base.h>
-#include <base/hash.h>
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
 
 #define POINT_MAGIC 0x426F686Bu /* "khoB" */
 

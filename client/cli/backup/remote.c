@@ -6,7 +6,7 @@
 
 #include <uv.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/command.h"

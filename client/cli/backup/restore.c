@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <signal.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/backup/backup.h"
 #include "client/cli/backup/catalog.h"

@@ -12,9 +12,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
+#include <internal/security/credentials.h>
 #include <kho/observe.h>
-#include <security/credentials.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/peer_errors.h"

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <uv.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/cluster/connect.h"
 

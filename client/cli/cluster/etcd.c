@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/local/local_dir.h"
 #include "client/cli/util/command.h"

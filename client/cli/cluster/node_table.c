@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/util/member.h"
 

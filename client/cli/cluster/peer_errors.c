@@ -4,7 +4,7 @@
 
 #include <errno.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/topology.h"

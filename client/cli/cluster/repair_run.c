@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "client/cli/util/print.h"
 

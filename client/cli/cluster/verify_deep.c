@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/cluster/topology.h"
 #include "client/cli/util/command.h"

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"

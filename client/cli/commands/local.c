@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <security/credentials.h>
+#include <internal/security/credentials.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"

@@ -8,7 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"

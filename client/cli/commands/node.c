@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/address.h>
-#include <base/units.h>
+#include <internal/base/address.h>
+#include <internal/base/units.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/node_table.h"

@@ -17,7 +17,7 @@
 #include <stdio.h>
 #include <sys/types.h>
 
-#include <security/openssl_cipher.h>
+#include <internal/security/openssl_cipher.h>
 
 enum {
     ENCRYPTED_HEADER = 8 + ENVELOPE_HEADER + CIPHER_KEY_SIZE,

@@ -4,7 +4,7 @@
 #ifndef KHO_CLIENT_CLI_ENCRYPTION_KEY_FILE_H
 #define KHO_CLIENT_CLI_ENCRYPTION_KEY_FILE_H
 
-#include <security/key_source.h>
+#include <internal/security/key_source.h>
 
 int key_file_read(const char *path, struct keyring *ret_keyring);
 /* Puts a new random key first. A missing file is created with mode 0600. */

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_ENCRYPTION_KEY_OPTIONS_H
 #define KHO_CLIENT_CLI_ENCRYPTION_KEY_OPTIONS_H
 
-#include <security/key_source.h>
+#include <internal/security/key_source.h>
 
 #include "client/cli/util/args.h"
 

@@ -1,7 +1,7 @@
 /* job_record.c: see job_record.h. */
 #include "client/cli/health/job_record.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/member.h"

@@ -22,7 +22,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"

@@ -3,7 +3,7 @@
  * data quality, and the cluster's settings. For five nodes it fits on a screen of 24 lines. */
 #include "client/cli/health/snapshot_text.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/health/snapshot.h"

@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 #include <kho/admin.h>
 
 #include "client/cli/util/config.h"

@@ -6,7 +6,7 @@
 
 #include <stdlib.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/monitor/snapshot_node.h"
 #include "client/cli/util/print.h"

@@ -6,7 +6,7 @@
  * value from one replica, so reads are not divided. */
 #include "client/cli/monitor/history.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/monitor/snapshot_node.h"
 #include "client/cli/util/print.h"

@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/monitor/https.h"
 #include "client/cli/monitor/site.h"

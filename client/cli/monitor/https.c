@@ -22,8 +22,8 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
-#include <security/certificate.h>
-#include <security/pem_file.h>
+#include <internal/security/certificate.h>
+#include <internal/security/pem_file.h>
 
 #include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"

@@ -5,7 +5,7 @@
  * samples of a metric are adjacent, so each metric has its own loop over the nodes. */
 #include "client/cli/monitor/metrics.h"
 
-#include <base/base.h>
+#include <internal/base/base.h>
 #include <kho/admin.h>
 
 #include "client/cli/cluster/node_table.h"

@@ -10,8 +10,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include <base/notify.h>
-#include <base/signals.h>
+#include <internal/base/notify.h>
+#include <internal/base/signals.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/health/findings.h"

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/monitor/metrics.h"
 #include "client/cli/monitor/page_files.h"

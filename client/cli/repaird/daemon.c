@@ -25,9 +25,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <base/address.h>
-#include <base/notify.h>
-#include <base/signals.h>
+#include <internal/base/address.h>
+#include <internal/base/notify.h>
+#include <internal/base/signals.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/etcd.h"

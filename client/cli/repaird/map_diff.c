@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/util/print.h"
 #include "client/cli/util/rules.h"

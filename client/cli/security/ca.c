@@ -13,8 +13,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <security/credentials.h>
-#include <security/signature.h>
+#include <internal/security/credentials.h>
+#include <internal/security/signature.h>
 
 #include "client/cli/util/print.h"
 

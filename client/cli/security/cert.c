@@ -4,7 +4,7 @@
  * certificates for the first ones. ca.c does the work. */
 #include "client/cli/security/cert.h"
 
-#include <security/pem_file.h>
+#include <internal/security/pem_file.h>
 
 #include "client/cli/security/ca.h"
 #include "client/cli/util/print.h"

@@ -12,7 +12,7 @@
 
 #include <openssl/pem.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/util/atomic_file.h"
 #include "client/cli/util/print.h"

@@ -7,7 +7,7 @@
 
 #include <openssl/x509v3.h>
 
-#include <security/credentials.h>
+#include <internal/security/credentials.h>
 
 #include "client/cli/security/cert.h"
 #include "client/cli/security/cert_files.h"

@@ -5,8 +5,8 @@
  * that does not exist, because a mistyped name must not look like the end of an access. */
 #include <time.h>
 
-#include <base/units.h>
-#include <security/credentials.h>
+#include <internal/base/units.h>
+#include <internal/security/credentials.h>
 
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"

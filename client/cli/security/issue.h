@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_SECURITY_ISSUE_H
 #define KHO_CLIENT_CLI_SECURITY_ISSUE_H
 
-#include <security/certificate.h>
+#include <internal/security/certificate.h>
 
 /* A CA's certificate and its private key. */
 struct issuer {

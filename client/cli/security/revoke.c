@@ -15,7 +15,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
-#include <security/credentials.h>
+#include <internal/security/credentials.h>
 
 #include "client/cli/security/ca.h"
 #include "client/cli/security/policy.h"

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"

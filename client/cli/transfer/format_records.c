@@ -21,8 +21,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <base/base.h>
-#include <base/hash.h>
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
 
 enum {
     HASH_DIGITS = 32,

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/hash.h>
+#include <internal/base/hash.h>
 
 #include "client/cli/util/print.h"
 

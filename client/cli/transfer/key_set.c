@@ -4,8 +4,8 @@
 
 #include <stdlib.h>
 
-#include <base/base.h>
-#include <base/sha256.h>
+#include <internal/base/base.h>
+#include <internal/base/sha256.h>
 
 #include "client/cli/util/print.h"
 

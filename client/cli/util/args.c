@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/base.h>
-#include <base/units.h>
+#include <internal/base/base.h>
+#include <internal/base/units.h>
 
 #include "client/cli/util/command.h"
 #include "client/cli/util/help.h"

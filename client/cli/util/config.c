@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <base/address.h>
+#include <internal/base/address.h>
 
 #include "client/cli/util/command.h"
 #include "client/cli/util/help.h"

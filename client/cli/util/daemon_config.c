@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <base/notify.h>
-#include <base/signals.h>
+#include <internal/base/notify.h>
+#include <internal/base/signals.h>
 
 #include "client/cli/util/command.h"
 #include "client/cli/util/config.h"

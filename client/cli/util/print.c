@@ -13,7 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "client/cli/util/command.h"
 

@@ -2,7 +2,7 @@
 #ifndef KHO_NODE_IO_ENGINE_IO_TASK_H
 #define KHO_NODE_IO_ENGINE_IO_TASK_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 /* Each kind has the result of the system call that it names: a count, 0 or -errno. */
 enum io_kind {

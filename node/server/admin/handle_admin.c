@@ -17,7 +17,7 @@
 #include "node/server/admin/map_limits.h"
 
 #include <errno.h>
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 void handle_status_stats(const struct server *server, uint64_t *stats)
 {

@@ -11,7 +11,7 @@
 #ifndef KHO_NODE_SERVER_ADMIN_HEALTH_H
 #define KHO_NODE_SERVER_ADMIN_HEALTH_H
 
-#include <proto/wire.h>
+#include <internal/proto/wire.h>
 
 #include "node/rpc/context.h"
 

@@ -8,7 +8,7 @@
 #ifndef KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
 #define KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 /* What the sender claims about a map: the `commit` field of MAP_PUSH (wire.h). */
 enum map_trust {

@@ -8,7 +8,7 @@
  * A proof is refused as a whole if any of its attestations is invalid. */
 #include "node/server/data/attested.h"
 
-#include <proto/clock_statement.h>
+#include <internal/proto/clock_statement.h>
 
 /* Computing the digest of this many bytes takes about as long as checking a signature. */
 enum { DIGEST_BYTES_PER_SIGNATURE = 64 << 10 };

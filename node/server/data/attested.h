@@ -4,7 +4,7 @@
 
 #include "node/rpc/access.h"
 
-#include <proto/attestation.h>
+#include <internal/proto/attestation.h>
 
 /* Accounts for `signatures` that a request is going to make or check. Call it only after the last
  * check that can return FRAME_WAIT, so that a frame is charged once. */

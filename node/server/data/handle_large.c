@@ -18,7 +18,7 @@
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_write.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 #include <stdalign.h>
 

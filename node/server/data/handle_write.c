@@ -17,7 +17,7 @@
 #include "node/server/data/quota.h"
 
 #include <errno.h>
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 int handle_write_preamble(const uint8_t *from, uint32_t len, uint8_t flags,
                           struct write_preamble *ret_preamble)

@@ -6,7 +6,7 @@
 #include "node/rpc/backpressure.h"
 #include "node/rpc/request.h"
 
-#include <proto/attestation.h>
+#include <internal/proto/attestation.h>
 
 /* Returns the access that a write with these frame flags needs. */
 static inline enum access_kind handle_write_access(uint8_t flags)

@@ -14,7 +14,7 @@
 #include "node/server/data/attested.h"
 
 #include <errno.h>
-#include <proto/erasure.h>
+#include <internal/proto/erasure.h>
 #include <stdio.h>
 
 /* The state of an ERASE request, which is kept in request->body. */

@@ -7,8 +7,8 @@
 #include "node/store/format/block.h"
 
 #include <assert.h>
-#include <base/mutation.h>
-#include <proto/block_codec.h>
+#include <internal/base/mutation.h>
+#include <internal/proto/block_codec.h>
 
 /* The field offsets that block.h documents. */
 enum {

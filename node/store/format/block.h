@@ -39,8 +39,8 @@
 #ifndef KHO_NODE_STORE_FORMAT_BLOCK_H
 #define KHO_NODE_STORE_FORMAT_BLOCK_H
 
-#include <base/base.h>
-#include <proto/record.h>
+#include <internal/base/base.h>
+#include <internal/proto/record.h>
 
 #include "node/store/format/block_zstd.h"
 #include "node/store/format/encryption.h"

@@ -6,7 +6,7 @@
 
 #include "node/base/env.h"
 
-#include <proto/record.h>
+#include <internal/proto/record.h>
 
 #define ZSTD_STATIC_LINKING_ONLY /* declares the contexts that work in the caller's memory */
 #include <zstd.h>

@@ -16,7 +16,7 @@
 #ifndef KHO_NODE_STORE_FORMAT_BLOCK_ZSTD_H
 #define KHO_NODE_STORE_FORMAT_BLOCK_ZSTD_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 struct shard_env;
 struct zstd_encoder;

@@ -2,7 +2,7 @@
  * Every byte of a segment is encrypted and decrypted here. */
 #include "node/store/format/encryption.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 static struct cipher_text text_of(const struct encryption *encryption,
                                   const struct encrypted_unit *unit, uint64_t nonce_prefix)

@@ -21,7 +21,7 @@
 #ifndef KHO_NODE_STORE_FORMAT_ENCRYPTION_H
 #define KHO_NODE_STORE_FORMAT_ENCRYPTION_H
 
-#include <proto/cipher.h>
+#include <internal/proto/cipher.h>
 
 enum { AUTHENTICATOR = 8 + CIPHER_TAG_SIZE };
 

@@ -14,8 +14,8 @@
 #include "node/base/env.h"
 
 #include <assert.h>
-#include <base/mutation.h>
 #include <errno.h>
+#include <internal/base/mutation.h>
 
 enum {
     AT_LENGTH = 52,

@@ -81,8 +81,8 @@
 #ifndef KHO_NODE_STORE_FORMAT_FOOTER_H
 #define KHO_NODE_STORE_FORMAT_FOOTER_H
 
-#include <proto/key.h>
-#include <proto/version.h>
+#include <internal/proto/key.h>
+#include <internal/proto/version.h>
 
 #include "node/base/config.h"
 #include "node/store/format/segment.h"

@@ -18,7 +18,7 @@
 #ifndef KHO_NODE_STORE_FORMAT_LOCATION_H
 #define KHO_NODE_STORE_FORMAT_LOCATION_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum {
     LOCATION_UNIT = 64,

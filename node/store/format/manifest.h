@@ -121,7 +121,7 @@
 #ifndef KHO_NODE_STORE_FORMAT_MANIFEST_H
 #define KHO_NODE_STORE_FORMAT_MANIFEST_H
 
-#include <proto/wire.h>
+#include <internal/proto/wire.h>
 
 #include "node/store/format/segment.h"
 

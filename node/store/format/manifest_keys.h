@@ -23,7 +23,7 @@
 #ifndef KHO_NODE_STORE_FORMAT_MANIFEST_KEYS_H
 #define KHO_NODE_STORE_FORMAT_MANIFEST_KEYS_H
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "node/store/format/manifest.h"
 

@@ -7,7 +7,7 @@
 #include "node/store/format/segment.h"
 
 #include <assert.h>
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 enum {
     AT_SEGMENT = 56, /* in a commit header */

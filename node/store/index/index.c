@@ -17,7 +17,7 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <proto/record.h>
+#include <internal/proto/record.h>
 
 enum {
     /* The charge per reserved entry: the entry, its hash byte, and its share of a freshly split

@@ -18,10 +18,10 @@
 #ifndef KHO_NODE_STORE_INDEX_INDEX_H
 #define KHO_NODE_STORE_INDEX_INDEX_H
 
-#include <proto/key.h>
-#include <proto/record.h>
-#include <proto/version.h>
-#include <proto/wire.h>
+#include <internal/proto/key.h>
+#include <internal/proto/record.h>
+#include <internal/proto/version.h>
+#include <internal/proto/wire.h>
 
 struct shard_env;
 struct index;

@@ -20,7 +20,7 @@
 #ifndef KHO_NODE_STORE_INDEX_SLAB_H
 #define KHO_NODE_STORE_INDEX_SLAB_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 struct shard_env;
 

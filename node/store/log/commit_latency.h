@@ -2,7 +2,7 @@
 #ifndef KHO_NODE_STORE_LOG_COMMIT_LATENCY_H
 #define KHO_NODE_STORE_LOG_COMMIT_LATENCY_H
 
-#include <proto/wire_metrics.h>
+#include <internal/proto/wire_metrics.h>
 
 /* A zeroed struct is empty. */
 struct commit_latency {

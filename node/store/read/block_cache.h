@@ -11,7 +11,7 @@
 #ifndef KHO_NODE_STORE_READ_BLOCK_CACHE_H
 #define KHO_NODE_STORE_READ_BLOCK_CACHE_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 struct shard_env;
 struct cache;

@@ -11,7 +11,7 @@
 
 #include "node/store/read/liveness.h"
 
-#include <proto/block_codec.h>
+#include <internal/proto/block_codec.h>
 
 enum {
     FORWARD_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are repacked with others */

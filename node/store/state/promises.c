@@ -10,7 +10,7 @@
  * concurrent writers retry more often. */
 #include "node/store/state/promises.h"
 
-#include <base/mutation.h>
+#include <internal/base/mutation.h>
 
 #include <assert.h>
 #include <errno.h>

@@ -14,8 +14,8 @@
 #ifndef KHO_NODE_STORE_STATE_PROMISES_H
 #define KHO_NODE_STORE_STATE_PROMISES_H
 
-#include <proto/map.h>
-#include <proto/version.h>
+#include <internal/proto/map.h>
+#include <internal/proto/version.h>
 
 #include "node/base/env.h"
 

@@ -11,7 +11,7 @@
 #ifndef KHO_NODE_STORE_STATE_RECENT_H
 #define KHO_NODE_STORE_STATE_RECENT_H
 
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 #include "node/base/env.h"
 

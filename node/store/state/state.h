@@ -6,7 +6,7 @@
 #ifndef KHO_NODE_STORE_STATE_STATE_H
 #define KHO_NODE_STORE_STATE_STATE_H
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "node/base/atomic_file.h"
 #include "node/base/config.h"

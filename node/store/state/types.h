@@ -3,7 +3,7 @@
 #ifndef KHO_NODE_STORE_STATE_TYPES_H
 #define KHO_NODE_STORE_STATE_TYPES_H
 
-#include <proto/wire.h>
+#include <internal/proto/wire.h>
 
 /* This many keys are looked up together, so that their cache misses overlap (index.h). */
 enum { STORE_LOOKUP_BATCH = 32 };

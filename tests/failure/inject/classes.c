@@ -3,7 +3,7 @@
  */
 #include "tests/failure/inject/classes.h"
 
-#include "client/base/op.h"
+#include "client/lib/base/op.h"
 #include "node/base/op.h"
 
 #include <errno.h>

@@ -9,7 +9,7 @@
 #ifndef KHO_TESTS_FAILURE_INJECT_FAILURE_H
 #define KHO_TESTS_FAILURE_INJECT_FAILURE_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 /* Where something can fail. */
 enum failure_point {

@@ -3,13 +3,13 @@
  * without failures must succeed. */
 #include "tests/failure/stories/stories.h"
 
-#include "client/admin/bootstrap_spec.h"
 #include "client/cli/transfer/format.h"
-#include "client/client.h"
+#include "client/lib/admin/bootstrap_spec.h"
+#include "client/lib/client.h"
 
 #include <errno.h>
-#include <proto/map.h>
-#include <proto/wire_codec.h>
+#include <internal/proto/map.h>
+#include <internal/proto/wire_codec.h>
 
 /* --- Creating a cluster ----------------------------------------------------------------------- */
 

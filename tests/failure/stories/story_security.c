@@ -6,7 +6,7 @@
 #include "tests/failure/stories/stories.h"
 #include "tests/sim/cluster/raw_conn.h"
 
-#include <proto/audit.h>
+#include <internal/proto/audit.h>
 
 static const struct kho_security_change changes[] = {
     {.action = KHO_SECURITY_SIGN},

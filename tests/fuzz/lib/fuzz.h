@@ -5,7 +5,7 @@
 #ifndef KHO_TESTS_FUZZ_LIB_FUZZ_H
 #define KHO_TESTS_FUZZ_LIB_FUZZ_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { FUZZ_INPUT_MAX = 1 << 17 };
 

@@ -3,13 +3,13 @@
 #ifndef KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 #define KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 #include <lz4.h>
 
-#include "client/base/context.h"
-#include "client/client.h"
-#include "client/rpc/session.h"
+#include "client/lib/base/context.h"
+#include "client/lib/client.h"
+#include "client/lib/rpc/session.h"
 #include "tests/lib/unit.h"
 
 #define FAKE_NODES      3

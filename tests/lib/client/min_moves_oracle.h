@@ -18,7 +18,7 @@
 
 #include <stdlib.h>
 
-#include "client/placement/targets.h"
+#include "client/lib/placement/targets.h"
 
 static inline int oracle_row_has(const struct targets *targets, const uint16_t *row, uint32_t node)
 {

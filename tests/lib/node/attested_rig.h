@@ -7,8 +7,8 @@
 #include "tests/lib/fake_crypto.h"
 #include "tests/lib/node/server_rig.h"
 
-#include <proto/attestation.h>
-#include <proto/map_signature.h>
+#include <internal/proto/attestation.h>
+#include <internal/proto/map_signature.h>
 
 static struct fake_crypto attested_nodes[3], attested_admin, attested_reader;
 

@@ -6,8 +6,8 @@
 #include "tests/lib/fake_cipher.h"
 #include "tests/lib/node/memory_disk.h"
 
-#include <proto/map_signature.h>
-#include <proto/wire.h>
+#include <internal/proto/map_signature.h>
+#include <internal/proto/wire.h>
 
 struct audit_rig {
     struct shard_options options; /* a test may change them before a start */

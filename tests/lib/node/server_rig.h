@@ -9,7 +9,7 @@
 
 #include "node/shard.h"
 
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 enum { SERVING_CONNS = 64, SERVING_PARTITIONS = 8, SERVING_NODES = 4, SERVING_CAS = 5 };
 

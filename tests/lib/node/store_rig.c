@@ -5,8 +5,8 @@
 #include "node/store/store_internal.h"
 #include "tests/lib/fake_cipher.h"
 
-#include <proto/map.h>
-#include <proto/value_codec.h>
+#include <internal/proto/map.h>
+#include <internal/proto/value_codec.h>
 
 enum { RIG_SEGMENTS = 256 };
 

@@ -1,6 +1,6 @@
 /* ballot_test.c: writes that lose a ballot, meet a new epoch or end in doubt, and the reads that
  * follow them (R8). */
-#include "client/reconcile/settle.h"
+#include "client/lib/reconcile/settle.h"
 #include "tests/scenario/cas/cas_story.h"
 
 /* Begins a story in which all replicas have the value "old". */

@@ -2,10 +2,10 @@
  * versions, pass on the promises, and record what makes a feed cursor invalid (R8, R9). */
 #include "tests/scenario/cas/cas_story.h"
 
-#include "client/repair/repair_internal.h"
+#include "client/lib/repair/repair_internal.h"
 
 #include <errno.h>
-#include <proto/wire_codec.h>
+#include <internal/proto/wire_codec.h>
 
 enum { HOUR_MS = 3600 * 1000 };
 

@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 #define KHO_TESTS_SCENARIO_CAS_CAS_STORY_H
 
-#include "client/kv/proposer.h"
+#include "client/lib/kv/proposer.h"
 #include "tests/scenario/lib/story.h"
 
 enum { N0 = 1, N1 = 2, N2 = 4, ALL_NODES = 0xFF };

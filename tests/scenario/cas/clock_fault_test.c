@@ -2,7 +2,7 @@
  * hostile service cannot move the logical clocks (R15). */
 #include "tests/scenario/lib/story.h"
 
-#include "client/feed/cursor.h"
+#include "client/lib/feed/cursor.h"
 
 static const int64_t HOUR_MS = 3600 * 1000, DECADE_MS = 10 * KHO_YEAR_MS;
 

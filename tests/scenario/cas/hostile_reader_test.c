@@ -2,9 +2,9 @@
  * record, roll it back or stop a writer (R11). The service sends hand-made frames. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/attestation.h>
+#include <internal/proto/attestation.h>
 
-#include "client/kv/proposer.h"
+#include "client/lib/kv/proposer.h"
 
 enum { LARGE_VALUE = 300000, DATA_MAX = 200000, PROOF_MAX = 4 };
 static const uint64_t SECOND = UINT64_C(1000) << KHO_COUNTER_TIME_BITS;

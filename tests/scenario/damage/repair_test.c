@@ -1,9 +1,9 @@
 /* repair_test.c: what a repair restores, what it cannot restore, and the related map changes. */
-#include "client/base/context.h"
+#include "client/lib/base/context.h"
 #include "tests/scenario/lib/story.h"
 
 #include <errno.h>
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 static int wait_status(struct story *s, struct call_result *a, int rc)
 {

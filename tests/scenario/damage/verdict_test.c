@@ -1,7 +1,7 @@
 /* verdict_test.c: the health call predicts what gets and puts really do in every partition. */
 #include <errno.h>
 
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 #include "tests/scenario/lib/story.h"
 

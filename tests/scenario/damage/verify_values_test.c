@@ -2,7 +2,7 @@
  * their content hashes are equal, and a put heals them. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 enum { RECORDS = 300, VALUE = 256 };
 

@@ -2,7 +2,7 @@
  * cmocka. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 enum { FILL_BYTES = 64 };
 static const uint64_t wait_ns = 120 * SIM_S;

@@ -2,7 +2,7 @@
  * version. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 /* A map with a higher epoch arrives while a client works. Its operations restart in the new
  * epoch. */

@@ -1,7 +1,7 @@
 /* etcd_test.c: map changes with etcd as the map authority. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 static struct story *begin(unsigned nodes, uint64_t seed)
 {

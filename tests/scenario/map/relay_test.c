@@ -2,7 +2,7 @@
  * The tests also cover interrupted changes, and admins with outdated maps. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 static struct story *begin(unsigned nodes, bool etcd)
 {

@@ -2,7 +2,7 @@
  * sign them. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 #define DAY_S  UINT64_C(86400)
 #define DAY_MS INT64_C(86400000)

@@ -1,8 +1,8 @@
 /* A client erases keys and groups, and advances their receipt until it is complete, although nodes
  * are away and the map changes. It never deletes what was written after the erasure. */
-#include "client/erasure/erase.h"
-#include "client/erasure/receipt.h"
-#include "client/erasure/verify.h"
+#include "client/lib/erasure/erase.h"
+#include "client/lib/erasure/receipt.h"
+#include "client/lib/erasure/verify.h"
 #include "tests/scenario/cas/cas_story.h"
 
 enum { RECORDS = 1, REWRITE_MS = 3000 };

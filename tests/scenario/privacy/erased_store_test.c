@@ -5,7 +5,7 @@
 #include "tests/lib/node/overwrite_rig.h"
 
 #include <errno.h>
-#include <proto/erasure.h>
+#include <internal/proto/erasure.h>
 
 enum { SECRET_SEED = 4242, SECRET_BYTES = 300, HOUR_MS = 3600 * 1000 };
 

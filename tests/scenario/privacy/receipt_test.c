@@ -1,6 +1,6 @@
 /* A receipt is complete only if an admin's map and every shard's statements prove it. Whoever
  * edits or forges one gets a receipt that is invalid or open. */
-#include "client/erasure/verify.h"
+#include "client/lib/erasure/verify.h"
 #include "tests/lib/fake_receipt.h"
 #include "tests/scenario/lib/story.h"
 

@@ -2,7 +2,7 @@
  * refuses a cursor after which it could not promise that. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/feed/cursor.h"
+#include "client/lib/feed/cursor.h"
 
 enum { KEYS_MAX = 10000, DEADLINE_MS = 8000 };
 

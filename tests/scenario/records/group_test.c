@@ -2,7 +2,7 @@
  * little else. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 enum { GROUPS = 60, SMALL = 5, LARGE = 700, VALUE_LEN = 64 };
 

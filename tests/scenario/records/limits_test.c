@@ -1,7 +1,7 @@
 /* limits_test.c: a buggy client sends extreme numbers, and does no permanent damage. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 static const uint64_t DAY_MS = 86400000, CENTURY_MS = 3155760000000;
 

@@ -1,10 +1,10 @@
 /* list_test.c: a listing returns every record exactly once, with the same result as a get. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/base/context.h"
+#include "client/lib/base/context.h"
 
 #include <errno.h>
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 /* The combined results of all pages of a listing. */
 struct walk {

@@ -1,7 +1,7 @@
 /* overload_test.c: overload slows calls down and does not fail them. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/rpc/session.h"
+#include "client/lib/rpc/session.h"
 
 enum { CLIENTS = 12 };
 

@@ -5,7 +5,7 @@
  * must return those records. It must return them again once the first replica is down instead. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 /* What the interrupted writes store. The other keys get small values, and are so many that their
  * attestations need several frames. */

@@ -2,7 +2,7 @@
  * the nodes' logs, and hardly any through READ requests. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/scan/scan_internal.h"
+#include "client/lib/scan/scan_internal.h"
 
 enum { KEYS = 2000, BATCH = 250, SMALL = 200 };
 

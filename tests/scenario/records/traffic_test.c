@@ -1,7 +1,7 @@
 /* traffic_test.c: the counters and statistics that nodes report match the traffic that they got. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/wire_metrics.h>
+#include <internal/proto/wire_metrics.h>
 
 enum { NODES = 3, KEYS = 20 };
 

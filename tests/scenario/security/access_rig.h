@@ -7,7 +7,7 @@
 #include "tests/scenario/lib/story.h"
 #include "tests/sim/disk/medium_scan.h"
 
-#include <proto/erasure.h>
+#include <internal/proto/erasure.h>
 
 /* The ids of "records", "events" and "ballast-0". */
 enum { RECORDS = 1, EVENTS = 2, OTHER = 3 };

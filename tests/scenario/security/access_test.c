@@ -1,8 +1,8 @@
 /* access_test.c: who may connect to a node, and who may send which request (R12). */
 #include "tests/scenario/security/access_rig.h"
 
+#include <internal/proto/attestation.h>
 #include <lz4.h>
-#include <proto/attestation.h>
 
 /* --- The table of requests -------------------------------------------------------------------- */
 

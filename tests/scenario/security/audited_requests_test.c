@@ -3,8 +3,8 @@
 #include "tests/scenario/security/access_rig.h"
 #include "tests/sim/disk/damage.h"
 
-#include <proto/audit.h>
-#include <proto/erasure.h>
+#include <internal/proto/audit.h>
+#include <internal/proto/erasure.h>
 
 enum { LIMIT = 1 << 20, FLOOD_KEYS = 250 };
 

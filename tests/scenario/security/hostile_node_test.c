@@ -2,9 +2,9 @@
  * repair write any others. */
 #include "tests/scenario/lib/story.h"
 
-#include <proto/block_codec.h>
+#include <internal/proto/block_codec.h>
 
-#include "client/rpc/session.h"
+#include "client/lib/rpc/session.h"
 
 enum { RECORDS = 600, RECORDS_ID = 1, TARGET = 4 };
 

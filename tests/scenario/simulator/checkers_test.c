@@ -8,7 +8,7 @@
 #include "tests/sim/workload/actions/listing.h"
 #include "tests/sim/workload/workload.h"
 
-#include <base/hash.h>
+#include <internal/base/hash.h>
 #include <setjmp.h>
 #include <stdarg.h>
 

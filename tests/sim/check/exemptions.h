@@ -6,7 +6,7 @@
 #ifndef KHO_TESTS_SIM_CHECK_EXEMPTIONS_H
 #define KHO_TESTS_SIM_CHECK_EXEMPTIONS_H
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 #define SIM_EXEMPTIONS(X)                                                                          \
     /* availability */                                                                             \

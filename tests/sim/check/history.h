@@ -7,8 +7,8 @@
 #define KHO_TESTS_SIM_CHECK_HISTORY_H
 
 #include "tests/sim/sim.h"
+#include <internal/proto/version.h>
 #include <kho/kho.h>
-#include <proto/version.h>
 
 /* The value of a read that has learned only that the key has a record, and its version. */
 #define HISTORY_SOME_VALUE UINT64_MAX

@@ -9,7 +9,7 @@
 #define KHO_TESTS_SIM_CHECK_MAP_CHANGES_H
 
 #include "tests/sim/sim.h"
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 enum map_field {
     MAP_FIELD_COLLECTION, /* 1 if the named collection exists */

@@ -3,8 +3,8 @@
 
 #include "tests/sim/check/known_records.h"
 #include "tests/sim/cluster/raw_conn.h"
-#include <base/hash.h>
-#include <proto/map.h>
+#include <internal/base/hash.h>
+#include <internal/proto/map.h>
 
 /* --- Scanning the disks ----------------------------------------------------------------------- */
 

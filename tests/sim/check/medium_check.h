@@ -5,7 +5,7 @@
 
 #include "tests/sim/check/run_state.h"
 #include "tests/sim/disk/medium_scan.h"
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 /* A snapshot of the records on all disks of a cluster. */
 struct medium_view {

@@ -4,8 +4,8 @@
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/raw_conn.h"
 
-#include <base/hash.h>
-#include <proto/map.h>
+#include <internal/base/hash.h>
+#include <internal/proto/map.h>
 
 static void *alloc_zeroed(size_t count, size_t size)
 {

@@ -1,7 +1,7 @@
 /* run_state.c: queries about the state of a run. Nodes are matched to map entries by name. */
 #include "tests/sim/check/run_state.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 const char *run_security_name(enum run_security security)
 {

@@ -15,7 +15,7 @@ struct call_result {
     kho_call_id call;
     uint64_t begun_ns, ended_ns;
     /* The lowest epoch that the client had during the call, or 0 if it had no map. A client can
-     * return to an older map (client/rpc/epoch.h). */
+     * return to an older map (client/lib/rpc/epoch.h). */
     uint64_t lowest_epoch;
     int status;
     size_t count;

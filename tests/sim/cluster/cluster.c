@@ -9,7 +9,7 @@
 #include "tests/sim/cluster/cluster_internal.h"
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/disk/medium_file.h"
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 /* --- Time ------------------------------------------------------------------------------------- */
 

@@ -2,7 +2,7 @@
  * every seeded run. */
 #include "tests/sim/cluster/cluster_internal.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 /* Fails the run if a shard finds damage on a disk that no fault has touched, because the shard
  * itself must have caused it. */

@@ -2,7 +2,7 @@
  * round-robin placement. */
 #include "tests/sim/cluster/cluster.h"
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 struct cluster_zone cluster_zone(const struct cluster_options *o, uint64_t n)
 {

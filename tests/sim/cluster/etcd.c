@@ -4,9 +4,9 @@
  * created, then each value from its start revision on. Of several values in quick succession, it
  * may report only the newest.
  *
- * Failures are reported as client/io/etcd_http.c reports them. If a request gets no response within
- * REQUEST_NS, or its connection is refused or breaks, it ends with KHO_EETCDUNREACHABLE and an
- * otherwise empty report. An established WATCH ends with 0, or with KHO_EETCDUNREACHABLE if its
+ * Failures are reported as client/lib/io/etcd_http.c reports them. If a request gets no response
+ * within REQUEST_NS, or its connection is refused or breaks, it ends with KHO_EETCDUNREACHABLE and
+ * an otherwise empty report. An established WATCH ends with 0, or with KHO_EETCDUNREACHABLE if its
  * member lost the leader. TCP keepalive detects a WATCH whose machine is gone. A WATCH from a
  * compacted revision ends with KHO_ESTALE. */
 #include "tests/sim/cluster/etcd.h"

@@ -1,13 +1,13 @@
 /* etcd.h: a simulated etcd with one key, which clients read, watch and replace by compare-and-swap.
  *
- * It stands in for the etcd members, the network path to them and client/io/etcd_http.c. It takes
- * the operations of client/base/etcd_op.h and reports the same statuses as that driver, with the
- * same timeouts. The store is linearizable: each GET and SWAP takes effect at one instant after it
- * was sent. That instant may be long after its client timed out or crashed. */
+ * It stands in for the etcd members, the network path to them and client/lib/io/etcd_http.c. It
+ * takes the operations of client/lib/base/etcd_op.h and reports the same statuses as that driver,
+ * with the same timeouts. The store is linearizable: each GET and SWAP takes effect at one instant
+ * after it was sent. That instant may be long after its client timed out or crashed. */
 #ifndef KHO_TESTS_SIM_CLUSTER_ETCD_H
 #define KHO_TESTS_SIM_CLUSTER_ETCD_H
 
-#include "client/base/etcd_op.h"
+#include "client/lib/base/etcd_op.h"
 #include "tests/sim/sim.h"
 
 struct vetcd;

@@ -1,7 +1,7 @@
 /* raw_conn.c: exchanges HELLO and frames over a connection that belongs to the simulator. */
 #include "tests/sim/cluster/raw_conn.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 enum { WAIT_STEP_MS = 1 };
 static const uint64_t wait_max = 30 * SIM_S;

@@ -2,8 +2,8 @@
  * reads, unreadable sectors, I/O errors and short results. */
 #include "tests/sim/disk/disk_internal.h"
 
-#include <base/base.h>
 #include <errno.h>
+#include <internal/base/base.h>
 
 #include "node/store/format/segment.h"
 

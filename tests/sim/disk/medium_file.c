@@ -3,7 +3,7 @@
 #include "tests/sim/disk/medium_file.h"
 
 #include "tests/lib/fake_cipher.h"
-#include <base/hash.h>
+#include <internal/base/hash.h>
 
 static const char manifest_magic[4] = "khoN", map_magic[4] = "khoM", footer_magic[4] = "khoF";
 

@@ -6,7 +6,7 @@
 #define KHO_TESTS_SIM_DISK_MEDIUM_FILE_H
 
 #include "tests/sim/disk/disk.h"
-#include <proto/cipher.h>
+#include <internal/proto/cipher.h>
 
 /* Offsets in the manifest (M_), in its entry for a segment (S_) and in its envelope (E_). */
 enum {

@@ -3,7 +3,7 @@
 #include "tests/sim/disk/medium_scan.h"
 
 #include "tests/lib/fake_cipher.h"
-#include <base/hash.h>
+#include <internal/base/hash.h>
 #include <lz4.h>
 #include <zstd.h>
 

@@ -9,7 +9,7 @@
 #define KHO_TESTS_SIM_DISK_MEDIUM_SCAN_H
 
 #include "tests/sim/disk/medium_file.h"
-#include <proto/version.h>
+#include <internal/proto/version.h>
 
 struct medium_record {
     uint32_t collection;

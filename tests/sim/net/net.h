@@ -13,11 +13,11 @@
 #ifndef KHO_TESTS_SIM_NET_NET_H
 #define KHO_TESTS_SIM_NET_NET_H
 
-#include "client/base/op.h"
+#include "client/lib/base/op.h"
 #include "node/base/op.h"
 #include "tests/sim/sim.h"
-#include <proto/principal.h>
-#include <proto/wire_codec.h>
+#include <internal/proto/principal.h>
+#include <internal/proto/wire_codec.h>
 
 enum { VNET_NODES_MAX = 8, VNET_CLIENTS_MAX = 64, VNET_CONNS_MAX = 256, VNET_PORT = 7000 };
 

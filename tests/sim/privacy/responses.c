@@ -5,9 +5,9 @@
  * because the hostile client mutates requests. */
 #include "tests/sim/privacy/responses.h"
 
+#include <internal/proto/attestation.h>
+#include <internal/proto/erasure.h>
 #include <lz4.h>
-#include <proto/attestation.h>
-#include <proto/erasure.h>
 
 #include "tests/sim/check/access_check.h"
 

@@ -7,7 +7,7 @@
 #define KHO_TESTS_SIM_PRIVACY_RESPONSES_H
 
 #include "tests/sim/check/run_state.h"
-#include <proto/audit.h>
+#include <internal/proto/audit.h>
 
 /* What the audit log must have an entry for. */
 struct access {

@@ -7,7 +7,7 @@
 #include "tests/sim/workload/accept_loss.h"
 
 #include <errno.h>
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/workload/actions/calls.h"

@@ -5,7 +5,7 @@
  * permanent damage. */
 #include "tests/sim/workload/buggy_client.h"
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/verdict.h"

@@ -3,7 +3,7 @@
  * history of each key is linearizable. */
 #include "tests/sim/workload/verdict.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/check/medium_check.h"

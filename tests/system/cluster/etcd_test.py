@@ -41,7 +41,7 @@ xxhash.XXH3_128bits_withSeed.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctype
 
 def with_next_epoch(value):
     """Returns the map with its epoch incremented, as an admin would commit it, and the new epoch
-    (include/proto/map.h)."""
+    (include/internal/proto/map.h)."""
     epoch = struct.unpack_from("<Q", value, 24)[0] + 1
     header = value[:24] + struct.pack("<Q", epoch)
     with open(path("message"), "wb") as file:

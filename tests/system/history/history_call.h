@@ -7,7 +7,7 @@
 
 #include <stdatomic.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 #include <kho/blocking.h>
 
 enum { CALL_ITEMS_MAX = 64, STATUSES_MAX = 24 };

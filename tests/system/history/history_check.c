@@ -22,7 +22,7 @@
  * unchecked. */
 #include "tests/system/history/history_file.h"
 
-#include <base/hash.h>
+#include <internal/base/hash.h>
 #include <kho/error.h>
 
 #include "tests/sim/check/history.h"

@@ -8,8 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <base/base.h>
-#include <base/hash.h>
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
 
 struct file_header {
     char magic[4];

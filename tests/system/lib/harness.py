@@ -427,7 +427,7 @@ _xxhash = None
 
 
 def hello(shard=0, protocol=2):
-    """Returns the 64 bytes of a client's HELLO (include/proto/wire.h)."""
+    """Returns the 64 bytes of a client's HELLO (include/internal/proto/wire.h)."""
     global _xxhash
     if _xxhash is None:
         _xxhash = ctypes.CDLL("libxxhash.so.0")

@@ -10,9 +10,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include <internal/proto/key.h>
+#include <internal/proto/map.h>
 #include <kho/blocking.h>
-#include <proto/key.h>
-#include <proto/map.h>
 
 enum { FLUSH_MS = 1000, KEY_MAX = 64 };
 

@@ -9,7 +9,7 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 #include <kho/blocking.h>
 
 #define CHECK(condition) check(condition, #condition, __LINE__)

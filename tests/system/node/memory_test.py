@@ -32,7 +32,7 @@ xxhash.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
 
 
 class RawClient:
-    """A client that sends raw frames (include/proto/wire.h) and may stop at any point."""
+    """A client that sends raw frames (include/internal/proto/wire.h) and may stop at any point."""
 
     def __init__(self, node):
         for _ in range(500):  # retry until earlier connections have been released

@@ -1,6 +1,6 @@
 """A client that is written from the descriptions in wire.h, record.h and map.h produces the golden
 byte vectors, and a real node accepts it. This file shares no code with kho but the xxHash library.
-tests/unit/include/proto/wire_vectors_test.c checks kho's own codecs against the same vectors."""
+tests/unit/include/internal/proto/wire_vectors_test.c checks kho's own codecs against the same vectors."""
 
 import ctypes
 import os
@@ -165,7 +165,7 @@ def status_metrics():
 
 @pytest.fixture(scope="module")
 def golden():
-    text = read("tests/unit/include/proto/wire_vectors.txt")
+    text = read("tests/unit/include/internal/proto/wire_vectors.txt")
     return {name: bytes.fromhex(digits)
             for name, digits in re.findall(r"^(\w+):\n([0-9a-f \n]+)$", text, re.M)}
 

@@ -14,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <base/units.h>
+#include <internal/base/units.h>
 
 #include "tests/lib/archive_site.h"
 #include "tests/lib/certs.h"

@@ -48,7 +48,7 @@ class Replica:
         receive(self.socket, 128)
 
     def send(self, kind, count, body):
-        """Returns the status and the body of the response (include/proto/wire.h)."""
+        """Returns the status and the body of the response (include/internal/proto/wire.h)."""
         start = struct.pack("<IBBH", 64 + len(body), kind, 0, count)
         rest = struct.pack("<Q16s16s8x", 1, self.map[24:40], self.map[8:24])
         checksum = xxh64(body, len(body), xxh64(start + rest, 56, 0))

@@ -44,7 +44,7 @@ def capture_session(cluster):
 
 
 def forge_map(cluster, keep_signature):
-    """Returns the current map, and a successor without collections (include/proto/map.h)."""
+    """Returns the current map, and a successor without collections (include/internal/proto/map.h)."""
     cluster.kho("cluster", "map", "--export", path("current.map"))
     with open(path("current.map"), "rb") as file:
         current = file.read()
@@ -65,7 +65,7 @@ def forge_map(cluster, keep_signature):
 
 
 def push(port, certs, commit, current, forged):
-    """Sends a map to one node, and returns the status (include/proto/wire.h)."""
+    """Sends a map to one node, and returns the status (include/internal/proto/wire.h)."""
     connection = tls_context(certs).wrap_socket(connect(port)) if certs else connect(port)
     with connection:
         connection.sendall(hello())

@@ -19,7 +19,7 @@ from harness import (KHO, NODE, ROOT, Node, add_cleanup, connect, hello, path, r
 pytestmark = pytest.mark.guard
 
 EMALFORMED, ESHARD, EPLAINTEXT, ENOTLS = -1012, -1017, -1086, -1087
-with open(os.path.join(ROOT, "include/proto/wire.h")) as header:
+with open(os.path.join(ROOT, "include/internal/proto/wire.h")) as header:
     WIRE = header.read()
 STATUS = int(re.search(r"WIRE_STATUS = (\d+)", WIRE).group(1))
 STATS = re.findall(r"^ +X\((\w+),", WIRE[WIRE.index("#define KHO_STATS"):], re.M)

@@ -2,7 +2,7 @@
  * no I/O. Invalid bytes get an error. */
 #include "client/cli/audit/archive/format.h"
 
-#include <proto/map_security.h>
+#include <internal/proto/map_security.h>
 
 #include "client/cli/audit/archive/array.h"
 

@@ -65,7 +65,7 @@
 #ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_FORMAT_H
 #define KHO_CLIENT_CLI_AUDIT_ARCHIVE_FORMAT_H
 
-#include <proto/audit.h>
+#include <internal/proto/audit.h>
 
 enum {
     CHECKPOINT_HEADER = 136,

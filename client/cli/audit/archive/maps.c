@@ -3,7 +3,7 @@
  * is checked and is invalid. */
 #include "client/cli/audit/archive/maps.h"
 
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 #include "client/cli/audit/archive/array.h"
 

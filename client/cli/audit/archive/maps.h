@@ -4,7 +4,7 @@
 #ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
 #define KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "client/cli/audit/archive/format.h"
 

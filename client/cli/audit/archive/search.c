@@ -16,7 +16,7 @@
 #include <errno.h>
 #include <search.h>
 
-#include <proto/wire.h>
+#include <internal/proto/wire.h>
 
 #include "client/cli/audit/archive/array.h"
 #include "client/cli/audit/archive/files.h"

@@ -18,7 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <proto/audit_directory.h>
+#include <internal/proto/audit_directory.h>
 
 #include "client/cli/audit/archive/index.h"
 #include "client/cli/util/atomic_file.h"

@@ -7,7 +7,7 @@
  * version of its own. */
 #include "tests/sim/workload/actions/calls.h"
 
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/workload/actions/listing.h"

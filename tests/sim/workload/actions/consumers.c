@@ -1,7 +1,7 @@
 /* consumers.c: requests the pages of the feeds, and passes them to the feed check. */
 #include "tests/sim/workload/actions/consumers.h"
 
-#include "client/feed/cursor.h"
+#include "client/lib/feed/cursor.h"
 #include <kho/feed.h>
 
 #include "tests/sim/check/access_check.h"

@@ -7,7 +7,7 @@
  * all guarantees about records. */
 #include "tests/sim/workload/actions/membership.h"
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/authority.h"

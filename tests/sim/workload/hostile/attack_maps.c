@@ -2,7 +2,7 @@
  *
  * A forged map is a well-formed successor of the node's own, so only its signature can stop it.
  * access_check.h notices if anybody adopts it. */
-#include <proto/map_signature.h>
+#include <internal/proto/map_signature.h>
 
 #include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/hostile/hostile_internal.h"

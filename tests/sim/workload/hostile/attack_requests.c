@@ -3,7 +3,7 @@
  * A well-formed request has a known meaning, so each part of its response is compared with the
  * right that it needs. Even the answer that a key is absent needs one. A mutated request has no
  * known meaning, and only the checks of exchange() apply to it. */
-#include <proto/block_codec.h>
+#include <internal/proto/block_codec.h>
 
 #include "tests/sim/workload/hostile/hostile_internal.h"
 

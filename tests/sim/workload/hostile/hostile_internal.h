@@ -5,7 +5,7 @@
 #ifndef KHO_TESTS_SIM_WORKLOAD_HOSTILE_HOSTILE_INTERNAL_H
 #define KHO_TESTS_SIM_WORKLOAD_HOSTILE_HOSTILE_INTERNAL_H
 
-#include <proto/attestation.h>
+#include <internal/proto/attestation.h>
 
 #include "tests/sim/check/access_check.h"
 

@@ -2,7 +2,7 @@
  * against the content hash of the uncompressed value, and stores and returns it unchanged. */
 #include "tests/lib/node/server_rig.h"
 
-#include <proto/value_codec.h>
+#include <internal/proto/value_codec.h>
 
 #include <lz4.h>
 

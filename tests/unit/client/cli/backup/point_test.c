@@ -5,8 +5,8 @@
 
 #include <errno.h>
 
-#include <base/base.h>
-#include <base/hash.h>
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
 
 static const struct point HEADER = {
     .id = 77,

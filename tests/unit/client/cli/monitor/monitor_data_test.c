@@ -2,7 +2,7 @@
  * the events, the metrics and the responses of its site. */
 #include <stdlib.h>
 
-#include <proto/wire.h>
+#include <internal/proto/wire.h>
 
 #include "client/cli/monitor/events.h"
 #include "client/cli/monitor/forecast.h"

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include <base/base.h>
+#include <internal/base/base.h>
 
 enum { NOW_S = 1000, RETENTION_S = 100, PAGES = 2 };
 

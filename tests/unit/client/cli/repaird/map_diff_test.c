@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 #include "client/cli/repaird/map_diff.h"
 

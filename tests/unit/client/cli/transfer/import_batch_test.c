@@ -4,7 +4,7 @@
 #include "client/cli/transfer/key_set.h"
 #include "tests/lib/unit.h"
 
-#include <proto/key.h>
+#include <internal/proto/key.h>
 
 /* Returns a batch whose only record has been sent once, and is in doubt. */
 static struct batch *batch_in_doubt(void)

@@ -2,7 +2,7 @@
  * the fake store. */
 #include "tests/lib/node/large_value.h"
 
-#include <proto/wire_metrics.h>
+#include <internal/proto/wire_metrics.h>
 
 static uint64_t prepare_send(struct serving *s, uint64_t counter)
 {

@@ -1,6 +1,6 @@
 /* segment_encryption_test.c: tests the formats of an encrypted segment and manifest with the real
  * cipher. */
-#include <security/openssl_cipher.h>
+#include <internal/security/openssl_cipher.h>
 
 #include "node/base/env.h"
 #include "node/store/format/footer.h"

@@ -3,7 +3,7 @@
 #include "node/base/env.h"
 #include "node/store/index/index.h"
 
-#include <proto/record.h>
+#include <internal/proto/record.h>
 #include <setjmp.h>
 #include <stdarg.h>
 

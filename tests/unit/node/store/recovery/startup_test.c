@@ -5,7 +5,7 @@
 #include "tests/lib/node/store_fixture.h"
 
 #include <errno.h>
-#include <proto/map.h>
+#include <internal/proto/map.h>
 
 enum { RECORDS = 24, LEN = 60000 };
 

@@ -4,8 +4,8 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <proto/audit_directory.h>
-#include <proto/wire.h>
+#include <internal/proto/audit_directory.h>
+#include <internal/proto/wire.h>
 
 #include "client/cli/audit/archive/search.h"
 #include "client/cli/audit/archive/verification.h"

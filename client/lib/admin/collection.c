@@ -1,0 +1,342 @@
+/* collection.c: implements CLIENT_COLLECTION_CREATE, _SET, _DROP and _RENAME, which edit the list
+ * of collections in the cluster map.
+ *
+ * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
+ * the same ways as any map update (map_update.c). When a node installs a map that lacks a
+ * collection, it deletes that collection's records.
+ *
+ * A collection is identified by an id that is never reused. If two admins drop the same collection,
+ * both calls succeed. If a new collection is created under the same name in the meantime, it is not
+ * dropped. */
+#include "client/lib/admin/collection.h"
+
+#include <stdio.h>
+
+#include "client/lib/admin/admin_call.h"
+
+#define COLLECTION_POLL_NS (20 * CLIENT_MS_NS)
+
+enum {
+    SETTINGS_ALL = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA |
+                   KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION
+};
+
+struct collection {
+    struct admin_call base;
+    char name[KHO_NAME_MAX + 1];
+    struct map_collection settings; /* to create, or to set; it has no name and no id */
+    unsigned which;                 /* the settings to set: enum kho_collection_setting */
+    map_update_edit_fn edit;
+    char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
+    bool take_over;
+    uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
+    /* Set once the call has asked the nodes for a newer map, because the client's map lacks the
+     * name. */
+    bool map_requested;
+    struct map_update change;
+};
+
+static struct collection *collection_of(struct admin_call *base)
+{
+    return KHO_CONTAINER_OF(base, struct collection, base);
+}
+
+static void collection_stop(struct client *client, struct admin_call *base)
+{
+    struct collection *collection = collection_of(base);
+    map_update_stop(client, &collection->change);
+}
+
+/* --- Editing the map -------------------------------------------------------------------------- */
+
+static int collection_edit_create(struct client *client, struct map_update *change,
+                                  struct map_update_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    int index = map_collection_by_name(&client->map, wanted->name);
+    if (index >= 0) {
+        const struct map_collection *existing = &parts->collections[index];
+        /* The collection exists, but this call may have created it, if the response to its earlier
+         * proposal of a map was lost. That is assumed if the collection dates from the proposed
+         * epoch and has our separator. Only a map newer than the proposal needs this check: if the
+         * proposal itself were the current map, the update would have succeeded without calling
+         * this function again. */
+        bool created_by_us = change->in_doubt && client->map.epoch > change->proposed_epoch &&
+                             existing->since == change->proposed_epoch &&
+                             existing->separator == wanted->settings.separator;
+        return created_by_us ? -EALREADY : KHO_ECOLLECTIONEXISTS;
+    }
+    uint16_t count = parts->parts.collection_count;
+    uint8_t replicas =
+        wanted->settings.replicas != 0 ? wanted->settings.replicas : parts->parts.replicas;
+    if (replicas > parts->parts.width)
+        return -EINVAL;
+    if (count == KHO_MAP_COLLECTIONS_MAX)
+        return KHO_ETOOLARGE;
+    struct map_collection *collection = &parts->collections[count];
+    *collection = wanted->settings;
+    memcpy(collection->name, wanted->name, sizeof wanted->name);
+    /* The new epoch serves as the id. Epochs only grow, so no dropped collection had this id. */
+    collection->id = (uint32_t)parts->parts.epoch;
+    if (count > 0)
+        collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
+    collection->replicas = replicas;
+    collection->since = parts->parts.epoch;
+    parts->parts.collection_count++;
+    return 0;
+}
+
+/* Returns the map index of the collection, even if it has been renamed since the call first saw it.
+ * Returns -1 if it does not exist. */
+static int collection_index(const struct client *client, struct collection *wanted)
+{
+    int index = wanted->id == 0 ? map_collection_by_name(&client->map, wanted->name)
+                                : map_collection_by_id(&client->map, wanted->id);
+    if (index >= 0)
+        wanted->id = kho_load32(client->map.collections + (size_t)index * KHO_MAP_COLLECTION + 64);
+    return index;
+}
+
+static int collection_edit_rename(struct client *client, struct map_update *change,
+                                  struct map_update_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    int index = collection_index(client, wanted);
+    int other = map_collection_by_name(&client->map, wanted->new_name);
+    if (index < 0)
+        return KHO_ENOCOLLECTION;
+    if (other == index)
+        return -EALREADY;
+    if (other >= 0) {
+        /* With `take_over`, the collection that has the wanted name is renamed to NAME.ID, where ID
+         * is its id. Ids are unique, so two takeovers never produce the same name. */
+        struct map_collection *holder = &parts->collections[other];
+        char name[KHO_NAME_MAX + 16];
+        int len = snprintf(name, sizeof name, "%s.%u", holder->name, holder->id);
+        if (!wanted->take_over || map_collection_by_name(&client->map, name) >= 0)
+            return KHO_ECOLLECTIONEXISTS;
+        if (holder->held)
+            return KHO_EHELD;
+        if (len > (int)KHO_NAME_MAX)
+            return KHO_ECOLLECTIONNAME;
+        memcpy(holder->name, name, (size_t)len + 1);
+    }
+    memcpy(parts->collections[index].name, wanted->new_name, sizeof wanted->new_name);
+    return 0;
+}
+
+static int collection_edit_set(struct client *client, struct map_update *change,
+                               struct map_update_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    int index = collection_index(client, wanted);
+    if (index < 0)
+        return KHO_ENOCOLLECTION;
+    struct map_collection *collection = &parts->collections[index], before = *collection;
+    if ((wanted->which & KHO_SET_QUOTA) != 0)
+        collection->quota_bytes = wanted->settings.quota_bytes;
+    if ((wanted->which & KHO_SET_RETENTION) != 0)
+        collection->retention_s = wanted->settings.retention_s;
+    if ((wanted->which & KHO_SET_KEEP_DELETES) != 0)
+        collection->keep_deletes_s = wanted->settings.keep_deletes_s;
+    if ((wanted->which & KHO_SET_EXPIRY) != 0)
+        collection->expiry = wanted->settings.expiry;
+    if ((wanted->which & KHO_SET_AUDIT) != 0)
+        collection->unaudited = wanted->settings.unaudited;
+    if ((wanted->which & KHO_SET_HOLD) != 0)
+        collection->held = wanted->settings.held;
+    if ((wanted->which & KHO_SET_COMPRESSION) != 0)
+        collection->zstd = wanted->settings.zstd;
+    bool changed = collection->retention_s != before.retention_s ||
+                   collection->keep_deletes_s != before.keep_deletes_s ||
+                   collection->expiry != before.expiry ||
+                   collection->quota_bytes != before.quota_bytes ||
+                   collection->unaudited != before.unaudited || collection->held != before.held ||
+                   collection->zstd != before.zstd;
+    return changed ? 0 : -EALREADY;
+}
+
+static int collection_edit_drop(struct client *client, struct map_update *change,
+                                struct map_update_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    bool seen = wanted->id != 0;
+    int index = collection_index(client, wanted);
+    if (index < 0)
+        return seen ? -EALREADY : KHO_ENOCOLLECTION;
+    if (parts->collections[index].held)
+        return KHO_EHELD;
+    uint16_t left = --parts->parts.collection_count;
+    memmove(&parts->collections[index], &parts->collections[index + 1],
+            (size_t)(left - index) * sizeof parts->collections[0]);
+    return 0;
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void collection_update_ended(struct client *client, struct map_update *change, int status,
+                                    struct kho_now now)
+{
+    admin_call_end(client, change->owner, status, now);
+}
+
+/* The collection may be newer than the client's map. If the map lacks it, this function queries the
+ * nodes once for a newer map, and returns true while that query is in flight. */
+static bool collection_awaits_map(struct client *client, struct collection *collection,
+                                  struct kho_now now)
+{
+    if (collection->base.call.done.verb == CLIENT_COLLECTION_CREATE ||
+        map_collection_by_name(&client->map, collection->name) >= 0)
+        return false;
+    if (!collection->map_requested)
+        routing_refresh(client, now);
+    collection->map_requested = true;
+    return client->refreshes_pending > 0;
+}
+
+static void collection_start(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct collection *collection = collection_of(base);
+    if (collection_awaits_map(client, collection, now)) {
+        admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
+        return;
+    }
+    collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
+    admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
+    int rc = map_update_start(client, &collection->change, now);
+    /* A service that tries to create its collection at each start keeps working once the cluster is
+     * secured. */
+    if (rc == KHO_EDENIED && base->call.done.verb == CLIENT_COLLECTION_CREATE &&
+        map_collection_by_name(&client->map, collection->name) >= 0)
+        rc = KHO_ECOLLECTIONEXISTS;
+    base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
+    if (rc == KHO_EUNAVAILABLE)
+        admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
+    else if (rc != 0)
+        admin_call_end(client, base, rc, now);
+}
+
+static const struct admin_kind collection_kind = {
+    .start = collection_start,
+    .stop = collection_stop,
+};
+
+/* Allocates a call for the named collection. Returns NULL if memory runs out. */
+static struct collection *collection_new(struct client *client, const char *name,
+                                         map_update_edit_fn edit)
+{
+    struct collection *collection = client_allocate_zeroed(client, sizeof *collection);
+    if (collection == NULL)
+        return NULL;
+    memcpy(collection->name, name, strlen(name));
+    collection->edit = edit;
+    return collection;
+}
+
+static int collection_begin(struct client *client, struct collection *collection,
+                            enum client_verb verb, uint32_t deadline_ms, void *context,
+                            struct kho_now now, kho_call_id *ret_call)
+{
+    if (collection == NULL)
+        return -ENOMEM;
+    return admin_call_submit(client, &collection->base, &collection_kind, verb, deadline_ms,
+                             context, now, ret_call);
+}
+
+static bool name_valid(const char *name)
+{
+    return name != NULL && key_name_valid(name, strlen(name));
+}
+
+int client_collection_check(const struct kho_collection_info *settings)
+{
+    if (!name_valid(settings->name))
+        return KHO_ECOLLECTIONNAME;
+    if (settings->separator < -1 || settings->separator > 255 ||
+        settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->expiry > 1 ||
+        (unsigned)settings->unaudited > 1 || (unsigned)settings->held > 1 ||
+        (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
+        !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
+        return -EINVAL;
+    return 0;
+}
+
+/* Converts settings that have been checked. */
+static struct map_collection settings_convert(const struct kho_collection_info *settings)
+{
+    return (struct map_collection){
+        .replicas = (uint8_t)settings->replicas,
+        .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
+        .quota_bytes = settings->quota_bytes,
+        .unaudited = settings->unaudited != 0,
+        .held = settings->held != 0,
+        .zstd = settings->compression == KHO_COMPRESSION_ZSTD,
+        .retention_s = settings->retention_s,
+        .keep_deletes_s = settings->keep_deletes_s,
+        .expiry = (uint8_t)settings->expiry};
+}
+
+int client_collection_create_with(struct client *client, const struct kho_collection_info *settings,
+                                  uint32_t deadline_ms, void *context, struct kho_now now,
+                                  kho_call_id *ret_call)
+{
+    int status = client_collection_check(settings);
+    if (status != 0)
+        return status;
+    struct collection *collection = collection_new(client, settings->name, collection_edit_create);
+    if (collection != NULL)
+        collection->settings = settings_convert(settings);
+    return collection_begin(client, collection, CLIENT_COLLECTION_CREATE, deadline_ms, context, now,
+                            ret_call);
+}
+
+int client_collection_create(struct client *client, const char *name, int separator,
+                             unsigned replicas, uint32_t deadline_ms, void *context,
+                             struct kho_now now, kho_call_id *ret_call)
+{
+    struct kho_collection_info settings = {
+        .name = name, .separator = separator, .replicas = replicas};
+    return client_collection_create_with(client, &settings, deadline_ms, context, now, ret_call);
+}
+
+int client_collection_set(struct client *client, const struct kho_collection_info *settings,
+                          unsigned which, uint32_t deadline_ms, void *context, struct kho_now now,
+                          kho_call_id *ret_call)
+{
+    int status = client_collection_check(settings);
+    if (status != 0)
+        return status;
+    if (which > SETTINGS_ALL)
+        return -EINVAL;
+    struct collection *collection = collection_new(client, settings->name, collection_edit_set);
+    if (collection != NULL) {
+        collection->settings = settings_convert(settings);
+        collection->which = which;
+    }
+    return collection_begin(client, collection, CLIENT_COLLECTION_SET, deadline_ms, context, now,
+                            ret_call);
+}
+
+int client_collection_drop(struct client *client, const char *name, uint32_t deadline_ms,
+                           void *context, struct kho_now now, kho_call_id *ret_call)
+{
+    if (!name_valid(name))
+        return KHO_ECOLLECTIONNAME;
+    return collection_begin(client, collection_new(client, name, collection_edit_drop),
+                            CLIENT_COLLECTION_DROP, deadline_ms, context, now, ret_call);
+}
+
+int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call)
+{
+    if (!name_valid(name) || !name_valid(to))
+        return KHO_ECOLLECTIONNAME;
+    struct collection *collection = collection_new(client, name, collection_edit_rename);
+    if (collection != NULL) {
+        memcpy(collection->new_name, to, strlen(to));
+        collection->take_over = take_over != 0;
+    }
+    return collection_begin(client, collection, CLIENT_COLLECTION_RENAME, deadline_ms, context, now,
+                            ret_call);
+}

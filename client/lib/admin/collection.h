@@ -1,0 +1,24 @@
+/* collection.h: the calls that create, change, drop and rename a collection. */
+#ifndef KHO_CLIENT_LIB_ADMIN_COLLECTION_H
+#define KHO_CLIENT_LIB_ADMIN_COLLECTION_H
+
+#include "client/lib/base/result.h"
+
+int client_collection_create(struct client *client, const char *name, int separator,
+                             unsigned replicas, uint32_t deadline_ms, void *context,
+                             struct kho_now now, kho_call_id *ret_call);
+/* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME or -EINVAL. */
+int client_collection_check(const struct kho_collection_info *settings);
+int client_collection_create_with(struct client *client, const struct kho_collection_info *settings,
+                                  uint32_t deadline_ms, void *context, struct kho_now now,
+                                  kho_call_id *ret_call);
+int client_collection_set(struct client *client, const struct kho_collection_info *settings,
+                          unsigned which, uint32_t deadline_ms, void *context, struct kho_now now,
+                          kho_call_id *ret_call);
+int client_collection_drop(struct client *client, const char *name, uint32_t deadline_ms,
+                           void *context, struct kho_now now, kho_call_id *ret_call);
+int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call);
+
+#endif

@@ -1,0 +1,314 @@
+/* membership.c: implements CLIENT_MEMBER, which changes the nodes of the cluster and the partitions
+ * assigned to them.
+ *
+ * The call has up to three steps:
+ * - For add, replace and set-address, it connects to the given address. The node's HELLO reports
+ *   its incarnation and shard count.
+ * - For a dry run (`dry_run`), it collects the digests of all nodes to estimate how many bytes
+ *   would move. A replacement that keeps the name also needs them (membership_rebuild.c).
+ * - It has the map authority commit the new map, and pushes the map to all nodes. A dry run only
+ *   computes the map.
+ *
+ * membership_edit.c computes the new map. */
+#include "client/lib/admin/membership/membership.h"
+
+#include "client/lib/admin/membership/membership_internal.h"
+
+#include <internal/base/address.h>
+
+#include "client/lib/admin/membership/membership_edit.h"
+#include "client/lib/admin/membership/membership_rebuild.h"
+#include "client/lib/rpc/cause.h"
+
+#define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
+
+static struct member *member_of(struct admin_call *base)
+{
+    return KHO_CONTAINER_OF(base, struct member, base);
+}
+
+static void member_disconnect(struct client *client, struct member *member, struct kho_now now)
+{
+    if (member->requested)
+        request_drop(client, &member->request);
+    member->requested = false;
+    if (member->adhoc != NULL)
+        routing_adhoc_close(client, member->adhoc, now);
+    member->adhoc = NULL;
+}
+
+/* If the call has not ended, its ad hoc connection is freed with the client. */
+static void member_stop(struct client *client, struct admin_call *base)
+{
+    struct member *member = member_of(base);
+    if (member->requested)
+        request_drop(client, &member->request);
+    member->requested = false;
+    digest_set_stop(client, &member->digest_set);
+    map_update_stop(client, &member->change);
+}
+
+static void member_finish(struct client *client, struct admin_call *base, int status,
+                          struct kho_now now)
+{
+    struct member *member = member_of(base);
+    (void)status;
+    member_stop(client, base); /* the map update may have a request on the ad hoc connection */
+    member_disconnect(client, member, now);
+    member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
+    member->result.unchanged =
+        member->change.already_applied_epoch != 0 && member->change.proposed_epoch == 0;
+    memcpy(member->result.certified_name, member->peer.name, sizeof member->peer.name);
+    base->call.done.member = member->result;
+}
+
+static void member_end(struct client *client, struct member *member, int status, struct kho_now now)
+{
+    if (!member->base.call.ended)
+        admin_call_end(client, &member->base, status, now);
+}
+
+/* --- Updating the map ------------------------------------------------------------------------- */
+
+static void member_update_ended(struct client *client, struct map_update *change, int status,
+                                struct kho_now now)
+{
+    member_end(client, change->owner, status, now);
+}
+
+static void member_retry(struct client *client, struct member *member, struct kho_now now)
+{
+    digest_set_stop(client, &member->digest_set);
+    member->has_digests = false;
+    admin_call_retry(client, &member->base, now.mono_ns + MEMBER_PAUSE_NS);
+}
+
+static void member_start_update(struct client *client, struct member *member, struct kho_now now)
+{
+    admin_call_prepare_change(&member->base, &member->change, member_edit, member_update_ended);
+    member->change.adhoc = member->adhoc;
+    member->change.lost_names = member->lost_nodes[0] != '\0' ? member->lost_nodes : NULL;
+    int rc = member->dry_run ? map_update_preview(client, &member->change, now)
+                             : map_update_start(client, &member->change, now);
+    /* KHO_EUNAVAILABLE may be temporary, so the call retries. For example, the map authority is
+     * being drained, and no node that could succeed it has connected yet. */
+    member->base.deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
+    if (rc == KHO_EUNAVAILABLE)
+        member_retry(client, member, now);
+    else if (member->dry_run || rc != 0)
+        member_end(client, member, member->dry_run && rc == -EALREADY ? 0 : rc, now);
+    else
+        admin_call_set_timer(client, &member->base);
+}
+
+/* --- Digests for a dry run or a replacement that keeps the name ------------------------------- */
+
+static void member_digests_ready(struct client *client, struct digest_set *digest_set, int status,
+                                 struct kho_now now)
+{
+    struct member *member = digest_set->owner;
+    if (status == KHO_EEPOCHOLD) {
+        member_retry(client, member, now);
+        return;
+    }
+    member->has_digests = status == 0;
+    if (status == 0 && member->rebuilds)
+        member_rebuild_plan(client, member);
+    if (status != 0)
+        member_end(client, member, status, now);
+    else
+        member_start_update(client, member, now);
+}
+
+/* Continues the call once the node at the new address, if there is one, has been identified. */
+static void member_continue(struct client *client, struct member *member, struct kho_now now)
+{
+    if (!member->dry_run && !member->rebuilds) {
+        member_start_update(client, member, now);
+        return;
+    }
+    uint64_t left = member->base.call.deadline_ns - now.mono_ns;
+    member->digest_set.collection = KHO_ALL;
+    member->digest_set.deadline_ns = now.mono_ns + left / 2;
+    member->digest_set.end = member_digests_ready;
+    member->digest_set.owner = member;
+    if (digest_set_start(client, &member->digest_set, now) != 0)
+        member_end(client, member, -ENOMEM, now);
+    else if (member->digest_set.waiting == 0)
+        member_digests_ready(client, &member->digest_set, 0, now);
+}
+
+/* --- Contacting the node at the new address --------------------------------------------------- */
+
+/* Returns true if the node whose address changes is the map authority. It must then commit the
+ * change at its new address. */
+static bool member_readdresses_authority(const struct client *client, const struct member *member)
+{
+    struct map_node authority;
+    map_node(&client->map, client->map.authority, &authority);
+    return member->verb == KHO_NODE_SET_ADDRESS &&
+           kho_id_equal(&member->hello.incarnation, &authority.incarnation);
+}
+
+static void member_contacted(struct client *client, struct request *request, int status,
+                             struct kho_now now)
+{
+    struct member *member = request->owner;
+    const struct session *session = member->adhoc->sessions[0];
+    member->requested = false;
+    if (!session->hello_known) {
+        bool no_response = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
+        member_end(client, member, no_response ? session_down_cause(session) : status, now);
+        return;
+    }
+    member->hello = session->hello;
+    if (member->hello.status != 0) {
+        member_end(client, member, member->hello.status, now);
+    } else if (!kho_id_is_zero(&member->hello.cluster) &&
+               !kho_id_equal(&member->hello.cluster, &client->map.cluster)) {
+        member_end(client, member, KHO_ECLUSTER, now);
+    } else if (kho_id_is_zero(&member->hello.incarnation) || member->hello.shard_count < 1 ||
+               member->hello.shard_count > 256) {
+        member_end(client, member, KHO_EMALFORMED, now);
+    } else {
+        member->identified = true;
+        member->peer = session->connect_op.peer;
+        member->loopback = session->connect_op.loopback;
+        if (!member_readdresses_authority(client, member))
+            member_disconnect(client, member, now);
+        member_continue(client, member, now);
+    }
+}
+
+static void member_contact(struct client *client, struct member *member, struct kho_now now)
+{
+    uint64_t left = member->base.call.deadline_ns - now.mono_ns;
+    member->adhoc = routing_adhoc_open(client, member->address, member->port, now);
+    if (member->adhoc == NULL) {
+        member_end(client, member, -ENOMEM, now);
+        return;
+    }
+    member->request = (struct request){
+        .type = WIRE_MAP,
+        .deadline_ns = now.mono_ns + left / 2,
+        .end = member_contacted,
+        .owner = member,
+    };
+    request_send_on(client, &member->request, member->adhoc->sessions[0], now);
+    member->requested = true;
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void member_start(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct member *member = member_of(base);
+    bool replaces = member->verb == KHO_NODE_REPLACE || member->rebuilds;
+    if (replaces && map_node_by_name(&client->map, member->name) < 0) {
+        member_end(client, member, -ENOENT, now);
+        return;
+    }
+    if (map_is_signed(&client->map) && !signing_is_admin(client) && !member->dry_run)
+        member_end(client, member, KHO_EDENIED, now);
+    else if (member->address[0] != '\0' && !member->identified)
+        member_contact(client, member, now);
+    else
+        member_continue(client, member, now);
+}
+
+static const struct admin_kind member_kind = {
+    .start = member_start,
+    .stop = member_stop,
+    .finish = member_finish,
+};
+
+/* Copies a node name. Returns false if the name is invalid. */
+static bool member_copy_name(char to[33], const char *from)
+{
+    size_t len = from != NULL ? strlen(from) : 0;
+    if (len < 1 || len > 32)
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        char c = from[i];
+        if (!((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-'))
+            return false;
+    }
+    memcpy(to, from, len + 1);
+    return true;
+}
+
+static bool member_copy_zone(struct member *member, const char *zone)
+{
+    size_t len = zone != NULL ? strlen(zone) : 0;
+    if (len > 32)
+        return false;
+    for (size_t i = 0; i < len; i++)
+        if (zone[i] < 0x21 || zone[i] > 0x7E)
+            return false;
+    member->has_zone = zone != NULL;
+    if (zone != NULL)
+        memcpy(member->zone, zone, len + 1);
+    return true;
+}
+
+/* Validates and copies the arguments. Returns 0, -EINVAL, KHO_EADDRESS, or -ENOENT if the name
+ * cannot belong to any node. */
+static int member_copy_arguments(struct member *member, const struct kho_node_change *change)
+{
+    bool needs_address = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
+                         change->verb == KHO_NODE_SET_ADDRESS;
+    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_ADDRESS)
+        return -EINVAL;
+    if (change->verb != KHO_NODE_REBALANCE && !member_copy_name(member->name, change->name))
+        return change->verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
+    if (change->verb == KHO_NODE_REPLACE &&
+        !member_copy_name(member->replacement, change->replacement))
+        return -EINVAL;
+    if (needs_address) {
+        struct address address;
+        if (change->address == NULL ||
+            address_parse(change->address, strlen(change->address), &address) != NULL)
+            return -EINVAL;
+        if (address_unusable(address.host) != NULL)
+            return KHO_EADDRESS;
+        memcpy(member->address, address.host, sizeof member->address);
+        member->port = address.port;
+    }
+    member->rebuilds =
+        change->verb == KHO_NODE_REPLACE && strcmp(member->name, member->replacement) == 0;
+    if (member->rebuilds && (change->zone != NULL || change->weight != 0))
+        return -EINVAL;
+    member->verb = member->rebuilds ? KHO_NODE_SET_ADDRESS : change->verb;
+    member->weight = change->weight;
+    member->force = change->force != 0;
+    member->dry_run = change->plan != 0;
+    member->partitions_max = change->partitions_max;
+    memcpy(member->change.erased.bytes, change->erased, sizeof change->erased);
+    if (change->lost != NULL) {
+        if (change->verb != KHO_NODE_SET_AUTHORITY || !member->force ||
+            strlen(change->lost) >= sizeof member->lost_nodes)
+            return -EINVAL;
+        for (struct address_list names = {.rest = change->lost}; address_list_next(&names);) {
+            if (member->lost_nodes[0] != '\0')
+                strcat(member->lost_nodes, ",");
+            strncat(member->lost_nodes, names.item, names.len);
+        }
+    }
+    return member_copy_zone(member, change->zone) ? 0 : -EINVAL;
+}
+
+int client_change_membership(struct client *client, const struct kho_node_change *change,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call)
+{
+    struct member *member = client_allocate_zeroed(client, sizeof *member);
+    if (member == NULL)
+        return -ENOMEM;
+    int rc = member_copy_arguments(member, change);
+    if (rc != 0) {
+        client_release(client, member);
+        return rc;
+    }
+    return admin_call_submit(client, &member->base, &member_kind, CLIENT_MEMBER, deadline_ms,
+                             context, now, ret_call);
+}

@@ -1,0 +1,11 @@
+/* membership.h: the call that adds, changes, drains, replaces or removes a node. */
+#ifndef KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_MEMBERSHIP_H
+#define KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_MEMBERSHIP_H
+
+#include "client/lib/base/result.h"
+
+int client_change_membership(struct client *client, const struct kho_node_change *change,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call);
+
+#endif

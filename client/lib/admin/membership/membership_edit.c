@@ -1,0 +1,607 @@
+/* membership_edit.c: computes the cluster map that results from a change of membership.
+ *
+ * The map holds the desired state (nodes, weights, zones and node states) and the actual assignment
+ * (the table, with one row of replicas per partition). A change of the desired state is committed
+ * together with one round of rebalancing. In a round, rows that differ from what the weights
+ * require get their new replicas, and the old replicas are stored after the table as the previous
+ * placement. No other state is kept between rounds: any client can compute the remaining work from
+ * the map alone (placement.h).
+ *
+ * During a rebalance, other changes fail with KHO_EREBALANCING until a repair has finished it.
+ * There are three exceptions, without which a node failure would block the rebalance permanently:
+ * - The map authority or the address of a node changes.
+ * - The rebalance is rolled back, by cancelling a drain or by removing the joining node. Every
+ *   write acknowledged during the rebalance also has a majority among the old replicas, so these
+ *   can serve alone again at once (tests/model/mapchange.c).
+ * - An unreachable node is replaced. The old replicas always have all data, so the set of new
+ *   replicas may change (same model).
+ *
+ * A node that is drained or replaced stays in the map until it holds nothing, because it is a
+ * source of the copying. A separate change then removes it. If it is the map authority, the change
+ * that drains or replaces it also selects a new authority. */
+#include "client/lib/admin/membership/membership_edit.h"
+
+#include <stdio.h>
+
+#include "client/lib/admin/membership/membership_address.h"
+#include "client/lib/admin/membership/membership_rebuild.h"
+#include "client/lib/base/quorum.h"
+#include "client/lib/placement/placement.h"
+
+/* --- The desired state: nodes ----------------------------------------------------------------- */
+
+static int parts_find_node(const struct map_update_parts *parts, const char *name)
+{
+    for (uint32_t i = 0; i < parts->parts.node_count; i++)
+        if (strcmp(parts->nodes[i].name, name) == 0)
+            return (int)i;
+    return -1;
+}
+
+static int member_set_weight_and_zone(const struct member *member, struct map_node *node)
+{
+    if (member->weight != 0)
+        node->weight = member->weight;
+    if (member->has_zone)
+        memcpy(node->zone, member->zone, sizeof node->zone);
+    return 0;
+}
+
+/* Adds the contacted node to the map. If the map already has it under this name, this succeeds, and
+ * changes the node only if it is draining: it then becomes a joining node again. Returns 0, -EEXIST
+ * or KHO_ETOOLARGE. */
+static int member_add(const struct member *member, struct map_update_parts *parts, const char *name,
+                      uint32_t weight, const char *zone)
+{
+    uint32_t count = parts->parts.node_count;
+    int existing = parts_find_node(parts, name);
+    for (uint32_t i = 0; i < count; i++) {
+        if (!kho_id_equal(&parts->nodes[i].incarnation, &member->hello.incarnation))
+            continue;
+        if ((int)i != existing)
+            return -EEXIST;
+        if (parts->nodes[i].state != MAP_NODE_DRAINING)
+            return 0;
+        parts->nodes[i].state = MAP_NODE_JOINING;
+        parts->nodes[i].key_id = member->hello.key_id;
+        parts->nodes[i].port = member->port;
+        parts->nodes[i].shards = (uint16_t)member->hello.shard_count;
+        memcpy(parts->nodes[i].address, member->address, sizeof parts->nodes[i].address);
+        return member_set_weight_and_zone(member, &parts->nodes[i]);
+    }
+    if (existing >= 0)
+        return -EEXIST;
+    if (count == KHO_MAP_NODES_MAX)
+        return KHO_ETOOLARGE;
+    struct map_node *node = &parts->nodes[count];
+    *node = (struct map_node){.incarnation = member->hello.incarnation,
+                              .key_id = member->hello.key_id,
+                              .port = member->port,
+                              .shards = (uint16_t)member->hello.shard_count,
+                              .weight = weight,
+                              .state = MAP_NODE_JOINING,
+                              .since = parts->parts.epoch};
+    snprintf(node->name, sizeof node->name, "%s", name);
+    snprintf(node->address, sizeof node->address, "%s", member->address);
+    snprintf(node->zone, sizeof node->zone, "%s", zone);
+    parts->parts.node_count++;
+    return 0;
+}
+
+/* Records the new address of the node at `index`. The node that responded at that address must have
+ * the data directory that the map names, or a reinitialised one. In the second case it is also
+ * readmitted. */
+static int member_set_address(const struct member *member, struct map_update_parts *parts,
+                              uint32_t index)
+{
+    const struct wire_hello_node *hello = &member->hello;
+    struct map_node *node = &parts->nodes[index];
+    for (uint32_t i = 0; i < parts->parts.node_count; i++)
+        if (i != index && kho_id_equal(&parts->nodes[i].incarnation, &hello->incarnation))
+            return -EEXIST;
+    if (!kho_id_equal(&node->incarnation, &hello->incarnation)) {
+        if (!kho_id_is_zero(&hello->cluster))
+            /* The directory is not new: it has already belonged to a cluster. */
+            return KHO_EINCARNATION;
+        node->incarnation = hello->incarnation;
+        node->readmitted = parts->parts.epoch;
+    }
+    node->key_id = hello->key_id;
+    node->port = member->port;
+    node->shards = (uint16_t)hello->shard_count;
+    memcpy(node->address, member->address, sizeof node->address);
+    return 0;
+}
+
+/* Removes a node from the map, and decrements the indices of the nodes after it. Returns -EBUSY if
+ * a row still names the node. */
+static int member_remove(struct map_update_parts *parts, uint32_t index)
+{
+    size_t table_len = (size_t)parts->parts.partitions * parts->parts.width;
+    for (size_t i = 0; i < table_len; i++)
+        if (parts->table[i] == index)
+            return -EBUSY;
+    for (size_t i = 0; i < table_len; i++)
+        parts->table[i] -= parts->table[i] > index;
+    parts->parts.authority -= parts->parts.authority > index;
+    parts->parts.node_count--;
+    memmove(&parts->nodes[index], &parts->nodes[index + 1],
+            (parts->parts.node_count - index) * sizeof parts->nodes[0]);
+    return 0;
+}
+
+/* Returns the index of another node that is up and connected, and so can become the map authority.
+ * Returns -1 if none is known. */
+static int member_new_authority(struct client *client, const struct map_update_parts *parts,
+                                struct kho_now now)
+{
+    for (uint32_t i = 0; i < parts->parts.node_count; i++) {
+        /* The node's index in the current map differs from `i` if the edit has removed a node. */
+        int index = map_node_by_name(&client->map, parts->nodes[i].name);
+        struct session *session =
+            index >= 0 ? routing_session(client, (uint32_t)index, 0, now) : NULL;
+        if (i != parts->parts.authority && parts->nodes[i].state == MAP_NODE_UP &&
+            session != NULL && session->state == SESSION_UP &&
+            session_not_serving_since(session) == CLIENT_NEVER)
+            return (int)i;
+    }
+    return -1;
+}
+
+/* Applies the requested operation to the list of nodes. Returns 0 also if the map already contains
+ * the change. */
+static int member_edit_nodes(struct member *member, struct map_update_parts *parts)
+{
+    int index = member->name[0] != '\0' ? parts_find_node(parts, member->name) : -1;
+    struct map_node *node = index >= 0 ? &parts->nodes[index] : NULL;
+    if (member->verb == KHO_NODE_ADD)
+        return member_add(member, parts, member->name, member->weight != 0 ? member->weight : 100,
+                          member->zone);
+    if (member->verb == KHO_NODE_REBALANCE)
+        return 0;
+    if (node == NULL)
+        return -ENOENT;
+    switch (member->verb) {
+    case KHO_NODE_DRAIN:
+        node->state = MAP_NODE_DRAINING;
+        return 0;
+    case KHO_NODE_UNDRAIN:
+        node->state = node->state == MAP_NODE_DRAINING ? MAP_NODE_UP : node->state;
+        return 0;
+    case KHO_NODE_REPLACE:
+        node->state = MAP_NODE_DRAINING;
+        return member_add(member, parts, member->replacement,
+                          member->weight != 0 ? member->weight : node->weight,
+                          member->has_zone ? member->zone : node->zone);
+    case KHO_NODE_REMOVE:
+        return member_remove(parts, (uint32_t)index);
+    case KHO_NODE_SET_ADDRESS:
+        return member_set_address(member, parts, (uint32_t)index);
+    case KHO_NODE_SET_AUTHORITY:
+        if (node->state != MAP_NODE_UP)
+            return -EINVAL;
+        parts->parts.authority = (uint16_t)index;
+        return 0;
+    default:
+        return member_set_weight_and_zone(member, node);
+    }
+}
+
+/* --- The actual assignment: the table --------------------------------------------------------- */
+
+/* Returns true if the change starts to replace a node that was already drained, fully or in part.
+ * The old node then has too few partitions to hand over, so the new one gets its share as if it
+ * were added. */
+static bool member_replaces_drained(const struct map *map, const struct member *member)
+{
+    struct map_node old, replacement = {.state = MAP_NODE_DRAINING};
+    int old_index = map_node_by_name(map, member->name),
+        by_index = map_node_by_name(map, member->replacement);
+    KHO_ASSERT(old_index >= 0);
+    map_node(map, (uint32_t)old_index, &old);
+    if (by_index >= 0)
+        map_node(map, (uint32_t)by_index, &replacement);
+    return map->previous_count == 0 && old.state == MAP_NODE_DRAINING &&
+           replacement.state == MAP_NODE_DRAINING;
+}
+
+/* Computes the table that the edited list of nodes should have once all rounds are done. For a
+ * replacement, the new node gets exactly the entries of the old one. */
+static int member_target_table(const struct client *client, const struct member *member,
+                               const struct map_update_parts *parts, uint16_t *ret_table)
+{
+    const struct map_parts *p = &parts->parts;
+    if (member->verb != KHO_NODE_REPLACE || member_replaces_drained(&client->map, member))
+        return placement_balance(parts->nodes, p->node_count, p->partitions, p->width, parts->table,
+                                 ret_table);
+    int from = parts_find_node(parts, member->name),
+        to = parts_find_node(parts, member->replacement);
+    KHO_ASSERT(from >= 0 && to >= 0);
+    size_t table_len = (size_t)p->partitions * p->width;
+    for (size_t i = 0; i < table_len; i++)
+        ret_table[i] = parts->table[i] == (uint16_t)from ? (uint16_t)to : parts->table[i];
+    return 0;
+}
+
+/* Returns the map index of the k-th node that holds the partition's records now. During a
+ * rebalance, this is a replica of the old placement. */
+static uint32_t current_holder(const struct map *map, uint32_t partition, uint32_t k)
+{
+    const uint8_t *previous = map_previous(map, partition);
+    return previous != NULL ? map_row_replica(previous, k) : map_replica(map, partition, k);
+}
+
+/* Adds to the result the records and bytes that must be copied to the partition's new replicas, of
+ * which there are `replicas_new`. The amounts come from the digests. The partition also counts as
+ * at risk if one of its present replicas did not respond. */
+static void member_count_transfer(const struct client *client, struct member *member,
+                                  uint32_t partition, uint32_t replicas_new)
+{
+    const struct map *map = &client->map;
+    for (uint32_t c = 0; member->has_digests && c < map->collection_count; c++) {
+        struct map_collection collection;
+        uint64_t records = 0, bytes = 0;
+        map_collection(map, c, &collection);
+        for (uint32_t k = 0; k < collection.replicas; k++) {
+            const struct wire_digest_entry *entry = digest_set_find(
+                &member->digest_set, current_holder(map, partition, k), collection.id, partition);
+            records = kho_max(records, entry != NULL ? entry->count : 0);
+            bytes = kho_max(bytes, entry != NULL ? entry->bytes : 0);
+        }
+        member->result.records += records * replicas_new;
+        member->result.bytes += bytes * replicas_new;
+    }
+    bool at_risk = false;
+    for (uint32_t k = 0; member->has_digests && k < map->width; k++)
+        at_risk |= member->digest_set.nodes[current_holder(map, partition, k)].status != 0;
+    member->result.partitions_at_risk += at_risk;
+}
+
+/* Returns how many nodes of `row` are not in `other`. */
+static uint32_t row_count_new_nodes(const uint16_t *row, const uint16_t *other, uint32_t width)
+{
+    uint32_t count = 0;
+    for (uint32_t k = 0; k < width; k++) {
+        bool found = false;
+        for (uint32_t j = 0; j < width; j++)
+            found |= other[j] == row[k];
+        count += !found;
+    }
+    return count;
+}
+
+/* Sets the partition's replicas to `row`, and appends a row for the partition to the previous
+ * placement. Normally the appended row is the one that `row` replaces, and `previous_row` is NULL.
+ * If the partition is already being rebalanced, `previous_row` is its row in the existing previous
+ * placement, and is appended unchanged. A node that was already a replica keeps its `since`, the
+ * epoch in which it became one. */
+static void parts_set_row(struct map_update_parts *parts, uint32_t partition, const uint16_t *row,
+                          const uint8_t *previous_row)
+{
+    uint32_t width = parts->parts.width;
+    KHO_ASSERT(partition < parts->parts.partitions && width <= KHO_MAP_REPLICAS_MAX);
+    uint16_t *table = parts->table + (size_t)partition * width;
+    uint32_t *since = parts->since + (size_t)partition * width;
+    uint32_t new_since[KHO_MAP_REPLICAS_MAX];
+    uint8_t *to = parts->previous + parts->parts.previous_count++ * map_row_size(width);
+    kho_store32(to, partition);
+    for (uint32_t k = 0; k < width; k++) {
+        kho_store16(to + 4 + (size_t)k * 2, table[k]);
+        kho_store32(to + 4 + (size_t)width * 2 + (size_t)k * 4, since[k]);
+    }
+    if (previous_row != NULL)
+        memcpy(to, previous_row, map_row_size(width));
+    for (uint32_t k = 0; k < width; k++) {
+        new_since[k] = (uint32_t)parts->parts.epoch;
+        for (uint32_t j = 0; j < width; j++) {
+            if (table[j] == row[k])
+                new_since[k] = since[j];
+            if (map_row_replica(to, j) == row[k])
+                new_since[k] = kho_load32(to + 4 + (size_t)width * 2 + (size_t)j * 4);
+        }
+    }
+    memcpy(table, row, width * sizeof *row);
+    memcpy(since, new_since, width * sizeof *since);
+}
+
+/* A round leaves this many bytes free below the maximum map size, so that some nodes and
+ * collections can be added or replaced before the round ends. */
+#define MEMBER_RESERVE_BYTES 2048u
+
+/* Starts one round of rebalancing: sets rows to their target, up to the requested limit and as far
+ * as the map size allows. Returns KHO_ETOOLARGE if rows must change but none fits. */
+static int member_start_round(struct client *client, struct member *member,
+                              struct map_update_parts *parts, const uint16_t *target)
+{
+    struct map_parts *p = &parts->parts;
+    size_t size = map_size(p), row = map_row_size(p->width);
+    uint64_t capacity = size < signing_size_max(p) ? (signing_size_max(p) - size) / row : 0;
+    uint64_t reserve = MEMBER_RESERVE_BYTES / row;
+    capacity = capacity > reserve ? capacity - reserve : kho_min(capacity, 1u);
+    uint64_t rows = member->partitions_max != 0 ? member->partitions_max : UINT64_MAX;
+    p->previous = parts->previous;
+    p->previous_count = 0;
+    for (uint32_t partition = 0; partition < p->partitions; partition++) {
+        const uint16_t *from = parts->table + (size_t)partition * p->width;
+        const uint16_t *to = target + (size_t)partition * p->width;
+        const uint8_t *previous_row = map_previous(&client->map, partition);
+        if (memcmp(from, to, p->width * sizeof *to) == 0) {
+            if (previous_row != NULL)
+                memcpy(parts->previous + p->previous_count++ * row, previous_row, row);
+            continue;
+        }
+        uint32_t new_replicas = row_count_new_nodes(to, from, p->width);
+        member->result.replicas += new_replicas;
+        member_count_transfer(client, member, partition, new_replicas);
+        /* A row that is already being rebalanced needs no more space in the map. */
+        if (member->result.partitions == rows || (previous_row == NULL && capacity == 0)) {
+            member->result.partitions_left++;
+            if (previous_row != NULL)
+                memcpy(parts->previous + p->previous_count++ * row, previous_row, row);
+            continue;
+        }
+        capacity -= previous_row == NULL;
+        parts_set_row(parts, partition, to, previous_row);
+        member->result.partitions++;
+    }
+    return member->result.partitions == 0 && member->result.partitions_left > 0 ? KHO_ETOOLARGE : 0;
+}
+
+static void member_report_imbalance(struct member *member, const struct map_update_parts *parts,
+                                    const uint16_t *target)
+{
+    const struct map_parts *p = &parts->parts;
+    member->result.max_load =
+        placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, parts->table);
+    member->result.max_load_after =
+        placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, target);
+}
+
+static int member_edit_placement(struct client *client, struct member *member,
+                                 struct map_update_parts *parts)
+{
+    struct map_parts *p = &parts->parts;
+    size_t table_len = (size_t)p->partitions * p->width;
+    uint16_t *target = client_allocate(client, table_len * sizeof *target);
+    if (target == NULL)
+        return -ENOMEM;
+    int rc = member_target_table(client, member, parts, target);
+    if (rc == 0) {
+        member_report_imbalance(member, parts, target);
+        rc = member_start_round(client, member, parts, target);
+    }
+    client_release(client, target);
+    /* If there is nothing to copy, joining nodes are up at once. */
+    for (uint32_t i = 0; rc == 0 && p->previous_count == 0 && i < p->node_count; i++)
+        if (parts->nodes[i].state == MAP_NODE_JOINING)
+            parts->nodes[i].state = MAP_NODE_UP;
+    return rc;
+}
+
+static bool row_contains(const uint16_t *row, uint32_t width, int index)
+{
+    bool found = false;
+    for (uint32_t k = 0; k < width; k++)
+        found |= row[k] == index;
+    return found;
+}
+
+/* Returns true if the operation rolls back the current rebalance. That is so if it undrains a node
+ * that is giving up partitions, or removes a joining node that is receiving partitions. */
+static bool member_rolls_back(const struct member *member, const struct map_update_parts *parts)
+{
+    const struct map_parts *p = &parts->parts;
+    int index = member->name[0] != '\0' ? parts_find_node(parts, member->name) : -1;
+    uint8_t state = index >= 0 ? parts->nodes[index].state : MAP_NODE_UP;
+    bool cancels_drain = member->verb == KHO_NODE_UNDRAIN && state == MAP_NODE_DRAINING;
+    bool cancels_join = member->verb == KHO_NODE_REMOVE && state == MAP_NODE_JOINING;
+    for (uint32_t i = 0; (cancels_drain || cancels_join) && i < p->previous_count; i++) {
+        const uint8_t *row = p->previous + i * map_row_size(p->width);
+        bool had = false;
+        for (uint32_t k = 0; k < p->width; k++)
+            had |= map_row_replica(row, k) == index;
+        bool has = row_contains(parts->table + (size_t)kho_load32(row) * p->width, p->width, index);
+        if (had != has && has == cancels_join)
+            return true;
+    }
+    return false;
+}
+
+/* Rolls back the rebalance by restoring the rows of the previous placement. */
+static void parts_roll_back(struct map_update_parts *parts)
+{
+    struct map_parts *p = &parts->parts;
+    for (uint32_t i = 0; i < p->previous_count; i++) {
+        const uint8_t *row = p->previous + i * map_row_size(p->width);
+        size_t first = (size_t)kho_load32(row) * p->width;
+        for (uint32_t k = 0; k < p->width; k++) {
+            parts->table[first + k] = map_row_replica(row, k);
+            parts->since[first + k] = kho_load32(row + 4 + (size_t)p->width * 2 + (size_t)k * 4);
+        }
+    }
+    p->previous = NULL;
+    p->previous_count = 0;
+}
+
+/* Adds to the result the work that remains after a rollback. The cancelled round may have been
+ * moving partitions for an earlier change of membership too, and the rollback undoes those moves as
+ * well. The restored table can therefore still differ from its target. No new round starts, because
+ * the purpose of a rollback is to let the old replicas serve alone. */
+static int member_count_remaining_work(struct client *client, struct member *member,
+                                       const struct map_update_parts *parts)
+{
+    const struct map_parts *p = &parts->parts;
+    size_t table_len = (size_t)p->partitions * p->width;
+    uint16_t *target = client_allocate(client, table_len * sizeof *target);
+    if (target == NULL)
+        return -ENOMEM;
+    int rc = member_target_table(client, member, parts, target);
+    if (rc == 0)
+        member_report_imbalance(member, parts, target);
+    for (size_t at = 0; rc == 0 && at < table_len; at += p->width) {
+        uint32_t new_replicas = row_count_new_nodes(target + at, parts->table + at, p->width);
+        member->result.partitions_left += new_replicas > 0;
+        member->result.replicas += new_replicas;
+        if (new_replicas > 0)
+            member_count_transfer(client, member, (uint32_t)(at / p->width), new_replicas);
+    }
+    client_release(client, target);
+    /* -EINVAL: too few nodes remain for a new table, so no work is left. */
+    return rc == -EINVAL ? 0 : rc;
+}
+
+/* Checks whether the node at `index` of the current map is unreachable. Returns 0 if it is,
+ * `error_if_reachable` if it is connected, KHO_EUNAVAILABLE if that is not known yet, or
+ * -ENOMEM. */
+static int member_check_unreachable(struct client *client, uint32_t index, int error_if_reachable,
+                                    struct kho_now now)
+{
+    const struct session *session = routing_session(client, index, 0, now);
+    if (session == NULL)
+        return -ENOMEM;
+    if (session_unavailable(client, session, now))
+        return 0;
+    return session->state == SESSION_UP ? error_if_reachable : KHO_EUNAVAILABLE;
+}
+
+/* Decides whether a node may be replaced or drained during a rebalance. Returns 0 if the node is
+ * unreachable and the new placement uses it, so that the rebalance would wait for it. Returns
+ * KHO_EUNAVAILABLE if its reachability is not known yet, and otherwise KHO_EREBALANCING. */
+static int member_check_allowed_in_rebalance(struct client *client, const struct member *member,
+                                             const struct map_update_parts *parts,
+                                             struct kho_now now)
+{
+    const struct map_parts *p = &parts->parts;
+    bool leaves = member->verb == KHO_NODE_REPLACE || member->verb == KHO_NODE_DRAIN;
+    int index = leaves ? parts_find_node(parts, member->name) : -1;
+    if (index < 0 || !row_contains(parts->table, p->partitions * p->width, index))
+        return KHO_EREBALANCING;
+    return member_check_unreachable(client, (uint32_t)index, KHO_EREBALANCING, now);
+}
+
+/* Checks whether a set-address may proceed. It always may if the node has kept its data directory.
+ * A new, empty directory may replace the node's data only if the node is unreachable at its old
+ * address. Returns 0, -EBUSY if the node still responds there, or another error of
+ * member_check_unreachable(). */
+static int member_check_old_address(struct client *client, const struct member *member,
+                                    struct kho_now now)
+{
+    struct map_node node;
+    int index = map_node_by_name(&client->map, member->name);
+    KHO_ASSERT(index >= 0);
+    map_node(&client->map, (uint32_t)index, &node);
+    if (kho_id_equal(&node.incarnation, &member->hello.incarnation))
+        return 0;
+    return member_check_unreachable(client, (uint32_t)index, -EBUSY, now);
+}
+
+/* Checks a requested change of the map authority, and selects a new authority if the current one is
+ * draining or has lost its data directory. */
+static int member_edit_authority(struct client *client, struct member *member,
+                                 struct map_update_parts *parts, struct kho_now now)
+{
+    member->change.lost_authority = -1;
+    bool authority_changes =
+        member->verb == KHO_NODE_SET_AUTHORITY && parts->parts.authority != client->map.authority;
+    if (authority_changes && map_update_check_authority(client, parts->parts.authority, now) != 0)
+        return KHO_EUNAVAILABLE;
+    if (authority_changes && member->force) {
+        /* With `force`, the admin declares that the map authority is lost. That applies to the
+         * authority that this call saw first. If another node has become the authority since then,
+         * the admin did not mean that node, so it counts as lost only if it is unreachable. */
+        struct map_node authority;
+        const struct session *session = routing_session(client, client->map.authority, 0, now);
+        map_node(&client->map, client->map.authority, &authority);
+        if (kho_id_is_zero(&member->lost_authority_id))
+            member->lost_authority_id = authority.incarnation;
+        if (kho_id_equal(&member->lost_authority_id, &authority.incarnation) ||
+            (session != NULL && session_unavailable(client, session, now)))
+            member->change.lost_authority = client->map.authority;
+    }
+    bool lost = member->rebuilds && member_rebuild_lost_authority(client, member);
+    if (lost)
+        member->change.lost_authority = client->map.authority;
+    if (parts->nodes[parts->parts.authority].state == MAP_NODE_UP &&
+        (!lost || parts->parts.node_count == 1))
+        return 0;
+    int authority = member_new_authority(client, parts, now);
+    bool some_node_up = false;
+    for (uint32_t i = 0; i < parts->parts.node_count; i++)
+        some_node_up |= parts->nodes[i].state == MAP_NODE_UP;
+    if (authority < 0 && !some_node_up)
+        return 0; /* the node remains the authority until its replacement has joined */
+    if (authority < 0)
+        return KHO_EUNAVAILABLE;
+    parts->parts.authority = (uint16_t)authority;
+    return 0;
+}
+
+/* Returns true if the nodes, the map authority and the table equal those of the current map. */
+static bool member_map_unchanged(const struct client *client, const struct map_update_parts *parts)
+{
+    const struct map *map = &client->map;
+    if (parts->parts.node_count != map->node_count || parts->parts.authority != map->authority ||
+        parts->parts.previous_count != map->previous_count)
+        return false;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        const struct map_node *edited = &parts->nodes[i];
+        map_node(map, i, &node);
+        if (node.state != edited->state || node.weight != edited->weight ||
+            strcmp(node.zone, edited->zone) != 0 || strcmp(node.address, edited->address) != 0 ||
+            node.port != edited->port || !kho_id_equal(&node.incarnation, &edited->incarnation))
+            return false;
+    }
+    for (uint32_t p = 0; p < map->partitions; p++)
+        for (uint32_t k = 0; k < map->width; k++)
+            if (parts->table[(size_t)p * map->width + k] != map_replica(map, p, k))
+                return false;
+    return true;
+}
+
+/* Returns true if the node to remove is gone after an attempt whose outcome is in doubt. That
+ * attempt is then assumed to have removed it. */
+static bool member_already_removed(const struct member *member,
+                                   const struct map_update_parts *parts)
+{
+    return member->verb == KHO_NODE_REMOVE && member->change.in_doubt &&
+           parts_find_node(parts, member->name) < 0;
+}
+
+int member_edit(struct client *client, struct map_update *change, struct map_update_parts *parts)
+{
+    struct member *member = change->owner;
+    if (member_already_removed(member, parts))
+        return -EALREADY;
+    int uncertified = member->identified ? member_certificate_check(client, member) : 0;
+    if (uncertified != 0)
+        return uncertified;
+    /* Clear the result of an attempt on an earlier map. */
+    member->result = (struct kho_node_change_result){0};
+    bool rebalancing = client->map.previous_count > 0;
+    bool rolls_back = rebalancing && member_rolls_back(member, parts);
+    bool no_data_moves =
+        member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
+    int refusal = rebalancing && !rolls_back && !no_data_moves
+                      ? member_check_allowed_in_rebalance(client, member, parts, member->change.now)
+                      : 0;
+    if (refusal != 0)
+        return refusal;
+    if (rolls_back)
+        parts_roll_back(parts);
+    bool removes_last_node = member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1;
+    int rc = removes_last_node ? -EINVAL : member_edit_nodes(member, parts);
+    if (rc == 0 && member->verb == KHO_NODE_SET_ADDRESS)
+        rc = member_check_old_address(client, member, member->change.now);
+    if (rc == 0 && member->identified)
+        rc = member_address_check(client, member, member->change.now);
+    if (rc == 0 && member->rebuilds)
+        rc = member_rebuild_check(client, member, parts);
+    if (rc == 0 && !rolls_back && !no_data_moves && member->verb != KHO_NODE_REMOVE)
+        rc = member_edit_placement(client, member, parts);
+    if (rc == 0 && rolls_back)
+        rc = member_count_remaining_work(client, member, parts);
+    if (rc == 0)
+        rc = member_edit_authority(client, member, parts, member->change.now);
+    return rc == 0 && member_map_unchanged(client, parts) ? -EALREADY : rc;
+}

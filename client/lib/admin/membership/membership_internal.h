@@ -1,0 +1,40 @@
+/* membership_internal.h: the state of a call that changes the membership. */
+#ifndef KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_MEMBERSHIP_INTERNAL_H
+#define KHO_CLIENT_LIB_ADMIN_MEMBERSHIP_MEMBERSHIP_INTERNAL_H
+
+#include "client/lib/admin/admin_call.h"
+#include "client/lib/reconcile/digests.h"
+
+struct member {
+    struct admin_call base;
+    /* A copy of the caller's arguments (struct kho_node_change). `partitions_max` limits the
+     * partitions that one round of rebalancing moves; 0 means no limit. */
+    enum kho_node_verb verb;
+    char name[33], replacement[33], address[KHO_HOST_MAX + 1], zone[33];
+    uint16_t port;
+    bool has_zone, force, dry_run;
+    uint32_t weight, partitions_max;
+    /* Set for a replacement that keeps the name. `verb` is then KHO_NODE_SET_ADDRESS, and
+     * `rebuild_plan` describes what a repair must copy to the node (membership_rebuild.h). */
+    bool rebuilds;
+    struct kho_node_change_result rebuild_plan;
+    /* The ad hoc connection to the new address. If the node there is the map authority, the
+     * connection stays open until the call ends. `identified` is set once that node's HELLO is in
+     * `hello`. */
+    struct endpoint *adhoc;
+    struct request request;
+    bool requested, identified;
+    bool loopback; /* the address resolves to loopback */
+    struct wire_hello_node hello;
+    struct principal peer; /* the certificate of that node */
+
+    struct digest_set digest_set;
+    bool has_digests;
+    struct kho_id
+        lost_authority_id; /* incarnation of the map authority that `force` declares lost */
+    char lost_nodes[512];  /* comma-separated names of other nodes that are also lost */
+    struct map_update change;
+    struct kho_node_change_result result;
+};
+
+#endif

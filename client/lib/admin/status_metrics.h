@@ -1,0 +1,20 @@
+/* status_metrics.h: one node's version, histograms and request counters, summed over its shards. */
+#ifndef KHO_CLIENT_LIB_ADMIN_STATUS_METRICS_H
+#define KHO_CLIENT_LIB_ADMIN_STATUS_METRICS_H
+
+#include <internal/proto/wire_metrics.h>
+
+/* A zeroed struct is empty. */
+struct status_metrics {
+    struct wire_metrics sum;
+    bool incomplete; /* some shard sent no valid metrics */
+};
+
+/* Adds one shard's STATUS response. `count` is the header's count, and `body` is the whole body. */
+void status_metrics_add(struct status_metrics *metrics, uint32_t count, const uint8_t *body,
+                        size_t len);
+/* Points the result's version, commit latency and operations into `metrics`, unless the node failed
+ * or did not report them. */
+void status_metrics_publish(const struct status_metrics *metrics, struct kho_node_status *result);
+
+#endif

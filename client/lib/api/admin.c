@@ -1,0 +1,255 @@
+/* admin.c: the asynchronous calls of admin.h. Each checks its arguments and submits a call to the
+ * core. async.c delivers the result. */
+#include <errno.h>
+
+#include <kho/admin.h>
+
+#include "client/lib/api/async.h"
+#include "client/lib/api/options.h"
+
+int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
+{
+    if (!async_usable(client))
+        return KHO_ECLOSED;
+    const struct map *map = client_map(client->core);
+    if (map == NULL)
+        return KHO_ENOMAP;
+    *ret_map = map->bytes;
+    *ret_len = map->length;
+    return 0;
+}
+
+int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms, kho_done_cb cb,
+               void *arg)
+{
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_locate(client->core, addresses, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.status = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_status(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_health(struct kho *client, const struct kho_health_options *options, uint32_t deadline_ms,
+               kho_health_cb cb, void *arg)
+{
+    struct kho_health_options copy = {0};
+    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.health = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_health(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms, kho_digests_cb cb,
+                void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.digests = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_verify(client->core, CLIENT_DIGESTS, collection, deadline_ms, s.callback,
+                                os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms, kho_verify_cb cb,
+               void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.verify = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_verify(client->core, CLIENT_VERIFY, collection, deadline_ms, s.callback,
+                                os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
+                    kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call)
+{
+    struct kho_verify_deep_options copy = {0};
+    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.verify_deep = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_verify_deep(client->core, &copy, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, ret_call);
+}
+
+int kho_verify_values(struct kho *client, const struct kho_verify_deep_options *options,
+                      kho_verify_values_cb cb, void *arg, kho_call_id *ret_call)
+{
+    struct kho_verify_deep_options copy = {0};
+    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.verify_values = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_verify_values(client->core, &copy, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, ret_call);
+}
+
+int kho_repair(struct kho *client, const struct kho_repair_options *options, kho_repair_cb cb,
+               void *arg, kho_call_id *ret_call)
+{
+    struct kho_repair_options copy;
+    if (options != NULL && !options_copy_struct(options, &copy, sizeof copy))
+        return -EINVAL;
+    struct submission s =
+        submission_begin(client, true, (struct callback){.repair = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_repair(client->core, options != NULL ? &copy : NULL, s.callback, os_now(),
+                                &s.call);
+    return submission_end(client, &s, ret_call);
+}
+
+int kho_audit(struct kho *client, const struct kho_audit_request *request, uint32_t deadline_ms,
+              kho_audit_cb cb, void *arg)
+{
+    struct kho_audit_request copy;
+    bool valid = options_copy_struct(request, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.audit = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_audit(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
+              kho_lease_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.lease = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_lease(client->core, name, ttl_ms, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
+                        void *arg)
+{
+    struct submission s =
+        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_collection_drop(client->core, name, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_collection_rename(struct kho *client, const char *name, const char *to, int take_over,
+                          uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_collection_rename(client->core, name, to, take_over, deadline_ms,
+                                           s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
+                       unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, settings != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_collection_set(client->core, settings, which, deadline_ms, s.callback,
+                                        os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_cluster_time(struct kho *client, uint64_t *ret_ms)
+{
+    return async_usable(client) ? client_cluster_time(client->core, os_now(), ret_ms) : KHO_ECLOSED;
+}
+
+int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_map_push(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_map_refresh(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
+                     void *arg)
+{
+    struct submission s =
+        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_readmit(client->core, name, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_rebalance_status(struct kho *client, uint32_t deadline_ms, kho_rebalance_status_cb cb,
+                         void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.rebalance = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_rebalance_status(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_node_change(struct kho *client, const struct kho_node_change *change, uint32_t deadline_ms,
+                    kho_node_change_cb cb, void *arg)
+{
+    struct kho_node_change copy;
+    bool valid = options_copy_struct(change, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.member = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_change_membership(client->core, &copy, deadline_ms, s.callback, os_now(),
+                                           &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_security_change(struct kho *client, const struct kho_security_change *change,
+                        uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct kho_security_change copy;
+    bool valid = options_copy_struct(change, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_security_change(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_principals(struct kho *client, uint32_t deadline_ms, kho_principals_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.principals = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_principals(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
+                      uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct kho_set_authority copy;
+    bool valid = options_copy_struct(request, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_set_authority(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}

@@ -1,0 +1,67 @@
+/* preview.c: the calls of admin.h that predict a placement. They contact no node, and fail only if
+ * their input is invalid or memory runs out. */
+#include <errno.h>
+
+#include <kho/admin.h>
+
+#include "client/lib/admin/bootstrap_spec.h"
+#include "client/lib/api/options.h"
+#include "client/lib/placement/targets.h"
+
+int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char *ret_message,
+                        size_t message_size)
+{
+    struct kho_cluster_plan copy;
+    struct plan parsed;
+    if (!options_copy_struct(plan, &copy, sizeof copy)) {
+        snprintf(ret_message, message_size, "the plan is NULL or has an invalid struct_size");
+        return -EINVAL;
+    }
+    int rc = bootstrap_spec_read(&copy, &parsed, ret_message, message_size);
+    if (rc != 0)
+        return rc;
+    size_t cells = (size_t)parsed.partitions * parsed.replicas;
+    uint16_t *table = calloc(cells, sizeof *table);
+    uint32_t *since = calloc(cells, sizeof *since);
+    rc = table != NULL && since != NULL ? bootstrap_spec_place(&parsed, table, since) : -ENOMEM;
+    if (rc == 0) {
+        struct map_parts parts = bootstrap_spec_parts(&parsed, table, since);
+        /* A valid map needs ids that are distinct and not zero. */
+        parts.cluster.bytes[0] = 1;
+        for (uint32_t i = 0; i < parsed.node_count; i++) {
+            kho_store32(parsed.nodes[i].incarnation.bytes, i + 1);
+            parsed.nodes[i].shards = 1;
+        }
+        map_encode(&parts, ret_map);
+        rc = (int)map_size(&parts);
+    } else {
+        snprintf(ret_message, message_size, "out of memory for the cluster map");
+    }
+    free(table);
+    free(since);
+    bootstrap_spec_fini(&parsed);
+    return rc;
+}
+
+int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned replicas,
+                    double *ret_shares)
+{
+    struct targets targets;
+    if (replicas == 0 || replicas > KHO_REPLICAS_MAX || count < replicas)
+        return -EINVAL;
+    struct map_node *members = calloc(count, sizeof *members);
+    if (members == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < count; i++) {
+        members[i].weight = nodes[i].weight;
+        members[i].state = (uint8_t)nodes[i].state;
+        memcpy(members[i].zone, nodes[i].zone, sizeof members[i].zone - 1);
+    }
+    /* The target for a single partition is the share of all partitions. */
+    int rc = targets_init(&targets, members, count, 1, replicas);
+    for (uint32_t i = 0; rc == 0 && i < count; i++)
+        ret_shares[i] = (double)targets.node_parts[i] / (double)TARGETS_PARTS_PER_CELL;
+    targets_fini(&targets);
+    free(members);
+    return rc;
+}

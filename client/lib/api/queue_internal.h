@@ -1,0 +1,92 @@
+/* queue_internal.h: the state of a completion queue, which its two halves share.
+ *
+ * queue.c has the public functions and everything that needs the lock. queue_thread.c has the
+ * client's thread, which turns accepted jobs into calls of kho.h. */
+#ifndef KHO_CLIENT_LIB_API_QUEUE_INTERNAL_H
+#define KHO_CLIENT_LIB_API_QUEUE_INTERNAL_H
+
+#include <uv.h>
+
+#include "client/lib/api/queue_job.h"
+#include "client/lib/base/options.h"
+
+#define MS_NS UINT64_C(1000000)
+
+/* The state that only the client's thread uses while it runs. */
+struct queue_thread {
+    pthread_t id;
+    uv_loop_t loop;
+    uv_poll_t wake;         /* polls the queue's `wake_fd` */
+    uv_timer_t timer;       /* ends the waits in line whose deadlines have passed */
+    uv_timer_t burst_timer; /* ends the wait for a burst of requests */
+    struct kho *client;
+    bool closing;
+    struct queue ended; /* jobs that ended in this step; they are published together */
+    struct queue scans;
+};
+
+struct kho_queue {
+    /* These members are constant. */
+    struct kho_heap heap;
+    unsigned forks; /* the value of os_forks() when the queue was opened */
+    uint32_t deadline_ms;
+    uint64_t bytes_max;
+    int wake_fd;  /* an eventfd that wakes the client's thread */
+    int ready_fd; /* the eventfd of kho_queue_fd */
+
+    struct queue_thread thread;
+
+    /* The lock protects the remaining members. */
+    pthread_mutex_t lock;
+    struct job **buckets; /* all jobs that have a tag, as a hash table */
+    unsigned bucket_bits;
+    size_t job_count;
+    struct queue line;      /* jobs that wait for room, oldest first */
+    struct queue reserved;  /* jobs that have got room, but have not been submitted again */
+    struct queue accepted;  /* jobs that the client's thread has yet to start */
+    struct queue cancelled; /* jobs that it has yet to cancel */
+    struct queue completed; /* jobs whose completions kho_queue_take returns */
+    struct queue events;    /* jobs that carry log events */
+    struct queue spare;     /* jobs for reuse */
+    size_t event_count, spare_count;
+    uint64_t bytes;        /* the cost of the jobs that have room */
+    uint64_t expiry_ns;    /* when to look for expired jobs in `line` and `reserved` next */
+    size_t burst_expected; /* the requests to accept before the client's thread is woken */
+    bool wake_wanted, wake_written;
+    bool ready_written;
+    bool shutting_down;
+    bool closed; /* the client has closed, so no more jobs end */
+};
+
+/* --- queue.c, for the client's thread --------------------------------------------------------- */
+
+/* What the client's thread has to do. The lists are of jobs, by `link` and by `cancel_link`. */
+struct queue_work {
+    struct queue accepted;
+    struct queue cancelled;
+    uint64_t expiry_ns; /* when to collect work again, or UINT64_MAX */
+    bool shutting_down;
+};
+
+/* Ends the waits in line whose deadlines have passed, and hands over the work. The thread must
+ * empty both lists before it calls queue_publish(). */
+void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
+/* Gives the ended jobs' room to others, and makes their completions available. If the queue begins
+ * to wait for a burst of requests, it returns their number, and otherwise 0. The thread must then
+ * soon call queue_end_burst() and collect work, because it may not be woken. */
+size_t queue_publish(struct kho_queue *q, struct queue *ended);
+/* Makes each request wake the thread again. */
+void queue_end_burst(struct kho_queue *q);
+/* Adds a copy of the event to the completions. It is dropped if memory runs out. */
+void queue_publish_event(struct kho_queue *q, const struct kho_event *event);
+/* Reports that the client has closed. */
+void queue_publish_closed(struct kho_queue *q);
+
+/* --- queue_thread.c --------------------------------------------------------------------------- */
+
+/* Opens the client and starts its thread. After an error, nothing of q->thread remains. */
+int queue_thread_start(struct kho_queue *q, const struct client_options *options);
+/* Waits for the thread, which ends once the queue has been shut down and the client has closed. */
+void queue_thread_join(struct kho_queue *q);
+
+#endif

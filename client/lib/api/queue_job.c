@@ -1,0 +1,231 @@
+/* queue_job.c: checks and copies a request, and copies its results into a completion.
+ *
+ * A completion owns a chain of blocks. Each block names its heap, so the completion can outlive its
+ * queue. A completion usually has one block, with the records followed by their keys and values. */
+#include "client/lib/api/queue_job.h"
+
+#include <errno.h>
+#include <stdalign.h>
+
+#include <internal/proto/key.h>
+
+#include "client/lib/io/os.h"
+#include "client/lib/kv/kv_call.h"
+
+enum {
+    PAGE_MAX = 65536,
+    GENERATED_KEY_SIZE = 16,
+    RECORD_COST = 400, /* what a record in flight is charged beyond its key and value */
+    FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE
+};
+
+_Static_assert((int)KHO_OP_PUT == CLIENT_PUT && (int)KHO_OP_DEL == CLIENT_DEL &&
+                   (int)KHO_OP_APPEND == CLIENT_APPEND && (int)KHO_OP_GET == CLIENT_GET &&
+                   (int)KHO_OP_STAT == CLIENT_STAT,
+               "an operation on records is passed to the core as its verb");
+
+/* --- The memory of a completion --------------------------------------------------------------- */
+
+struct block {
+    struct kho_heap heap;
+    struct block *next;
+    alignas(uint64_t) uint8_t bytes[];
+};
+
+void *completion_allocate(struct kho_completion *completion, const struct kho_heap *heap,
+                          size_t size)
+{
+    struct block *block = os_allocate(heap, sizeof *block + size);
+    if (block == NULL)
+        return NULL;
+    *block = (struct block){.heap = *heap, .next = completion->memory};
+    completion->memory = block;
+    return block->bytes;
+}
+
+const char *completion_copy_text(struct kho_completion *completion, const struct kho_heap *heap,
+                                 const char *text)
+{
+    size_t size = strlen(text) + 1;
+    char *copy = completion_allocate(completion, heap, size);
+    return copy != NULL ? memcpy(copy, text, size) : NULL;
+}
+
+void kho_completions_release(struct kho_completion *completions, size_t count)
+{
+    for (size_t i = 0; completions != NULL && i < count; i++) {
+        struct kho_completion *completion = &completions[i];
+        while (completion->memory != NULL) {
+            struct block *block = completion->memory;
+            struct kho_heap heap = block->heap;
+            completion->memory = block->next;
+            os_release(&heap, block);
+        }
+        completion->count = 0;
+        completion->records = NULL;
+        completion->detail = NULL;
+        completion->feed_cursor = NULL;
+    }
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+static bool has_items(const struct kho_request *request)
+{
+    return request->operation >= KHO_OP_PUT && request->operation <= KHO_OP_STAT;
+}
+
+/* Returns the number of items that the request points to. */
+static size_t item_count(const struct kho_request *request)
+{
+    return has_items(request) ? request->count : request->operation == KHO_OP_LIST_GROUP;
+}
+
+static bool has_collection(const struct kho_request *request)
+{
+    return request->operation <= KHO_OP_LIST || job_has_scan(request->operation) ||
+           request->operation == KHO_OP_COLLECTION_CREATE ||
+           request->operation == KHO_OP_LIST_GROUP;
+}
+
+static bool has_values(const struct kho_request *request)
+{
+    return request->operation == KHO_OP_PUT || request->operation == KHO_OP_APPEND;
+}
+
+int job_check(const struct kho_request *request, uint64_t *ret_cost)
+{
+    if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
+        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_LIST_GROUP ||
+        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || request->reserved_32 != 0)
+        return -EINVAL;
+    if (has_items(request)) {
+        uint64_t bytes;
+        int error = client_records_check((enum client_verb)request->operation, request->collection,
+                                         request->items, request->count, &bytes);
+        if (error == 0)
+            *ret_cost = bytes + request->count * RECORD_COST;
+        return error;
+    }
+    bool group = request->operation == KHO_OP_LIST_GROUP;
+    if ((has_collection(request) && request->collection == NULL) ||
+        ((request->operation == KHO_OP_LIST || group) &&
+         (request->count < 1 || request->count > PAGE_MAX)) ||
+        (job_has_scan(request->operation) && request->scan == 0))
+        return -EINVAL;
+    if (has_collection(request) &&
+        !key_name_valid(request->collection, strlen(request->collection)))
+        return KHO_ECOLLECTIONNAME;
+    uint64_t key_bytes;
+    int error = group ? client_records_check(CLIENT_STAT, request->collection, request->items, 1,
+                                             &key_bytes)
+                      : 0;
+    if (error == 0)
+        *ret_cost = request->operation == KHO_OP_COUNTERS ? 0 : RECORD_COST;
+    return error;
+}
+
+/* Copies `len` bytes to *at, advances *at, and returns the copy. NULL is copied as NULL. */
+static const void *bytes_copy(uint8_t **at, const void *bytes, size_t len)
+{
+    if (bytes == NULL)
+        return NULL;
+    void *copy = memcpy(*at, bytes, len);
+    *at += len;
+    return copy;
+}
+
+/* Copies the items to `items`, and what they point to behind them. Returns the end of the copy. */
+static uint8_t *items_copy(const struct kho_request *request, struct kho_item *items)
+{
+    size_t count = item_count(request);
+    uint8_t *at = (uint8_t *)(items + count);
+    for (size_t i = 0; i < count; i++) {
+        const struct kho_item *from = &request->items[i];
+        items[i] = *from;
+        items[i].key = bytes_copy(&at, from->key, from->key_len);
+        items[i].value = has_values(request) ? bytes_copy(&at, from->value, from->value_len) : NULL;
+        items[i].token = bytes_copy(&at, from->token, sizeof *from->token);
+    }
+    return at;
+}
+
+int job_copy_request(struct job *job, const struct kho_heap *heap,
+                     const struct kho_request *request)
+{
+    job->request = *request;
+    if (!has_collection(request))
+        return 0;
+    size_t name_size = strlen(request->collection) + 1;
+    size_t input_size = name_size + 1, results_size = 0;
+    input_size += request->operation == KHO_OP_FEED ? sizeof *request->feed_cursor : 0;
+    for (size_t i = 0, count = item_count(request); i < count; i++) {
+        const struct kho_item *item = &request->items[i];
+        input_size += sizeof *item + item->key_len + (has_values(request) ? item->value_len : 0) +
+                      (item->token != NULL ? sizeof *item->token : 0);
+        results_size += sizeof(struct kho_result) + kho_max(item->key_len, GENERATED_KEY_SIZE);
+    }
+    job->input =
+        input_size <= JOB_SMALL_INPUT_SIZE ? job->small_input : os_allocate(heap, input_size);
+    if (job->input == NULL)
+        return -ENOMEM;
+    uint8_t *at = items_copy(request, job->input);
+    job->request.items = job->input;
+    job->request.collection = bytes_copy(&at, request->collection, name_size);
+    if (request->operation == KHO_OP_COLLECTION_CREATE)
+        job->request.separator = bytes_copy(&at, request->separator, 1);
+    if (request->operation == KHO_OP_FEED)
+        job->request.feed_cursor =
+            bytes_copy(&at, request->feed_cursor, sizeof *request->feed_cursor);
+    if (request->operation > KHO_OP_APPEND)
+        return 0;
+    job->completion.records = completion_allocate(&job->completion, heap, results_size);
+    return job->completion.records != NULL ? 0 : -ENOMEM;
+}
+
+void job_release_request(struct job *job, const struct kho_heap *heap)
+{
+    if (job->input != job->small_input)
+        os_release(heap, job->input);
+    job->input = NULL;
+}
+
+/* --- Results ---------------------------------------------------------------------------------- */
+
+static size_t records_size(const struct kho_result *records, size_t count)
+{
+    size_t size = count * sizeof *records;
+    for (size_t i = 0; i < count; i++)
+        size += records[i].key_len + (records[i].value != NULL ? records[i].value_len : 0);
+    return size;
+}
+
+int job_store_records(struct job *job, const struct kho_heap *heap,
+                      const struct kho_result *records, size_t count)
+{
+    struct kho_completion *completion = &job->completion;
+    struct kho_result *to = (struct kho_result *)completion->records;
+    KHO_ASSERT(to == NULL || count == job->request.count);
+    if (to == NULL)
+        to = completion_allocate(completion, heap, records_size(records, count));
+    if (to == NULL)
+        return -ENOMEM;
+    uint8_t *at = (uint8_t *)(to + count);
+    const char *detail = NULL, *detail_copy = NULL; /* records often share their detail */
+    int failed = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct kho_result *from = &records[i];
+        to[i] = *from;
+        to[i].key = bytes_copy(&at, from->key, from->key_len);
+        to[i].value = bytes_copy(&at, from->value, from->value_len);
+        if (from->detail != NULL && from->detail != detail) {
+            detail = from->detail;
+            detail_copy = completion_copy_text(completion, heap, detail);
+        }
+        to[i].detail = from->detail != NULL ? detail_copy : NULL;
+        failed += from->status != 0;
+    }
+    completion->records = to;
+    completion->count = count;
+    return failed;
+}

@@ -1,0 +1,504 @@
+/* queue_thread.c: the thread of a completion queue, which runs an asynchronous client on a libuv
+ * loop of its own.
+ *
+ * When it is woken, it collects the accepted jobs and starts a call for each. The call's callback
+ * copies the results into the job. After each step of the client, the thread publishes the jobs
+ * that have ended. It also owns the open scans and feeds.
+ *
+ * If a call cannot start, or there is no memory for what it has read, its job ends with the
+ * error. */
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include "client/lib/api/async.h"
+#include "client/lib/api/queue_internal.h"
+#include "client/lib/rpc/cause.h"
+
+enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };
+
+/* The wait for a burst of requests grows with the time that a program needs to submit it. */
+enum { BURST_REQUESTS_PER_MS = 32, BURST_WAIT_MAX_MS = 4 };
+
+/* A scan or a feed. Exactly one of the two pointers is set. */
+struct open_scan {
+    struct queue link;
+    uint64_t number;
+    struct kho_scan *scan;
+    struct kho_feed *feed;
+    struct kho_feed_cursor cursor; /* of the latest page that the program has received */
+    bool page_lost; /* a page could not be copied, so continuing would skip its records */
+};
+
+/* --- Ending a job ----------------------------------------------------------------------------- */
+
+/* Sets the completion's detail to the peers that the client cannot use, if there are any. */
+static void job_blame_peers(struct job *job)
+{
+    static const char *const kinds[] = {
+        [KHO_PEER_NODE] = "node", [KHO_PEER_SEED] = "seed", [KHO_PEER_ETCD] = "etcd"};
+    struct kho_peer_error peers[DETAIL_PEERS_MAX];
+    char text[DETAIL_SIZE];
+    size_t count = kho_peer_errors(job->queue->thread.client, peers, DETAIL_PEERS_MAX), len = 0;
+    for (size_t i = 0; i < kho_min(count, DETAIL_PEERS_MAX) && len < sizeof text; i++) {
+        const struct kho_peer_error *peer = &peers[i];
+        const char *cause = cause_sentence(peer->cause);
+        len +=
+            (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %.*s", i > 0 ? "; " : "",
+                             kinds[peer->kind], peer->name, peer->name[0] != '\0' ? " at " : "",
+                             peer->address, (int)strcspn(cause, ";"), cause);
+    }
+    if (count > DETAIL_PEERS_MAX && len < sizeof text)
+        snprintf(text + len, sizeof text - len, "; and %zu more", count - DETAIL_PEERS_MAX);
+    if (count > 0)
+        job->completion.detail = completion_copy_text(&job->completion, &job->queue->heap, text);
+}
+
+static void job_end(struct job *job, int status)
+{
+    job->completion.status = status;
+    job->call = 0;
+    if (status < 0)
+        kho_completions_release(&job->completion, 1);
+    const char *denial = status == KHO_EDENIED ? kho_denial(job->queue->thread.client) : NULL;
+    if (denial != NULL)
+        job->completion.detail = completion_copy_text(&job->completion, &job->queue->heap, denial);
+    else if (status < 0 && (kho_error_is_retryable(status) || cause_is_refusal(status) ||
+                            job->request.operation == KHO_OP_CONNECT))
+        job_blame_peers(job);
+    queue_push(&job->queue->thread.ended, &job->link);
+}
+
+static void on_done(struct kho *client, int status, void *arg)
+{
+    (void)client;
+    job_end(arg, status);
+}
+
+static void on_records(struct kho *client, const struct kho_result *records, size_t count,
+                       void *arg)
+{
+    struct job *job = arg;
+    (void)client;
+    job_end(job, job_store_records(job, &job->queue->heap, records, count));
+}
+
+static void on_list(struct kho *client, int status, const struct kho_result *records, size_t count,
+                    const struct kho_cursor *next, int done, void *arg)
+{
+    struct job *job = arg;
+    (void)client;
+    if (status == 0)
+        status = job_store_records(job, &job->queue->heap, records, count);
+    if (status >= 0) {
+        job->completion.next = *next;
+        job->completion.done = done;
+    }
+    job_end(job, status);
+}
+
+/* --- Scans and feeds -------------------------------------------------------------------------- */
+
+static struct open_scan *scan_find(struct queue_thread *thread, uint64_t number)
+{
+    QUEUE_FOREACH (link, &thread->scans) {
+        struct open_scan *open = KHO_CONTAINER_OF(link, struct open_scan, link);
+        if (open->number == number)
+            return open;
+    }
+    return NULL;
+}
+
+static void on_scan(struct kho *client, int status, const struct kho_result *records, size_t count,
+                    int done, void *arg)
+{
+    struct job *job = arg;
+    on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, job);
+    /* The page of a closed scan is cancelled, so a successful page still has its scan. */
+    if (status == 0 && job->completion.status < 0)
+        scan_find(&job->queue->thread, job->request.scan)->page_lost = true;
+}
+
+static void on_feed(struct kho *client, int status, const struct kho_result *records, size_t count,
+                    const struct kho_feed_cursor *cursor, int caught_up, void *arg)
+{
+    struct job *job = arg;
+    if (status != 0) {
+        job_end(job, status);
+        return;
+    }
+    struct open_scan *open = scan_find(&job->queue->thread, job->request.scan);
+    void *copy = completion_allocate(&job->completion, &job->queue->heap, sizeof *cursor);
+    if (copy != NULL)
+        job->completion.feed_cursor = memcpy(copy, cursor, sizeof *cursor);
+    on_list(client, copy != NULL ? 0 : -ENOMEM, records, count, &(struct kho_cursor){{0}},
+            caught_up, job);
+    open->page_lost = job->completion.status < 0;
+    if (!open->page_lost)
+        open->cursor = *cursor;
+}
+
+static int scan_open(struct kho_queue *q, const struct kho_request *request,
+                     struct open_scan **ret_open)
+{
+    struct kho *client = q->thread.client;
+    struct open_scan *open = os_allocate_zeroed(&q->heap, sizeof *open);
+    if (open == NULL)
+        return -ENOMEM;
+    bool feed = request->operation == KHO_OP_FEED;
+    if (feed && request->feed_cursor != NULL)
+        open->cursor = *request->feed_cursor;
+    int error = feed ? kho_feed_open(client, request->collection, &open->cursor, &open->feed)
+                     : kho_scan_open(client, request->collection, request->count, &open->scan);
+    if (error != 0) {
+        os_release(&q->heap, open);
+        return error;
+    }
+    open->number = request->scan;
+    queue_push(&q->thread.scans, &open->link);
+    *ret_open = open;
+    return 0;
+}
+
+/* Unlike a scan, a feed survives a lost page: it is opened again at the cursor before that page. */
+static int feed_next(struct kho *client, struct open_scan *open, struct job *job,
+                     uint32_t deadline_ms)
+{
+    if (open->page_lost && open->feed != NULL) {
+        struct kho_feed *again;
+        int error = kho_feed_open(client, job->request.collection, &open->cursor, &again);
+        if (error != 0)
+            return error;
+        kho_feed_close(client, open->feed);
+        open->feed = again;
+        open->page_lost = false;
+    }
+    return kho_feed_next(client, open->feed, deadline_ms, on_feed, job, &job->call);
+}
+
+/* If the request's number belongs to the other kind, its pointer is NULL, which gives -EINVAL. */
+static int scan_next(struct kho_queue *q, struct job *job, uint32_t deadline_ms)
+{
+    struct kho *client = q->thread.client;
+    struct open_scan *open = scan_find(&q->thread, job->request.scan);
+    int error = open == NULL ? scan_open(q, &job->request, &open) : 0;
+    if (error != 0)
+        return error;
+    if (job->request.operation == KHO_OP_FEED)
+        return feed_next(client, open, job, deadline_ms);
+    if (open->page_lost)
+        return -ENOMEM;
+    return kho_scan_next(client, open->scan, deadline_ms, on_scan, job, &job->call);
+}
+
+static void scan_close(struct kho_queue *q, struct open_scan *open)
+{
+    if (open == NULL)
+        return;
+    kho_scan_close(q->thread.client, open->scan);
+    kho_feed_close(q->thread.client, open->feed);
+    queue_remove(&open->link);
+    os_release(&q->heap, open);
+}
+
+/* --- Collections and counters ----------------------------------------------------------------- */
+
+static int collections_store(struct job *job, struct kho *client)
+{
+    struct kho_cluster_info info;
+    int error = kho_cluster(client, &info);
+    if (error != 0)
+        return error;
+    size_t count = info.collection_count;
+    struct kho_collection_info *collections = completion_allocate(
+        &job->completion, &job->queue->heap, count * (sizeof *collections + KHO_NAME_MAX + 1));
+    if (collections == NULL)
+        return -ENOMEM;
+    char *name = (char *)(collections + count);
+    for (size_t i = 0; i < count; i++, name += KHO_NAME_MAX + 1) {
+        snprintf(name, KHO_NAME_MAX + 1, "%s", info.collections[i].name);
+        collections[i] = info.collections[i];
+        collections[i].name = name;
+    }
+    job->completion.collections = collections;
+    job->completion.count = count;
+    return 0;
+}
+
+/* Listing the collections does not need the map authority. Without it, the client has the newest
+ * map of the reachable nodes, which is the map that reads and writes use. */
+static void on_refreshed(struct kho *client, int status, void *arg)
+{
+    bool usable = status == 0 || status == KHO_EAUTHORITYUNREACHABLE || status == KHO_EETCD ||
+                  status == KHO_EETCDUNREACHABLE;
+    job_end(arg, usable ? collections_store(arg, client) : status);
+}
+
+static int counters_store(struct job *job, struct kho *client)
+{
+    size_t count = kho_counters(client, NULL, 0);
+    struct kho_counter *counters =
+        completion_allocate(&job->completion, &job->queue->heap, count * sizeof *counters);
+    if (counters == NULL)
+        return -ENOMEM;
+    job->completion.count = kho_min(count, kho_counters(client, counters, count));
+    job->completion.counters = counters;
+    return 0;
+}
+
+/* --- Starting a job --------------------------------------------------------------------------- */
+
+/* Starts a call whose public function does not return the id that a cancellation needs. */
+static int job_submit_to_core(struct job *job, struct kho *client, uint32_t deadline_ms,
+                              struct kho_now now)
+{
+    const struct kho_request *request = &job->request;
+    kho_done_cb cb = request->operation == KHO_OP_COLLECTIONS ? on_refreshed : on_done;
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = job});
+    if (s.error != 0)
+        return submission_end(client, &s, NULL);
+    if (request->operation == KHO_OP_FLUSH) {
+        s.error = client_flush(client->core, deadline_ms, s.callback, now, &s.call);
+    } else if (request->operation == KHO_OP_COLLECTIONS) {
+        s.error = client_map_refresh(client->core, deadline_ms, s.callback, now, &s.call);
+    } else {
+        struct kho_collection_info settings = {
+            .name = request->collection,
+            .replicas = request->replicas,
+            .separator = request->separator != NULL ? (uint8_t)*request->separator : -1,
+            .retention_s = request->retention_s,
+            .keep_deletes_s = request->keep_deletes_s,
+            .expiry = request->expiry,
+            .quota_bytes = request->quota_bytes,
+            .unaudited = request->unaudited,
+            .held = request->held,
+            .compression = (enum kho_compression)request->compression};
+        s.error = client_collection_create_with(client->core, &settings, deadline_ms, s.callback,
+                                                now, &s.call);
+    }
+    return submission_end(client, &s, &job->call);
+}
+
+/* Starts the job's call. Returns 0, or an error, in which case no callback runs. */
+static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
+{
+    const struct kho_request *request = &job->request;
+    struct kho *client = q->thread.client;
+    if (now.mono_ns >= job->deadline_ns)
+        return KHO_EDEADLINE;
+    uint32_t left_ms = (uint32_t)((job->deadline_ns - now.mono_ns + MS_NS - 1) / MS_NS);
+    unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
+    switch (request->operation) {
+    case KHO_OP_LIST:
+        return kho_list(client, request->collection, &request->cursor, request->count, list_flags,
+                        left_ms, on_list, job, &job->call);
+    case KHO_OP_LIST_GROUP:
+        return kho_list_group(client, request->collection, request->items[0].key,
+                              request->items[0].key_len, &request->cursor, request->count,
+                              list_flags, left_ms, on_list, job, &job->call);
+    case KHO_OP_SCAN:
+    case KHO_OP_FEED:
+        return scan_next(q, job, left_ms);
+    case KHO_OP_CONNECT:
+        return async_connect(client, left_ms, on_done, job, &job->call);
+    case KHO_OP_FLUSH:
+    case KHO_OP_COLLECTION_CREATE:
+    case KHO_OP_COLLECTIONS:
+        return job_submit_to_core(job, client, left_ms, now);
+    default:
+        return async_records(client, (enum client_verb)request->operation, request->collection,
+                             request->items, request->count, left_ms, on_records, job, &job->call);
+    }
+}
+
+static void job_start(struct kho_queue *q, struct job *job, struct kho_now now)
+{
+    if (job->request.operation == JOB_SCAN_CLOSE) {
+        scan_close(q, scan_find(&q->thread, job->request.scan));
+        job_end(job, 0);
+    } else if (job->request.operation == KHO_OP_COUNTERS) {
+        job_end(job, counters_store(job, q->thread.client));
+    } else {
+        int error = job_submit(q, job, now);
+        KHO_ASSERT(error != KHO_EBUSY);
+        job_release_request(job, &q->heap);
+        if (error != 0)
+            job_end(job, error);
+    }
+}
+
+/* --- The loop --------------------------------------------------------------------------------- */
+
+static void on_burst_timer(uv_timer_t *timer);
+
+static void thread_publish(struct kho_queue *q)
+{
+    size_t burst = queue_publish(q, &q->thread.ended);
+    if (burst == 0)
+        return;
+    uv_update_time(&q->thread.loop);
+    uv_timer_start(&q->thread.burst_timer, on_burst_timer,
+                   kho_min(burst / BURST_REQUESTS_PER_MS, BURST_WAIT_MAX_MS), 0);
+}
+
+static void on_delivered(struct kho *client, int status, void *arg)
+{
+    (void)client;
+    (void)status;
+    thread_publish(arg);
+}
+
+static void on_event(struct kho *client, const struct kho_event *event, void *arg)
+{
+    (void)client;
+    queue_publish_event(arg, event);
+}
+
+static void thread_close_handles(struct queue_thread *thread)
+{
+    uv_close((uv_handle_t *)&thread->wake, NULL);
+    uv_close((uv_handle_t *)&thread->timer, NULL);
+    uv_close((uv_handle_t *)&thread->burst_timer, NULL);
+}
+
+static void on_closed(struct kho *client, int status, void *arg)
+{
+    struct kho_queue *q = arg;
+    (void)client;
+    (void)status;
+    KHO_ASSERT(queue_empty(&q->thread.ended));
+    QUEUE_FOREACH_SAFE (link, &q->thread.scans)
+        scan_close(q, KHO_CONTAINER_OF(link, struct open_scan, link));
+    thread_close_handles(&q->thread);
+    queue_publish_closed(q);
+}
+
+static void on_timer(uv_timer_t *timer);
+
+static void thread_work(struct kho_queue *q)
+{
+    struct queue_thread *thread = &q->thread;
+    struct queue_work work;
+    struct queue *link;
+    queue_collect_work(q, &work);
+    struct kho_now now = os_now();
+    while ((link = queue_pop(&work.accepted)) != NULL)
+        job_start(q, KHO_CONTAINER_OF(link, struct job, link), now);
+    while ((link = queue_pop(&work.cancelled)) != NULL)
+        kho_cancel(thread->client, KHO_CONTAINER_OF(link, struct job, cancel_link)->call);
+    thread_publish(q);
+    if (work.expiry_ns != UINT64_MAX)
+        uv_timer_start(&thread->timer, on_timer,
+                       (work.expiry_ns - kho_min(work.expiry_ns, now.mono_ns)) / MS_NS + 1, 0);
+    if (work.shutting_down && !thread->closing) {
+        thread->closing = true;
+        kho_close(thread->client, on_closed, q);
+    }
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+    thread_work(timer->data);
+}
+
+static void on_burst_timer(uv_timer_t *timer)
+{
+    queue_end_burst(timer->data);
+    thread_work(timer->data);
+}
+
+static void on_wake(uv_poll_t *wake, int status, int events)
+{
+    (void)status;
+    (void)events;
+    thread_work(wake->data);
+}
+
+static void *thread_run(void *arg)
+{
+    struct kho_queue *q = arg;
+    pthread_setname_np(pthread_self(), "kho-client");
+    uv_run(&q->thread.loop, UV_RUN_DEFAULT);
+    return NULL;
+}
+
+/* Starts the thread with all signals blocked, so that the program's signal handlers run in the
+ * program's own threads. The signals that a crash of this thread raises stay unblocked. */
+static int thread_create(struct kho_queue *q)
+{
+    sigset_t all, before;
+    sigfillset(&all);
+    sigdelset(&all, SIGSEGV);
+    sigdelset(&all, SIGBUS);
+    sigdelset(&all, SIGILL);
+    sigdelset(&all, SIGFPE);
+    sigdelset(&all, SIGABRT);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int error = pthread_create(&q->thread.id, NULL, thread_run, q);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return -error;
+}
+
+/* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if the
+ * first loop finds no descriptors for a global pipe, and if a loop closes one of the descriptors 0
+ * to 2, which a daemon may have left free. Duplicates of `any_fd` occupy those while the loop is
+ * created. Another thread can still take the last free descriptors after they were counted. */
+static int loop_init(uv_loop_t *loop, int any_fd)
+{
+    enum { NEEDED = 4 }; /* the epoll descriptor, the pipe, and an io_uring since libuv 1.45 */
+    int fds[STDERR_FILENO + 1 + NEEDED], count = 0, high = 0, error = 0;
+    while (error == 0 && high < NEEDED && count < (int)KHO_COUNT_OF(fds)) {
+        int fd = fcntl(any_fd, F_DUPFD_CLOEXEC, 0);
+        if (fd < 0)
+            error = -errno;
+        else
+            fds[count++] = fd;
+        high += fd > STDERR_FILENO;
+    }
+    while (count > 0 && fds[count - 1] > STDERR_FILENO)
+        close(fds[--count]);
+    if (error == 0)
+        error = uv_loop_init(loop);
+    while (count > 0)
+        close(fds[--count]);
+    return error;
+}
+
+int queue_thread_start(struct kho_queue *q, const struct client_options *options)
+{
+    struct queue_thread *thread = &q->thread;
+    queue_init(&thread->ended);
+    queue_init(&thread->scans);
+    int error = loop_init(&thread->loop, q->wake_fd);
+    if (error != 0)
+        return error;
+    error = uv_poll_init(&thread->loop, &thread->wake, q->wake_fd);
+    if (error != 0) {
+        uv_loop_close(&thread->loop);
+        return error;
+    }
+    uv_timer_init(&thread->loop, &thread->timer);
+    uv_timer_init(&thread->loop, &thread->burst_timer);
+    thread->wake.data = thread->timer.data = thread->burst_timer.data = q;
+    uv_poll_start(&thread->wake, UV_READABLE, on_wake);
+    error = async_open(&thread->loop, options, NULL, NULL, &thread->client);
+    if (error == 0) {
+        thread->client->delivered = (struct callback){.done = on_delivered, .arg = q};
+        kho_on_event(thread->client, on_event, q);
+        error = thread_create(q);
+    }
+    if (error != 0) {
+        kho_close(thread->client, NULL, NULL);
+        thread_close_handles(thread);
+        uv_run(&thread->loop, UV_RUN_DEFAULT);
+        uv_loop_close(&thread->loop);
+    }
+    return error;
+}
+
+void queue_thread_join(struct kho_queue *q)
+{
+    pthread_join(q->thread.id, NULL);
+    uv_loop_close(&q->thread.loop);
+}

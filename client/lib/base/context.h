@@ -1,0 +1,273 @@
+/* context.h: the state of a client, shared by the modules of the client core. Code outside the core
+ * uses client.h instead.
+ *
+ * The main modules are:
+ *   rpc/session     one connection to one shard of a node: HELLO, backoff, requests in flight
+ *   rpc/routing     the current map, its nodes and their sessions, and the seeds
+ *   base/call       the id, timer and result of every call
+ *   kv/             put, del, append, get and stat
+ *   scan/, admin/   calls that are built on whole-frame requests, as is repair/
+ *   feed/           the change feed
+ *   map/            map updates, including those that etcd commits
+ *   observe/        the counters and log events
+ *
+ * All memory comes from client_allocate(), which may fail at any time. A failure at submission
+ * returns -ENOMEM. After a later failure, the module abandons what it was about to do: a session
+ * breaks and reconnects, or a call ends. It never asserts. */
+#ifndef KHO_CLIENT_LIB_BASE_CONTEXT_H
+#define KHO_CLIENT_LIB_BASE_CONTEXT_H
+
+#include <errno.h>
+#include <internal/proto/map.h>
+#include <internal/proto/wire_codec.h>
+
+#include "client/lib/base/call.h"
+#include "client/lib/base/call_pool.h"
+#include "client/lib/base/etcd_op.h"
+#include "client/lib/base/observations.h"
+#include "client/lib/base/op.h"
+
+#define CLIENT_NEVER UINT64_MAX
+
+/* By default, a value of at least this many bytes is compressed on its own. Two or more smaller
+ * values fit into one write block (kv/write_block.h). Compared with compressing each alone, that
+ * gains 25 % for values of 2 KiB, but only 5 % for values of this size. */
+#define CLIENT_COMPRESS_MIN 8000u
+
+/* The request that a key op makes to one replica (kv/types.h). */
+enum replica_op_kind {
+    REPLICA_OP_PROBE,
+    REPLICA_OP_WRITE,
+    REPLICA_OP_WRITE_BACK,
+    REPLICA_OP_READ,
+    REPLICA_OP_PREPARE,
+    REPLICA_OP_KINDS
+};
+
+#define CLIENT_MS_NS UINT64_C(1000000)
+
+struct session;
+struct endpoint;
+struct key_op;
+struct rpc_hooks;
+struct etcd_watch;
+struct relay;
+
+/* The calls, ordered by the time at which their timers expire. Most timers are set in rising order,
+ * because most calls have the same timeout. Those are in the list `sorted`, where insertion and
+ * removal take constant time. The others are in a binary heap, whose `capacity` is at least the
+ * number of calls in flight. */
+struct call_timers {
+    struct queue sorted; /* linked by call.timer_link */
+    struct call **heap;
+    uint32_t count;
+    uint32_t capacity;
+};
+
+/* The calls, indexed by id. An id is (serial << 32) | (slot + 1). */
+struct call_table {
+    struct call **slots;
+    uint32_t *serials;
+    uint32_t *free_slots;
+    uint32_t free_count;
+    uint32_t capacity;
+};
+
+/* The writes in flight, indexed by key, so that writes to one key are sent in order
+ * (key_queue.c). */
+struct key_queue_table {
+    struct key_op **buckets;
+    uint32_t bucket_count; /* a power of two */
+    uint32_t count;
+};
+
+/* Cached buffers of KHO_FRAME_MAX bytes, for sends and for partly received frames. */
+struct send_buffer_pool {
+    struct send_buffer *free_blocks;
+    uint32_t free_count;
+};
+
+/* A newer map that some nodes already hold, but that the client has not adopted (epoch.c). */
+struct newer_map {
+    uint8_t *bytes; /* NULL if there is no such map */
+    size_t len;
+    uint64_t epoch, hash;
+    uint64_t probe_ns; /* when to probe the nodes that have not responded recently */
+    uint64_t wait_ns;  /* the current interval between probes */
+    /* The client had adopted this map too early, and has returned to an older one. */
+    bool reverted;
+};
+
+struct client {
+    struct kho_heap heap;
+    const struct rpc_hooks *hooks; /* how client/lib/rpc calls the directories above it */
+    struct kho_random random;      /* predictable from its output; see client_random_id() */
+    struct {
+        void (*fill)(void *to, size_t len); /* NULL in a simulation */
+        struct kho_id ids[16];
+        uint32_t left;
+    } entropy;
+    struct kho_id cluster;  /* the expected cluster id; if zero, the first map received sets it */
+    uint64_t ballot_serial; /* makes our ballots unique (kv/ballot.c) */
+    struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
+        struct logical_clock latest[LOGICAL_CLOCKS];
+        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* the sources of `latest` */
+        uint64_t serial; /* counts the changes of `statements` */
+        uint64_t next_relay_ns;
+        uint64_t wall_ms; /* the nodes' time when the current relay started */
+        bool answered;    /* the current relay has received a statement */
+    } clocks;
+    bool has_written;           /* this client has started the write phase of at least one write */
+    uint64_t change_serial;     /* identifies the maps that this client proposes */
+    struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
+    uint32_t default_deadline_ms;
+    uint64_t unavailable_after_ns;
+    uint64_t hedge_ns; /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
+    /* Both members belong to kv/hedge.c. `hedge_after_ns` is the latency above which a READ or a
+     * PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions' 99th
+     * percentiles. `hedge_budget` is a token bucket that limits the number of hedges. */
+    uint64_t hedge_after_ns[REPLICA_OP_KINDS];
+    uint64_t hedge_budget;
+    uint64_t inflight_bytes_max;
+    uint64_t retained_bytes_max;
+    uint32_t compress_min;
+    /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
+    uint8_t *chunk_scratch;
+    struct queue outbox; /* of struct client_op */
+
+    /* Replicas in this zone are read first; if it is empty, reads rotate among all replicas. */
+    char zone[33];
+
+    /* Access to etcd, for clusters in which etcd is the map authority. */
+    bool has_etcd;
+    struct queue etcd_outbox;      /* of struct etcd_op, linked by `link` */
+    struct queue etcd_ops;         /* all etcd ops that have not ended, linked by `ops_link` */
+    struct etcd_watch *etcd_watch; /* NULL if etcd is not configured */
+
+    /* Routing: the current map and its nodes. `map.bytes` is NULL until the first map arrives. */
+    struct map map;
+    uint8_t *map_bytes;
+    struct newer_map newer_map;
+    uint32_t newest_map_calls;   /* how many calls in flight need the newest map */
+    struct endpoint **endpoints; /* indexed like the nodes of the map */
+    uint32_t endpoint_count;
+    const struct crypto *crypto; /* NULL if the client has no certificate */
+    bool certificate_renewed;    /* a reload has changed it, and it has signed no map since */
+    uint32_t crypto_serial;      /* counts the replacements of `crypto` */
+    uint64_t trust_due_ns;       /* when trust_step() must run next */
+    char purpose[KHO_PURPOSE_MAX + 1];
+    char *seed_list;         /* a copy of options.cluster */
+    struct endpoint **seeds; /* NULL unless the seeds are being queried */
+    uint32_t seed_count;
+    struct endpoint *adhoc_endpoints;
+    struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */
+    struct queue sessions;          /* all sessions, in order of creation */
+    struct session **conns;         /* by connection handle */
+    uint32_t conn_capacity;
+    uint32_t read_rotation;       /* selects the replica that reads go to first */
+    uint32_t rotation_reads_left; /* reads until `read_rotation` advances */
+    int map_error;                /* the latest reason why there is no map yet */
+    /* The epoch of a committed map that this client must still push to a majority of the nodes
+     * (map/etcd_watch.c). The value is ignored unless it equals the epoch of the current map. */
+    uint64_t undistributed_epoch;
+    struct relay *relay; /* NULL until a node is found to be behind */
+    /* The client relays maps only after its first read, write or map refresh (relay.h). */
+    bool relay_enabled;
+
+    /* A map refresh: the client requests a newer map, because a call names an unknown
+     * collection. */
+    uint32_t refreshes_pending; /* nodes that have not responded yet */
+    uint64_t refresh_ns;        /* when the refresh began */
+    bool refresh_has_waiters;   /* some call waits for the refresh */
+
+    /* Calls. */
+    struct queue calls;          /* in flight, in order of submission */
+    struct queue ended;          /* ended in this step; moved to `deliverable` when the step ends */
+    struct queue deliverable;    /* waiting for client_next_done() */
+    struct call *last_delivered; /* the call whose result client_next_done() returned last */
+    /* The calls on records that the client makes for its own use: those in flight, and those whose
+     * owners are told at the end of the step. */
+    struct queue internal_calls, internal_ended;
+    struct call_timers timers;
+    struct call_table call_table;
+    struct queue ready_key_ops; /* key ops that reached the front of their key queue in this step */
+    struct queue scans;         /* open scans (scan.c) */
+    struct queue feeds;         /* open feeds (feed.c) */
+
+    /* Calls on records. */
+    struct key_queue_table key_queues;
+    struct send_buffer_pool send_buffer_pool;
+    struct call_pool call_pool;
+    /* Deferred writes (send.c) are sent in a step in which some call has finished its version
+     * queries or is exempt, which sets `writes_due`, and at the latest at `writes_due_ns`. */
+    bool writes_due;
+    uint64_t writes_due_ns;
+    uint64_t inflight_bytes;
+    uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
+    struct queue retained;   /* the retained calls, oldest first */
+    /* The number of writes that the client stopped sending before all R replicas had acknowledged
+     * them. */
+    uint64_t writes_abandoned;
+    uint64_t writes_abandoned_reported; /* how many of those a flush has reported */
+    uint64_t write_serial;              /* serial number of the latest writing call */
+    uint64_t unsettled_writes;          /* write calls that are still being sent to some replica */
+    struct queue flushes;               /* of struct flush, in order of submission */
+    bool flush_due; /* some flush has nothing left to wait for, and ends with this step */
+
+    /* The results that client_on_capacity() and client_close() request. They are embedded here so
+     * that they need no allocation. */
+    struct call capacity_call;
+    struct call closing_call;
+    bool capacity_wanted;
+    /* Size of the smallest call that was refused for exceeding `inflight_bytes_max` since the last
+     * capacity notification, or 0. */
+    uint64_t refused_bytes;
+    bool closing;
+    bool drained; /* all calls have ended, and the sessions are being closed */
+    bool closed;
+
+    struct client_observations observed;
+};
+
+/* Allocates from the client's heap. Returns NULL if memory runs out. */
+static inline void *client_allocate(struct client *client, size_t size)
+{
+    if (client->heap.allocate == NULL)
+        return malloc(size > 0 ? size : 1);
+    return client->heap.allocate(size, client->heap.arg);
+}
+static inline void *client_allocate_zeroed(struct client *client, size_t size)
+{
+    size = kho_max(size, 1);
+    void *memory = client_allocate(client, size);
+    if (memory != NULL)
+        memset(memory, 0, size);
+    return memory;
+}
+/* Frees memory from client_allocate(). NULL is allowed. */
+static inline void client_release(struct client *client, void *memory)
+{
+    if (client->heap.release == NULL)
+        free(memory);
+    else if (memory != NULL)
+        client->heap.release(memory, client->heap.arg);
+}
+
+/* Returns an id that nobody can predict from the client's other ids or from its versions. */
+static inline struct kho_id client_random_id(struct client *client)
+{
+    if (client->entropy.fill == NULL)
+        return kho_random_id(&client->random);
+    if (client->entropy.left == 0) {
+        client->entropy.fill(client->entropy.ids, sizeof client->entropy.ids);
+        client->entropy.left = KHO_COUNT_OF(client->entropy.ids);
+    }
+    return client->entropy.ids[--client->entropy.left];
+}
+
+static inline bool client_has_map(const struct client *client)
+{
+    return client->map.bytes != NULL;
+}
+
+#endif

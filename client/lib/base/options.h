@@ -1,0 +1,43 @@
+/* options.h: a client's options after parsing. <kho/options.h> describes each of them.
+ *
+ * A number that is 0 selects its default, and so does a NULL pointer. The client copies what it
+ * needs when it is created, so the strings are borrowed only until then. */
+#ifndef KHO_CLIENT_LIB_BASE_OPTIONS_H
+#define KHO_CLIENT_LIB_BASE_OPTIONS_H
+
+#include <stdint.h>
+
+#include <internal/proto/crypto.h>
+#include <kho/options.h>
+
+struct certs;
+
+#define CLIENT_DEADLINE_MS    10000u
+#define CLIENT_UNAVAILABLE_MS 2000u
+#define CLIENT_HEDGE_MS       50u
+#define CLIENT_BYTES_MAX      (64u << 20)
+
+struct client_options {
+    const char *cluster;
+    const uint8_t *cluster_id; /* 16 bytes */
+    uint32_t deadline_ms;
+    uint32_t unavailable_after_ms;
+    uint32_t hedge_ms;     /* UINT32_MAX means "off" */
+    uint32_t compress_min; /* UINT32_MAX means "off" */
+    uint64_t inflight_bytes_max;
+    uint64_t retained_bytes_max;
+    const char *zone;
+    const struct certs *certs; /* for the driver; NULL if the client has no certificate */
+    /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */
+    const struct crypto *crypto;
+    const char *purpose;
+    const char *etcd;
+    const char *etcd_user, *etcd_password;
+    const char *etcd_ca, *etcd_cert, *etcd_key;
+    struct kho_heap heap;
+    /* The driver's source of up to 256 unpredictable bytes, for generated keys and ids. A
+     * simulation leaves it NULL, and they then come from the client's seed. */
+    void (*entropy)(void *to, size_t len);
+};
+
+#endif

@@ -1,0 +1,112 @@
+/* quorum.h: the replicas of a collection in one partition, and the quorums among them.
+ *
+ * A quorum is Q = quorum_of(R) of the collection's R replicas, which is a majority.
+ *
+ * Each replica has a replica index, counted from 0, and a set of replicas is a bit mask. During a
+ * rebalance, the indexes cover both the current and the previous placement, up to 2 R replicas, and
+ * every quorum must be reached in each placement (R5). Otherwise the two placements are equal. */
+#ifndef KHO_CLIENT_LIB_BASE_QUORUM_H
+#define KHO_CLIENT_LIB_BASE_QUORUM_H
+
+#include <internal/proto/map.h>
+
+#define REPLICA_INDEXES_MAX (2 * KHO_MAP_REPLICAS_MAX)
+
+/* A set of replicas, with one bit per replica index. */
+typedef uint16_t replica_mask_t;
+
+/* The replicas that belong to each placement. */
+struct placements {
+    replica_mask_t current;  /* the replicas in the current map's table */
+    replica_mask_t previous; /* equals `current` unless the partition is being rebalanced */
+};
+
+static inline replica_mask_t replica_bit(uint32_t k)
+{
+    return (replica_mask_t)(1u << k);
+}
+static inline uint32_t replica_mask_count(replica_mask_t mask)
+{
+    return (uint32_t)__builtin_popcount(mask);
+}
+/* Returns true if the mask has at least `need` replicas. It uses a loop because `need` is small,
+ * and because popcount is a function call on CPUs without that instruction. */
+static inline bool replica_mask_has_at_least(replica_mask_t mask, uint32_t need)
+{
+    for (; need > 0 && mask != 0; need--)
+        mask = (replica_mask_t)(mask & (mask - 1));
+    return need == 0;
+}
+/* Returns the replicas of either placement. */
+static inline replica_mask_t placements_all(struct placements placements)
+{
+    return placements.current | placements.previous;
+}
+/* Returns the replicas that are only in the current placement. */
+static inline replica_mask_t placements_joining(struct placements placements)
+{
+    return placements.current & (replica_mask_t)~placements.previous;
+}
+/* Returns true if the partition is being rebalanced, so that its two placements differ. */
+static inline bool placements_joint(struct placements placements)
+{
+    return placements.current != placements.previous;
+}
+/* Returns true if `mask` has at least `need` replicas of the current placement, and also of the
+ * previous one. */
+static inline bool placements_have_quorum(struct placements placements, replica_mask_t mask,
+                                          uint32_t need)
+{
+    return replica_mask_has_at_least(mask & placements.current, need) &&
+           (!placements_joint(placements) ||
+            replica_mask_has_at_least(mask & placements.previous, need));
+}
+/* Returns true if enough replicas of `placement` have responded for a read or a ballot. That
+ * requires `quorum` replicas in `votes`, or all replicas in `responded` (R3). `responded` has every
+ * replica that responded, and `votes` has those among them that are not suspect. */
+static inline bool placement_voted(replica_mask_t placement, replica_mask_t votes,
+                                   replica_mask_t responded, uint32_t quorum)
+{
+    return replica_mask_has_at_least(votes & placement, quorum) ||
+           (responded & placement) == placement;
+}
+/* Like placement_voted(), but the condition must hold in both placements. */
+static inline bool placements_voted(struct placements placements, replica_mask_t votes,
+                                    replica_mask_t responded, uint32_t quorum)
+{
+    return placement_voted(placements.current, votes, responded, quorum) &&
+           (!placements_joint(placements) ||
+            placement_voted(placements.previous, votes, responded, quorum));
+}
+
+/* Fills `ret_nodes` with the map indexes of the nodes that hold a partition, for a collection with
+ * `replicas` replicas. The nodes of the current placement come first, in table order, followed by
+ * those that are only in the previous placement. A node's position in `ret_nodes` is its replica
+ * index. Returns the number of nodes. */
+static inline uint32_t placements_nodes(const struct map *map, uint32_t partition,
+                                        uint32_t replicas, uint16_t ret_nodes[REPLICA_INDEXES_MAX],
+                                        struct placements *ret_placements)
+{
+    const uint8_t *row = map->previous_count > 0 ? map_previous(map, partition) : NULL;
+    uint32_t count = replicas;
+    for (uint32_t k = 0; k < replicas; k++)
+        ret_nodes[k] = map_replica(map, partition, k);
+    *ret_placements = (struct placements){(replica_mask_t)((1u << replicas) - 1),
+                                          (replica_mask_t)((1u << replicas) - 1)};
+    if (row == NULL)
+        return count;
+    ret_placements->previous = 0;
+    for (uint32_t k = 0; k < replicas; k++) {
+        uint32_t index = 0;
+        while (index < replicas && ret_nodes[index] != map_row_replica(row, k))
+            index++;
+        if (index == replicas) {
+            index = count++;
+            ret_nodes[index] = map_row_replica(row, k);
+        }
+        ret_placements->previous |= replica_bit(index);
+    }
+    return count;
+}
+
+#endif

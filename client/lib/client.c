@@ -1,0 +1,457 @@
+/* client.c: owns the lifetime of a client, the order of work in a step, and the open, capacity and
+ * close notifications (client.h).
+ *
+ * Each input advances key ops and requests immediately. client_step_end() then starts the writes
+ * that have reached the front of their key queue, limits the retained values, and packs waiting
+ * work into sends. Only creating a client and submitting a call can fail. */
+#include "client/lib/client.h"
+
+#include "client/lib/base/flush.h"
+#include "client/lib/base/send_buffer.h"
+#include "client/lib/kv/hedge.h"
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/read.h"
+#include "client/lib/kv/state/types.h"
+#include "client/lib/map/etcd_watch.h"
+#include "client/lib/map/relay.h"
+#include "client/lib/rpc/cause.h"
+#include "client/lib/rpc/clock_skew.h"
+#include "client/lib/rpc/epoch.h"
+#include "client/lib/rpc/hooks.h"
+#include "client/lib/rpc/trust.h"
+#include "client/lib/send.h"
+
+#include <internal/proto/value_codec.h>
+
+/* --- Creation and destruction ----------------------------------------------------------------- */
+
+static const struct rpc_hooks client_hooks = {
+    .session_sent = hedge_sent,
+    .session_broke = hedge_session_broke,
+    .session_became_unavailable = key_ops_session_unavailable,
+    .session_tick = hedge_session,
+    .session_deadline = hedge_deadline,
+    .map_changing = kv_calls_detach_all,
+    .map_changed = kv_calls_map_changed,
+    .epochs_differ = relay_schedule,
+};
+
+static void client_apply_options(struct client *client, const struct client_options *options)
+{
+    client->heap = options->heap;
+    client->default_deadline_ms =
+        options->deadline_ms != 0 ? options->deadline_ms : CLIENT_DEADLINE_MS;
+    uint32_t unavailable =
+        options->unavailable_after_ms != 0 ? options->unavailable_after_ms : CLIENT_UNAVAILABLE_MS;
+    uint32_t hedge = options->hedge_ms != 0 ? options->hedge_ms : CLIENT_HEDGE_MS;
+    if (options->cluster_id != NULL)
+        memcpy(client->cluster.bytes, options->cluster_id, sizeof client->cluster.bytes);
+    client->unavailable_after_ns = unavailable * CLIENT_MS_NS;
+    client->hedge_ns = hedge == UINT32_MAX ? CLIENT_NEVER : hedge * CLIENT_MS_NS;
+    hedge_init(client);
+    client->inflight_bytes_max =
+        options->inflight_bytes_max != 0 ? options->inflight_bytes_max : CLIENT_BYTES_MAX;
+    client->retained_bytes_max =
+        options->retained_bytes_max != 0 ? options->retained_bytes_max : CLIENT_BYTES_MAX;
+    if (options->zone != NULL)
+        memcpy(client->zone, options->zone, strlen(options->zone));
+    client->crypto = options->crypto;
+    client->trust_due_ns = CLIENT_NEVER;
+    if (options->purpose != NULL)
+        memcpy(client->purpose, options->purpose, strnlen(options->purpose, KHO_PURPOSE_MAX));
+    client->entropy.fill = options->entropy;
+    client->has_etcd = options->etcd != NULL;
+    client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
+}
+
+int client_create_unseeded(const struct client_options *options, uint64_t seed, struct kho_now now,
+                           struct client **ret_client)
+{
+    struct client heap_only = {.heap = options->heap};
+    if (options->zone != NULL && strlen(options->zone) >= sizeof heap_only.zone)
+        return -EINVAL;
+    struct client *client = (struct client *)client_allocate_zeroed(&heap_only, sizeof *client);
+    if (client == NULL)
+        return -ENOMEM;
+    client->hooks = &client_hooks;
+    client->writes_due_ns = CLIENT_NEVER;
+    client_apply_options(client, options);
+    kho_random_init(&client->random, seed);
+    client->change_serial = kho_random_next(&client->random) << 32;
+    client->ballot_serial = kho_random_next(&client->random);
+    client->read_rotation = (uint32_t)kho_random_next(&client->random);
+    queue_init(&client->outbox);
+    queue_init(&client->etcd_outbox);
+    queue_init(&client->etcd_ops);
+    queue_init(&client->sessions);
+    queue_init(&client->calls);
+    queue_init(&client->timers.sorted);
+    queue_init(&client->ended);
+    queue_init(&client->deliverable);
+    queue_init(&client->internal_calls);
+    queue_init(&client->internal_ended);
+    queue_init(&client->ready_key_ops);
+    queue_init(&client->scans);
+    queue_init(&client->feeds);
+    queue_init(&client->retained);
+    queue_init(&client->flushes);
+    queue_init(&client->capacity_call.link);
+    queue_init(&client->closing_call.link);
+    client->chunk_scratch = (uint8_t *)client_allocate(client, KHO_CHUNK_MAX);
+    if (client->has_etcd)
+        client->etcd_watch = etcd_watch_create(client, now);
+    if (client->chunk_scratch == NULL || (client->has_etcd && client->etcd_watch == NULL)) {
+        client_destroy(client);
+        return -ENOMEM;
+    }
+    *ret_client = client;
+    return 0;
+}
+
+int client_create(const struct client_options *options, uint64_t seed, struct kho_now now,
+                  struct client **ret_client)
+{
+    struct client *client = NULL;
+    int status = client_create_unseeded(options, seed, now, &client);
+    if (status == 0)
+        status = routing_open(client, options->cluster, now);
+    if (status != 0) {
+        client_destroy(client);
+        return status;
+    }
+    *ret_client = client;
+    return 0;
+}
+
+/* Frees the kv calls of a list if `kv_calls` is true, and its other calls otherwise. */
+static void client_destroy_calls(struct client *client, struct queue *list, bool kv_calls)
+{
+    QUEUE_FOREACH_SAFE (link, list) {
+        struct call *call = KHO_CONTAINER_OF(link, struct call, link);
+        if (call->kind == NULL || (kv_call_of(call) != NULL) != kv_calls)
+            continue;
+        queue_remove(link);
+        if (kv_calls)
+            kv_call_destroy(client, call);
+        else
+            call->kind->release(client, call);
+    }
+}
+
+static void client_destroy_retained(struct client *client)
+{
+    QUEUE_FOREACH_SAFE (link, &client->retained) {
+        struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, retained_link);
+        if (call->delivered)
+            kv_call_destroy(client, &call->call);
+    }
+}
+
+void client_destroy(struct client *client)
+{
+    if (client == NULL)
+        return;
+    if (client->last_delivered != NULL)
+        queue_push(&client->ended, &client->last_delivered->link);
+    queue_append_all(&client->ended, &client->deliverable);
+    etcd_watch_destroy(client);
+    relay_destroy(client);
+    client_destroy_calls(client, &client->calls, false);
+    client_destroy_calls(client, &client->ended, false);
+    scans_destroy(client);
+    feeds_destroy(client);
+    routing_destroy(client);
+    client_destroy_retained(client);
+    client_destroy_calls(client, &client->calls, true);
+    client_destroy_calls(client, &client->ended, true);
+    client_destroy_calls(client, &client->internal_calls, true);
+    client_destroy_calls(client, &client->internal_ended, true);
+    etcd_ops_destroy(client);
+    call_pool_free(client);
+    send_buffers_free(client);
+    client_release(client, client->chunk_scratch);
+    client_release(client, client->key_queues.buckets);
+    client_release(client, client->timers.heap);
+    client_release(client, client->call_table.slots);
+    client_release(client, client->call_table.serials);
+    client_release(client, client->call_table.free_slots);
+    struct client heap_only = {.heap = client->heap};
+    client_release(&heap_only, client);
+}
+
+/* --- Inputs ----------------------------------------------------------------------------------- */
+
+static struct session *client_session(const struct client *client, int32_t conn)
+{
+    if (conn < 0 || (uint32_t)conn >= client->conn_capacity)
+        return NULL;
+    return client->conns[conn];
+}
+
+void client_completed(struct client *client, struct client_op *op, struct kho_now now)
+{
+    session_completed(client, (struct session *)op->owner, op, now);
+}
+
+void client_received(struct client *client, int32_t conn, const uint8_t *bytes, size_t len,
+                     struct kho_now now)
+{
+    struct session *session = client_session(client, conn);
+    if (session != NULL)
+        session_received(client, session, bytes, len, now);
+}
+
+void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now)
+{
+    struct session *session = client_session(client, conn);
+    if (session != NULL)
+        session_break(client, session, error != 0 ? error : -ECONNRESET, now);
+}
+
+void client_set_crypto(struct client *client, const struct crypto *crypto)
+{
+    client->certificate_renewed |=
+        client->crypto != NULL && !crypto_bytes_equal(client->crypto->chain, crypto->chain);
+    client->crypto = crypto;
+    client->crypto_serial++;
+}
+
+void client_tick(struct client *client, struct kho_now now)
+{
+    /* This runs first, so that the timers below see the newer map if a call needs it. */
+    epoch_tick(client, now);
+    call_timers_run(client, now);
+    etcd_watch_tick(client, now);
+    relay_tick(client, now);
+    QUEUE_FOREACH (link, &client->sessions) {
+        session_tick(client, KHO_CONTAINER_OF(link, struct session, link), now);
+    }
+    routing_tick(client, now);
+}
+
+/* Queues the CLIENT_CAPACITY result if it was requested, at most half of the limit is in flight,
+ * and the smallest refused call would now be accepted. */
+static void client_capacity_check(struct client *client)
+{
+    uint64_t used = client->inflight_bytes, max = client->inflight_bytes_max;
+    if (!client->capacity_wanted || used > max / 2 ||
+        (used > 0 && used + client->refused_bytes > max))
+        return;
+    client->refused_bytes = 0;
+    client->capacity_wanted = false;
+    queue_push(&client->ended, &client->capacity_call.link);
+}
+
+/* Advances a close: waits for the calls, the retained writes and the relay, then closes the
+ * sessions, and finally queues the CLIENT_CLOSED result. */
+static void client_close_check(struct client *client, struct kho_now now)
+{
+    if (!client->closing || client->closed)
+        return;
+    if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->retained) &&
+        queue_empty(&client->internal_calls) && relay_drain(client, now)) {
+        client->drained = true;
+        etcd_watch_destroy(client);
+        relay_destroy(client);
+        routing_close(client, now);
+    }
+    session_free_retired(client);
+    if (!client->drained || !queue_empty(&client->sessions))
+        return;
+    client->closed = true;
+    queue_push(&client->ended, &client->closing_call.link);
+}
+
+/* Makes the calls that wait for the first map time out now, if no seed is usable because of
+ * certificates. They then report `map_error`. */
+static void client_refusal_check(struct client *client, struct kho_now now)
+{
+    int refusal = seeds_refusal(client);
+    if (refusal == 0)
+        return;
+    client->map_error = refusal;
+    QUEUE_FOREACH (link, &client->calls) {
+        struct call *call = KHO_CONTAINER_OF(link, struct call, link);
+        call->deadline_ns = kho_min(call->deadline_ns, now.mono_ns);
+        call_timer_set(client, call, call->deadline_ns);
+    }
+}
+
+void client_step_end(struct client *client, struct kho_now now)
+{
+    if (client->crypto != NULL)
+        trust_step(client, now);
+    if (!client_has_map(client))
+        client_refusal_check(client, now);
+    if (client->refresh_has_waiters && client->refreshes_pending == 0)
+        kv_calls_refreshed(client, now);
+    do {
+        kv_calls_report_internal(client, now);
+        key_ops_run_ready(client, now);
+        kv_calls_limit_retained(client);
+        sessions_flush(client, now);
+    } while (!queue_empty(&client->ready_key_ops) || !queue_empty(&client->internal_ended));
+    readers_rotate(client);
+    flushes_end(client);
+    client_capacity_check(client);
+    client_close_check(client, now);
+    session_free_retired(client);
+    counters_add_ended_calls(client, now);
+    client->observed.now = now;
+    queue_append_all(&client->deliverable, &client->ended);
+}
+
+uint64_t client_deadline(const struct client *client)
+{
+    uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
+    at = kho_min(at, kho_min(client->trust_due_ns, client->writes_due_ns));
+    at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
+    QUEUE_FOREACH (link, &client->sessions) {
+        const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
+        at = kho_min(at, session_deadline(client, session));
+    }
+    return at;
+}
+
+void client_cancel(struct client *client, kho_call_id call, struct kho_now now)
+{
+    call_cancel(client, call, now);
+}
+
+struct client_op *client_next_op(struct client *client)
+{
+    struct queue *link = queue_pop(&client->outbox);
+    return link == NULL ? NULL : KHO_CONTAINER_OF(link, struct client_op, link);
+}
+
+uint64_t client_inflight_bytes(const struct client *client)
+{
+    return client->inflight_bytes;
+}
+
+int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms)
+{
+    uint64_t wall_ms = client_has_map(client) ? skew_majority_time(client, now) : 0;
+    if (wall_ms == 0)
+        return KHO_EUNAVAILABLE;
+    *ret_ms = kho_min(wall_ms, now.wall_ms);
+    return 0;
+}
+
+const struct map *client_map(const struct client *client)
+{
+    return client_has_map(client) ? &client->map : NULL;
+}
+
+/* --- Results ---------------------------------------------------------------------------------- */
+
+static void client_release_delivered(struct client *client)
+{
+    struct call *call = client->last_delivered;
+    client->last_delivered = NULL;
+    if (call == NULL || call->kind == NULL)
+        return;
+    if (!call->outlives_result)
+        call_unregister(client, call);
+    call->kind->release(client, call);
+}
+
+/* Returns the refusal that is behind a call's general error, or else that error. */
+static int client_precise_status(const struct client *client, int status)
+{
+    int refusal = 0;
+    if (status == KHO_EUNAVAILABLE || status == KHO_EAUTHORITYUNREACHABLE)
+        refusal = client_has_map(client) ? nodes_refusal(client) : seeds_refusal(client);
+    else if (status == KHO_EDEADLINE && !client_has_map(client))
+        refusal = seeds_refusal(client);
+    return refusal != 0 ? refusal : status;
+}
+
+void client_denial(const struct client *client, const struct client_done *done,
+                   char ret_text[CLIENT_DENIAL_SIZE])
+{
+    KHO_ASSERT(done->status == KHO_EDENIED);
+    denial_describe(client, done->verb, done->collection, ret_text);
+}
+
+/* If a callback submits a call that ends immediately, its result waits for the end of the next
+ * step. Otherwise a caller that retries at once would starve the network and the timers. */
+bool client_next_done(struct client *client, struct client_done *ret_done)
+{
+    client_release_delivered(client);
+    struct queue *link = queue_pop(&client->deliverable);
+    if (link == NULL)
+        return false;
+    client->last_delivered = KHO_CONTAINER_OF(link, struct call, link);
+    *ret_done = client->last_delivered->done;
+    ret_done->status = client_precise_status(client, ret_done->status);
+    return true;
+}
+
+/* --- Waiting for the first map ---------------------------------------------------------------- */
+
+static void opened_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    (void)now;
+    call_end(client, call, client->map_error != 0 ? client->map_error : KHO_EDEADLINE);
+}
+
+static void opened_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    (void)now;
+    call_end(client, call, KHO_ECANCELED);
+}
+
+static void opened_map_changed(struct client *client, struct call *call, struct kho_now now)
+{
+    (void)now;
+    call_end(client, call, 0);
+}
+
+static const struct call_kind opened_kind = {
+    .timer = opened_timer,
+    .cancel = opened_cancel,
+    .map_changed = opened_map_changed,
+    .accepts_older_map = true,
+    .release = call_free,
+};
+
+int client_opened(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call)
+{
+    struct call *call = (struct call *)client_allocate_zeroed(client, sizeof *call);
+    if (call == NULL)
+        return -ENOMEM;
+    int status =
+        call_submit(client, call, &opened_kind, CLIENT_OPENED, deadline_ms, context, now, ret_call);
+    if (status != 0)
+        return status;
+    if (client_has_map(client))
+        call_end(client, call, 0);
+    return 0;
+}
+
+/* --- Capacity and close notifications --------------------------------------------------------- */
+
+void client_on_capacity(struct client *client, void *context)
+{
+    struct call *call = &client->capacity_call;
+    call->done = (struct client_done){.verb = CLIENT_CAPACITY, .context = context, .last = true};
+    /* If a notification is already queued for delivery, it now carries the new context, and no
+     * second one is requested. */
+    client->capacity_wanted = client->last_delivered == call || queue_empty(&call->link);
+}
+
+void client_close(struct client *client, void *context, struct kho_now now)
+{
+    (void)now;
+    struct call *call = &client->closing_call;
+    call->done = (struct client_done){.verb = CLIENT_CLOSED, .context = context, .last = true};
+    client->closing = true;
+}
+
+bool client_closed(const struct client *client)
+{
+    return client->closed;
+}

@@ -1,0 +1,120 @@
+/* client.h: the interface of the client core. The core implements replication, quorums, sessions
+ * and repair as a state machine without I/O, clocks or threads. api/async.c drives it with libuv,
+ * and the simulator drives the same code.
+ *
+ * In one step, the driver passes in any inputs and new calls, calls client_step_end(), and then
+ * runs:
+ *
+ *     while ((op = client_next_op()))      perform the op
+ *     while (client_next_event(&event))    log the event (this loop is optional)
+ *     while (client_next_done(&done))      run the caller's callback
+ *
+ * A result is valid until the next client_next_done(). No callback runs inside a step. Calls that a
+ * callback submits belong to the next step.
+ *
+ * The headers included below declare the calls that read, write and administer. These mirror the
+ * public API, which documents them. base/result.h has the conventions that they share. */
+#ifndef KHO_CLIENT_LIB_CLIENT_H
+#define KHO_CLIENT_LIB_CLIENT_H
+
+#include <internal/base/base.h>
+#include <internal/proto/map.h>
+#include <kho/admin.h>
+
+#include "client/lib/admin/bootstrap.h"
+#include "client/lib/admin/collection.h"
+#include "client/lib/admin/health.h"
+#include "client/lib/admin/lease.h"
+#include "client/lib/admin/map_refresh.h"
+#include "client/lib/admin/membership/locate.h"
+#include "client/lib/admin/membership/membership.h"
+#include "client/lib/admin/membership/readmit.h"
+#include "client/lib/admin/membership/rebalance_status.h"
+#include "client/lib/admin/security/audit.h"
+#include "client/lib/admin/security/change.h"
+#include "client/lib/admin/security/principals.h"
+#include "client/lib/admin/set_authority.h"
+#include "client/lib/admin/status.h"
+#include "client/lib/admin/verify/verify.h"
+#include "client/lib/admin/verify/verify_deep.h"
+#include "client/lib/admin/verify/verify_values.h"
+#include "client/lib/base/etcd_op.h"
+#include "client/lib/base/flush.h"
+#include "client/lib/base/op.h"
+#include "client/lib/base/options.h"
+#include "client/lib/base/result.h"
+#include "client/lib/erasure/erase.h"
+#include "client/lib/erasure/verify.h"
+#include "client/lib/feed/feed.h"
+#include "client/lib/kv/kv_call.h"
+#include "client/lib/observe/counters.h"
+#include "client/lib/observe/events.h"
+#include "client/lib/repair/repair.h"
+#include "client/lib/scan/list.h"
+#include "client/lib/scan/scan.h"
+
+/* Creates a client and starts to look for the cluster map. `seed` initialises the random
+ * generator, which supplies the writer id and jitter. The real driver gets the seed
+ * from the kernel, and gets a new one after fork(). The simulator derives it from its own seed. */
+int client_create(const struct client_options *options, uint64_t seed, struct kho_now now,
+                  struct client **ret_client);
+/* Creates a client for client_cluster_init(). It ignores options.cluster and looks for no map. */
+int client_create_unseeded(const struct client_options *options, uint64_t seed, struct kho_now now,
+                           struct client **ret_client);
+/* Frees the client, either after client_closed() or abruptly, as in a crash. NULL is allowed. */
+void client_destroy(struct client *client);
+
+/* --- Inputs from the driver ------------------------------------------------------------------- */
+
+/* Reports that the driver has finished an op. op->result has the outcome. */
+void client_completed(struct client *client, struct client_op *op, struct kho_now now);
+/* Passes in bytes from a connection. They are borrowed for the duration of the call. */
+void client_received(struct client *client, int32_t conn, const uint8_t *bytes, size_t len,
+                     struct kho_now now);
+/* Reports that the peer closed the connection or that it broke. The core then queues
+ * CLIENT_OP_CLOSE. */
+void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
+/* Replaces options.crypto after a reload. The old object is not used after the call. From the next
+ * step on, the core renews its connections (rpc/trust.h). */
+void client_set_crypto(struct client *client, const struct crypto *crypto);
+/* Runs the timers that are due. */
+void client_tick(struct client *client, struct kho_now now);
+/* Ends a step: packs the waiting work into sends, and makes the step's results available. */
+void client_step_end(struct client *client, struct kho_now now);
+/* Returns when client_tick() is next due, in monotonic nanoseconds, or UINT64_MAX if it is not. */
+uint64_t client_deadline(const struct client *client);
+/* Takes the next op that the driver must perform, or returns NULL if there is none. */
+struct client_op *client_next_op(struct client *client);
+
+/* --- Calls ------------------------------------------------------------------------------------ */
+
+/* Starts a call that ends when the client has a map. At its deadline, it ends with the latest
+ * reason why there is none, or with KHO_EDEADLINE. */
+int client_opened(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call);
+void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
+/* Requests a single CLIENT_CAPACITY result. It is delivered once at most half of
+ * `inflight_bytes_max` is in flight, and the smallest call that was refused for lack of capacity
+ * would be accepted. */
+void client_on_capacity(struct client *client, void *context);
+/* Starts to close the client, which first finishes its calls. The last result is CLIENT_CLOSED. */
+void client_close(struct client *client, void *context, struct kho_now now);
+bool client_closed(const struct client *client);
+
+/* Writes who lacks which right or role, for a result with the status KHO_EDENIED. */
+void client_denial(const struct client *client, const struct client_done *done,
+                   char ret_text[CLIENT_DENIAL_SIZE]);
+
+uint64_t client_inflight_bytes(const struct client *client);
+/* Returns the current map, or NULL if there is none yet. */
+const struct map *client_map(const struct client *client);
+/* Works like kho_cluster_time. */
+int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms);
+
+/* --- Results ---------------------------------------------------------------------------------- */
+
+/* Takes the next result, and returns false if there is none. The memory that the result points to
+ * is freed by the next client_next_done() or by client_destroy(). */
+bool client_next_done(struct client *client, struct client_done *ret_done);
+
+#endif

@@ -1,0 +1,683 @@
+/* erase.c: implements CLIENT_ERASE, which starts an erasure or advances its receipt (R14).
+ *
+ * An attempt goes through the steps of enum erasure_step in one epoch, with all shards in parallel.
+ * It ends after ERASE_SURVEY if no shard that responds needs a boundary. The client asks a shard
+ * for its boundary only after that shard has listed the receipt's groups. If a shard has a
+ * boundary, its keys have therefore been considered. A new key changes the claim, and every shard
+ * then needs a new boundary. A node that was away may also have spread a key that no listing shows
+ * any more, so the boundaries of a group must all follow one listing by all shards (R14.8).
+ *
+ * A shard that fails is left out of the rest of the attempt, and the receipt records why. A new map
+ * starts a new attempt, with the boundaries collected so far.
+ *
+ * Anybody can write a receipt without boundaries, and a compromised node can add its own. A call
+ * therefore accepts a receipt for records only if a majority of the nodes has signed a boundary for
+ * it (R14.9). If its own result lacks that majority, it returns no receipt. */
+#include "client/lib/erasure/erase.h"
+
+#include <internal/proto/map_signature.h>
+
+#include "client/lib/erasure/erasure_call.h"
+#include "client/lib/erasure/verify.h"
+#include "client/lib/kv/kv_call.h"
+#include "client/lib/rpc/clock_relay.h"
+#include "client/lib/rpc/clock_skew.h"
+#include "client/lib/rpc/routing.h"
+
+/* A replica may need a moment to receive a tombstone or a map that has already been sent. */
+#define RETRY_NS    (20 * CLIENT_MS_NS)
+#define RETRIES_MAX 5u
+
+static struct erasure_call *erasure_of(struct admin_call *base)
+{
+    return KHO_CONTAINER_OF(base, struct erasure_call, base);
+}
+
+/* --- The receipt ------------------------------------------------------------------------------ */
+
+/* Stores a statement in its slot if it is valid there. Returns 0, -ENOMEM or KHO_ERECEIPT. */
+static int statement_store(const struct client *client, struct receipt *receipt, uint32_t node,
+                           uint32_t shard, enum erasure_kind kind, const uint8_t *bytes)
+{
+    struct receipt_slot *slot = receipt_slots(receipt, node) + shard;
+    const char *reason;
+    int status =
+        receipt_check_statement(client->crypto, receipt, node, shard, kind, bytes, &reason);
+    if (status != 0)
+        return status;
+    memcpy(kind == ERASURE_BOUNDARY ? slot->boundary : slot->progress, bytes,
+           ERASURE_STATEMENT_SIZE);
+    /* A new boundary invalidates every PROGRESS, whose challenge covers all boundaries. */
+    for (uint32_t i = 0; kind == ERASURE_BOUNDARY && i < receipt->slot_count; i++)
+        if (receipt->slots[i].progress[0] != 0)
+            memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
+    return 0;
+}
+
+/* Copies the statements of one kind that are valid in the new receipt. Returns 0 or -ENOMEM. */
+static int statements_keep(const struct client *client, const struct receipt *old,
+                           struct receipt *receipt, enum erasure_kind kind)
+{
+    int status = receipt_bind(client->crypto, receipt);
+    for (uint32_t i = 0; old != NULL && i < old->slot_count && status != -ENOMEM; i++) {
+        const struct receipt_slot *slot = &old->slots[i];
+        const uint8_t *bytes = kind == ERASURE_BOUNDARY ? slot->boundary : slot->progress;
+        struct erasure_statement statement;
+        struct map_node node = {0};
+        if (erasure_statement_decode(bytes, &statement) != 0)
+            continue;
+        int index = map_node_by_incarnation(&receipt->map, &statement.incarnation);
+        if (index >= 0)
+            map_node(&receipt->map, (uint32_t)index, &node);
+        if (statement.shard < node.shards)
+            status =
+                statement_store(client, receipt, (uint32_t)index, statement.shard, kind, bytes);
+    }
+    return status == -ENOMEM ? status : 0;
+}
+
+static uint32_t boundaries_missing(const struct receipt *receipt)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < receipt->slot_count; i++)
+        count += !receipt_is_present(receipt->slots[i].boundary);
+    return count;
+}
+
+/* Returns true if the receipt's boundaries may be older than a listing of its groups by all
+ * shards. */
+static bool boundaries_are_provisional(const struct erasure_call *call)
+{
+    const struct receipt *receipt = call->receipt;
+    return receipt != NULL && receipt->claim.group_count > 0 && !call->all_listed &&
+           boundaries_missing(receipt) > 0;
+}
+
+int erasure_rebuild(struct client *client, struct erasure_call *call,
+                    const struct receipt_claim *claim)
+{
+    struct receipt *receipt = NULL;
+    int status = receipt_create(&client->heap, claim, &client->map, &receipt);
+    if (status == 0)
+        status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
+    /* All nodes without a boundary have left the map. Discard one boundary, so that collecting it
+     * again renews all others (R14.8). */
+    if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
+        memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
+    if (status == 0)
+        status = statements_keep(client, call->receipt, receipt, ERASURE_PROGRESS);
+    receipt_destroy(&client->heap, status == 0 ? call->receipt : receipt);
+    if (status == 0)
+        call->receipt = receipt;
+    return status;
+}
+
+/* Resolves the names of a new erasure in the current map. */
+static int claim_resolve(const struct client *client, struct erasure_call *call)
+{
+    const struct map *map = &client->map;
+    struct receipt_claim *claim = &call->request;
+    struct map_collection collection = {.id = KHO_ALL};
+    struct map_node node = {0};
+    bool of_node = call->node[0] != '\0';
+    int index =
+        of_node ? map_node_by_name(map, call->node) : map_collection_by_name(map, claim->name);
+    if (index < 0)
+        return of_node ? -ENOENT : KHO_ENOCOLLECTION;
+    if (of_node)
+        map_node(map, (uint32_t)index, &node);
+    else
+        map_collection(map, (uint32_t)index, &collection);
+    claim->cluster = map->cluster;
+    claim->node = node.incarnation;
+    claim->scheme = map_key_scheme(map, collection.id);
+    return collection.held ? KHO_EHELD : 0;
+}
+
+static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t time_ms = skew_majority_time(client, now);
+    return time_ms != 0 ? time_ms : now.wall_ms;
+}
+
+/* Creates the receipt of a new erasure, which has no keys yet. */
+static int receipt_begin(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    struct receipt_claim *claim = &call->request;
+    int status = claim_resolve(client, call);
+    if (!call->has_time_limit)
+        claim->time_ms = clock_relay_time(client, cluster_time_ms(client, now), now);
+    struct key_list groups = {0};
+    for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
+        struct kho_receipt_key given = call->groups.entries[i], *entry;
+        size_t len = key_placement_len(claim->scheme.separator, given.key, given.key_len);
+        status = key_list_add(client, &groups, given.key, len, &entry);
+    }
+    claim->groups = groups.entries;
+    claim->group_count = groups.count;
+    if (status == 0)
+        status = erasure_rebuild(client, call, claim);
+    key_list_clear(client, &groups);
+    return status;
+}
+
+/* Returns true if a majority of the nodes has a boundary in the verified receipt. Only the nodes of
+ * `map` count, because the receipt's own map could be an old one with keys that were stolen since.
+ * Nodes that have joined since do not raise the majority. At least two nodes must have signed,
+ * unless the cluster has only one. */
+static bool majority_has_signed(const struct receipt *receipt, const struct map *map)
+{
+    uint32_t signers = 0;
+    for (uint32_t i = 0; i < receipt->map.node_count; i++) {
+        const struct receipt_slot *slots = receipt_slots(receipt, i);
+        struct map_node node, current;
+        bool has_signed = false;
+        map_node(&receipt->map, i, &node);
+        int index = map_node_by_incarnation(map, &node.incarnation);
+        if (index < 0)
+            continue;
+        map_node(map, (uint32_t)index, &current);
+        for (uint32_t shard = 0; shard < node.shards; shard++)
+            has_signed |= receipt_is_present(slots[shard].boundary);
+        signers += has_signed && kho_id_equal(&node.key_id, &current.key_id);
+    }
+    return signers > kho_min(map->node_count, receipt->map.node_count) / 2u &&
+           signers >= kho_min(map->node_count, 2u);
+}
+
+/* The receipt for a drained node deletes nothing, and only that node signs it. */
+static bool is_authentic(const struct receipt *receipt, const struct map *map)
+{
+    return !kho_id_is_zero(&receipt->claim.node) || majority_has_signed(receipt, map) ||
+           KHO_MUTATION(receipt_unsigned_deletes);
+}
+
+/* Creates the receipt, or updates it to the map of this attempt. */
+static int receipt_prepare(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    if (!map_is_signed(&client->map))
+        return KHO_EUNSIGNED;
+    int status = call->started ? 0 : receipt_begin(client, call, now);
+    if (status != 0)
+        return status;
+    struct receipt_claim claim = call->receipt->claim;
+    call->base.call.done.collection = claim.scheme.collection;
+    call->authentic |= is_authentic(call->receipt, &client->map);
+    if (!call->authentic)
+        return KHO_ERECEIPT;
+    if (claim.group_count > 0)
+        key_list_clear(client, &call->keys); /* of an earlier attempt's listing */
+    if (!kho_id_is_zero(&claim.node))
+        status = receipt_check_drained(&client->map, &claim.node);
+    return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+static void step_ended(struct client *client, struct erasure_call *call, struct kho_now now);
+
+static struct receipt_slot *shard_slot(const struct erasure_call *call,
+                                       const struct erasure_shard *shard)
+{
+    return &call->receipt->slots[shard - call->shards];
+}
+
+static bool shard_is_asked(const struct client *client, const struct erasure_call *call,
+                           const struct erasure_shard *shard)
+{
+    struct map_node node;
+    map_node(&client->map, shard->node, &node);
+    return shard->status == 0 &&
+           (call->step == ERASE_CONNECT || receipt_concerns(&call->receipt->claim, &node));
+}
+
+/* Stores a shard's statement. The last missing boundary voids the provisional ones. */
+static int shard_signed(const struct client *client, struct erasure_call *call,
+                        struct erasure_shard *shard, enum erasure_kind kind, const uint8_t *bytes)
+{
+    bool provisional = kind == ERASURE_BOUNDARY && boundaries_are_provisional(call);
+    int status = statement_store(client, call->receipt, shard->node, shard->shard, kind, bytes);
+    if (status != 0)
+        return status == KHO_ERECEIPT ? KHO_ESIGNATURE : status;
+    shard->has_new_boundary |= kind == ERASURE_BOUNDARY;
+    if (!provisional || boundaries_missing(call->receipt) > 0)
+        return 0;
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        if (!call->shards[i].has_new_boundary)
+            memset(call->receipt->slots[i].boundary, 0, ERASURE_STATEMENT_SIZE);
+    return 0;
+}
+
+static void shard_frame(struct client *client, struct request *request,
+                        const struct wire_header *header, const uint8_t *body, size_t len,
+                        struct kho_now now)
+{
+    struct erasure_shard *shard = KHO_CONTAINER_OF(request, struct erasure_shard, request);
+    struct erasure_call *call = request->owner;
+    (void)now;
+    if (shard->status != 0 || header->type != request->type)
+        return;
+    if (request->type == WIRE_LIST) {
+        erasure_list_frame(client, call, shard, header, body, len);
+    } else if (request->type == WIRE_ERASE && len == ERASURE_STATEMENT_SIZE) {
+        shard->status = shard_signed(client, call, shard, request->body[0], body);
+        shard->answered = true;
+    }
+}
+
+/* Fills in the shard's request of the current step. Returns false if it has none. */
+static bool shard_request(struct erasure_call *call, struct erasure_shard *shard)
+{
+    struct receipt *receipt = call->receipt;
+    if (call->step == ERASE_CONNECT) {
+        shard->request = (struct request){.type = WIRE_FLUSH};
+        return true;
+    }
+    if (call->step == ERASE_LIST)
+        return erasure_list_request(call, shard);
+    bool boundary = call->step == ERASE_BOUNDARIES;
+    uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
+    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* `now`, which is not signed */
+    shard->request = (struct request){.type = WIRE_ERASE,
+                                      .count = boundary ? (uint16_t)receipt->claim.key_count : 0,
+                                      .body = body,
+                                      .body_len = boundary ? receipt->boundary_request_len
+                                                           : ERASURE_REQUEST_SIZE};
+    return !boundary || shard->needs_boundary;
+}
+
+static void shard_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now);
+
+static void shard_send(struct client *client, struct erasure_call *call,
+                       struct erasure_shard *shard, struct kho_now now)
+{
+    if (!shard_is_asked(client, call, shard) || !shard_request(call, shard))
+        return;
+    /* A shard that hangs must leave time for the later steps. */
+    uint64_t deadline_ns = call->base.call.deadline_ns;
+    shard->request.deadline_ns =
+        deadline_ns - (deadline_ns - kho_min(now.mono_ns, deadline_ns)) / 2;
+    shard->request.frame = shard_frame;
+    shard->request.end = shard_ended;
+    shard->request.owner = call;
+    shard->answered = call->step == ERASE_CONNECT;
+    shard->status = request_send(client, &shard->request, shard->node, shard->shard, now);
+    call->waiting += shard->status == 0;
+}
+
+static void shard_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct erasure_shard *shard = KHO_CONTAINER_OF(request, struct erasure_shard, request);
+    struct erasure_call *call = request->owner;
+    if (client->map.hash != call->map_hash)
+        return; /* erasure_map_changed() follows */
+    if (shard->status == 0)
+        shard->status = status == 0 && !shard->answered ? KHO_EMALFORMED : status;
+    if (shard->status == 0 && call->step == ERASE_LIST) {
+        erasure_list_continue(shard);
+        shard_send(client, call, shard, now);
+    }
+    if (--call->waiting == 0)
+        step_ended(client, call, now);
+}
+
+/* --- Steps ------------------------------------------------------------------------------------ */
+
+static bool some_shard_has(const struct erasure_call *call, int status)
+{
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        if (call->shards[i].status == status)
+            return true;
+    return false;
+}
+
+/* Notes which shards need a boundary. Returns true if one of them can be asked. */
+static bool boundaries_plan(const struct client *client, struct erasure_call *call)
+{
+    bool needed = false;
+    for (uint32_t i = 0; i < call->shard_count; i++) {
+        struct erasure_shard *shard = &call->shards[i];
+        shard->needs_boundary = receipt_needs_boundary(shard_slot(call, shard));
+        needed |= shard->needs_boundary && shard_is_asked(client, call, shard);
+    }
+    return needed;
+}
+
+/* Each of the next functions ends one step, and returns the next one or an error. */
+static int survey_ended(const struct client *client, struct erasure_call *call)
+{
+    if (some_shard_has(call, KHO_EDENIED))
+        return KHO_EDENIED;
+    if (boundaries_plan(client, call))
+        return ERASE_LIST;
+    if (call->started)
+        return ERASE_DONE;
+    return KHO_EUNAVAILABLE;
+}
+
+static int deletion_ended(struct client *client, struct erasure_call *call)
+{
+    int status = call->keys.count > 0 || !call->started ? erasure_add_keys(client, call) : 0;
+    if (status != 0)
+        return status;
+    if (call->outdated)
+        return ERASE_DONE;
+    bool all_listed = boundaries_missing(call->receipt) == call->shard_count;
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        all_listed &= call->shards[i].status == 0;
+    call->all_listed |= all_listed;
+    boundaries_plan(client, call);
+    return ERASE_BOUNDARIES;
+}
+
+static int listing_ended(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    int status = erasure_list_end(client, call);
+    if (status == KHO_EUNAVAILABLE && call->started)
+        return ERASE_DONE;
+    if (status == 0)
+        status = erasure_delete(client, call, now);
+    if (status < 0)
+        return status;
+    return status > 0 ? ERASE_DELETE : deletion_ended(client, call);
+}
+
+static int step_next(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    int status = call->error;
+    if (status != 0)
+        return status;
+    switch (call->step) {
+    case ERASE_CONNECT:
+        status = receipt_prepare(client, call, now);
+        return status != 0 ? status : ERASE_SURVEY;
+    case ERASE_SURVEY:
+        return survey_ended(client, call);
+    case ERASE_LIST:
+        return listing_ended(client, call, now);
+    case ERASE_DELETE:
+        return deletion_ended(client, call);
+    case ERASE_BOUNDARIES:
+        if (boundaries_plan(client, call))
+            return ERASE_BOUNDARIES;
+        status = receipt_bind(client->crypto, call->receipt);
+        return status != 0 ? status : ERASE_PROGRESS;
+    default:
+        return ERASE_DONE;
+    }
+}
+
+/* Frees the attempt. The receipt records the shards' errors, unless its map may differ from the
+ * attempt's. */
+static void attempt_stop(struct client *client, struct erasure_call *call)
+{
+    bool record = call->step != ERASE_CONNECT && !call->outdated;
+    for (uint32_t i = 0; i < call->shard_count; i++) {
+        struct erasure_shard *shard = &call->shards[i];
+        int cause = shard->request.session != NULL ? KHO_EDEADLINE : shard->status;
+        request_drop(client, &shard->request);
+        if (record)
+            kho_store32(shard_slot(call, shard)->cause, (uint32_t)cause);
+    }
+    erasure_delete_stop(client, call);
+    client_release(client, call->shards);
+    call->shards = NULL;
+    call->shard_count = call->waiting = 0;
+}
+
+/* Returns why too few nodes have signed. */
+static int missing_signatures_error(const struct erasure_call *call)
+{
+    static const int refusals[] = {KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED};
+    for (size_t i = 0; i < KHO_COUNT_OF(refusals); i++)
+        if (some_shard_has(call, refusals[i]))
+            return refusals[i];
+    return KHO_EUNAVAILABLE;
+}
+
+static void attempt_ended(struct client *client, struct erasure_call *call, int status,
+                          struct kho_now now)
+{
+    bool lagging = some_shard_has(call, KHO_EBEHIND) || some_shard_has(call, KHO_EBUSY) ||
+                   (call->has_deleted && some_shard_has(call, KHO_ENOTDELETED));
+    uint64_t retry_ns = now.mono_ns + (call->outdated ? 0 : RETRY_NS << call->retries);
+    bool retry = status == 0 && call->outdated;
+    if ((status == 0 || status == KHO_EUNAVAILABLE) && lagging && call->retries < RETRIES_MAX) {
+        retry = true;
+        call->retries++;
+    }
+    if (status == 0 && !retry && !is_authentic(call->receipt, &call->receipt->map))
+        status = missing_signatures_error(call);
+    attempt_stop(client, call);
+    if (retry)
+        admin_call_retry(client, &call->base, retry_ns);
+    else
+        admin_call_end(client, &call->base, status, now);
+}
+
+static void step_send(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    for (uint32_t i = 0; i < call->shard_count; i++)
+        shard_send(client, call, &call->shards[i], now);
+}
+
+static void step_ended(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    do {
+        int next = step_next(client, call, now);
+        if (next < 0 || next == ERASE_DONE) {
+            attempt_ended(client, call, next < 0 ? next : 0, now);
+            return;
+        }
+        call->step = (enum erasure_step)next;
+        if (next == ERASE_DELETE)
+            return;
+        step_send(client, call, now);
+    } while (call->waiting == 0);
+}
+
+void erasure_deleted(struct client *client, struct erasure_call *call, int status,
+                     struct kho_now now)
+{
+    call->error = status;
+    step_ended(client, call, now);
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+/* Checks the client and the receipt that it was given. Returns 0, 1 if the receipt is complete, or
+ * an error. */
+static int erasure_admit(const struct client *client, struct erasure_call *call)
+{
+    if (client->crypto == NULL)
+        return KHO_EUNSIGNED;
+    if ((call->flags & KHO_ERASE_NOW) != 0 && client->crypto->self.role != KHO_ROLE_ADMIN)
+        return KHO_EDENIED;
+    if (call->given == NULL)
+        return 0;
+    const char *reason;
+    int status = kho_id_equal(&call->given->claim.cluster, &client->map.cluster)
+                     ? receipt_judge(client->crypto, call->given, &reason)
+                     : KHO_ECLUSTER;
+    if (status != 0)
+        return status;
+    call->receipt = call->given;
+    call->given = NULL;
+    call->started = true;
+    if (call->receipt->view.state != KHO_RECEIPT_COMPLETE)
+        return 0;
+    call->authentic = true; /* all of its nodes have signed it, and nothing is done with it */
+    return 1;
+}
+
+static void erasure_start(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct erasure_call *call = erasure_of(base);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        count += client->endpoints[i]->shards;
+    int status = erasure_admit(client, call);
+    /* Each shard reports its clocks before it responds to the request of ERASE_CONNECT. */
+    if (status == 0 && !call->started && !call->has_time_limit)
+        status = clock_relay_start_all(client, cluster_time_ms(client, now), now);
+    if (status == 0) {
+        call->shards = client_allocate_zeroed(client, count * sizeof *call->shards);
+        status = call->shards == NULL ? -ENOMEM : 0;
+    }
+    if (status != 0) {
+        admin_call_end(client, base, status < 0 ? status : 0, now);
+        return;
+    }
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        for (uint32_t shard = 0; shard < client->endpoints[i]->shards; shard++)
+            call->shards[call->shard_count++] = (struct erasure_shard){.node = i, .shard = shard};
+    call->map_hash = client->map.hash;
+    call->outdated = false;
+    call->error = 0;
+    call->step = ERASE_CONNECT;
+    step_send(client, call, now);
+    if (call->waiting == 0)
+        step_ended(client, call, now);
+}
+
+static void erasure_stop(struct client *client, struct admin_call *base)
+{
+    attempt_stop(client, erasure_of(base));
+}
+
+/* A delete continues under the new map, because its tombstones belong in the receipt. */
+static void erasure_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct erasure_call *call = erasure_of(base);
+    call->outdated = true;
+    if (call->deleting != NULL)
+        return;
+    attempt_stop(client, call);
+    admin_call_retry(client, base, now.mono_ns);
+}
+
+/* If the receipt cannot be verified for lack of memory, it is returned unverified. */
+static void erasure_finish(struct client *client, struct admin_call *base, int status,
+                           struct kho_now now)
+{
+    struct erasure_call *call = erasure_of(base);
+    const char *reason;
+    (void)status, (void)now;
+    attempt_stop(client, call);
+    if (call->started && call->authentic && is_authentic(call->receipt, &call->receipt->map) &&
+        receipt_judge(client->crypto, call->receipt, &reason) != KHO_ERECEIPT)
+        base->call.done.receipt = &call->receipt->view;
+}
+
+static void erasure_free_result(struct client *client, struct admin_call *base)
+{
+    struct erasure_call *call = erasure_of(base);
+    key_list_clear(client, &call->keys);
+    key_list_clear(client, &call->groups);
+    receipt_destroy(&client->heap, call->receipt);
+    receipt_destroy(&client->heap, call->given);
+}
+
+static const struct admin_kind erasure_kind = {
+    .start = erasure_start,
+    .stop = erasure_stop,
+    .finish = erasure_finish,
+    .map_changed = erasure_map_changed,
+    .free_result = erasure_free_result,
+};
+
+/* Submits the call if `status` is 0, and otherwise frees it. */
+static int erasure_submit(struct client *client, struct erasure_call *call, int status,
+                          uint32_t deadline_ms, void *context, struct kho_now now,
+                          kho_call_id *ret_call)
+{
+    struct erasure_call owned = *call; /* a failed submission frees only the struct */
+    call->base.call.done.collection = KHO_ALL;
+    if (status != 0)
+        client_release(client, call);
+    else
+        status = admin_call_submit(client, &call->base, &erasure_kind, CLIENT_ERASE, deadline_ms,
+                                   context, now, ret_call);
+    if (status != 0)
+        erasure_free_result(client, &owned.base);
+    client->relay_enabled |= status == 0; /* a node that was away may lack the map */
+    return status;
+}
+
+static int erasure_check(const struct kho_erasure *erasure)
+{
+    bool groups = (erasure->flags & KHO_ERASE_GROUPS) != 0;
+    unsigned parts = erasure->parts != 0 ? erasure->parts : 1;
+    uint64_t bytes;
+    if ((erasure->flags & ~(unsigned)(KHO_ERASE_NOW | KHO_ERASE_GROUPS)) != 0 ||
+        !reserved_is_zero(erasure->reserved, KHO_COUNT_OF(erasure->reserved)) ||
+        erasure->part >= parts || (parts & (parts - 1)) != 0 || (parts > 1 && !groups) ||
+        erasure->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
+        return -EINVAL;
+    if (erasure->node != NULL)
+        return !groups && erasure->collection == NULL && erasure->count == 0 &&
+                       erasure->node[0] != '\0' && strlen(erasure->node) <= KHO_PRINCIPAL_NAME_MAX
+                   ? 0
+                   : -EINVAL;
+    int status = client_records_check(CLIENT_DEL, erasure->collection, erasure->items,
+                                      erasure->count, &bytes);
+    for (size_t i = 0; i < erasure->count && status == 0; i++) {
+        const struct kho_item *item = &erasure->items[i];
+        bool if_newer = item->condition == KHO_IF_NEWER && item->version.counter != 0;
+        bool like_first = item->condition == erasure->items[0].condition &&
+                          (!if_newer || item->version.counter == erasure->items[0].version.counter);
+        if (item->token != NULL || (item->condition != KHO_ALWAYS && !if_newer) ||
+            (groups && !like_first))
+            status = -EINVAL;
+    }
+    return status;
+}
+
+int client_erase(struct client *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
+                 void *context, struct kho_now now, kho_call_id *ret_call)
+{
+    int status = erasure_check(erasure);
+    if (status != 0)
+        return status;
+    struct erasure_call *call = client_allocate_zeroed(client, sizeof *call);
+    if (call == NULL)
+        return -ENOMEM;
+    call->flags = erasure->flags;
+    call->authentic = true;
+    call->request = (struct receipt_claim){.id = client_random_id(client),
+                                           .part = erasure->part,
+                                           .parts = erasure->parts != 0 ? erasure->parts : 1};
+    if (erasure->node != NULL)
+        memcpy(call->node, erasure->node, strlen(erasure->node));
+    else
+        memcpy(call->request.name, erasure->collection, strlen(erasure->collection));
+    struct key_list *list = (erasure->flags & KHO_ERASE_GROUPS) != 0 ? &call->groups : &call->keys;
+    call->has_time_limit = list == &call->groups && erasure->items[0].condition == KHO_IF_NEWER;
+    if (call->has_time_limit)
+        call->request.time_ms = erasure->items[0].version.counter >> KHO_COUNTER_TIME_BITS;
+    for (size_t i = 0; i < erasure->count && status == 0; i++) {
+        const struct kho_item *item = &erasure->items[i];
+        struct kho_receipt_key *entry;
+        status = key_list_add(client, list, item->key, item->key_len, &entry);
+        if (status == 0)
+            key_notes_of(entry)->condition =
+                (struct version){item->version.counter, item->version.writer};
+    }
+    return erasure_submit(client, call, status, deadline_ms, context, now, ret_call);
+}
+
+int client_receipt_advance(struct client *client, const void *bytes, size_t len, unsigned flags,
+                           uint32_t deadline_ms, void *context, struct kho_now now,
+                           kho_call_id *ret_call)
+{
+    if ((flags & ~(unsigned)KHO_ERASE_NOW) != 0)
+        return -EINVAL;
+    struct erasure_call *call = client_allocate_zeroed(client, sizeof *call);
+    if (call == NULL)
+        return -ENOMEM;
+    call->flags = flags;
+    int status = receipt_decode(&client->heap, bytes, len, &call->given);
+    return erasure_submit(client, call, status, deadline_ms, context, now, ret_call);
+}

@@ -1,0 +1,15 @@
+/* erase.h: the calls that erase records and advance a receipt. They work like kho_erase and
+ * kho_receipt_advance. Both have the verb CLIENT_ERASE, and their result is the member `receipt` of
+ * struct client_done. */
+#ifndef KHO_CLIENT_LIB_ERASURE_ERASE_H
+#define KHO_CLIENT_LIB_ERASURE_ERASE_H
+
+#include "client/lib/base/result.h"
+
+int client_erase(struct client *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
+                 void *context, struct kho_now now, kho_call_id *ret_call);
+int client_receipt_advance(struct client *client, const void *bytes, size_t len, unsigned flags,
+                           uint32_t deadline_ms, void *context, struct kho_now now,
+                           kho_call_id *ret_call);
+
+#endif

@@ -1,0 +1,98 @@
+/* erasure_call.h: the state of a call that erases records or advances a receipt. erase.c drives it,
+ * and erase_keys.c finds and deletes its keys. */
+#ifndef KHO_CLIENT_LIB_ERASURE_ERASURE_CALL_H
+#define KHO_CLIENT_LIB_ERASURE_ERASURE_CALL_H
+
+#include "client/lib/admin/admin_call.h"
+#include "client/lib/erasure/key_list.h"
+#include "client/lib/erasure/receipt.h"
+
+enum erasure_step {
+    ERASE_CONNECT,    /* find the newest map, and the shards that respond */
+    ERASE_SURVEY,     /* ask for progress, which shows whether the client is allowed to continue */
+    ERASE_LIST,       /* list the keys of the groups */
+    ERASE_DELETE,     /* delete the keys that the receipt lacks */
+    ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
+    ERASE_PROGRESS,   /* ask for progress again, because it is signed for all boundaries */
+    ERASE_DONE
+};
+
+/* One shard's part in an attempt. */
+struct erasure_shard {
+    struct request request;
+    uint32_t node, shard;
+    int status; /* after an error, the shard is left out of the remaining steps */
+    bool needs_boundary;
+    bool has_new_boundary; /* it has signed one in this attempt */
+    bool answered;         /* the request has had the response that it needs */
+
+    /* The listing. */
+    uint32_t group;              /* the index in the claim's groups */
+    struct key_fingerprint from; /* where the requested page starts */
+    struct wire_list_header next;
+    uint8_t body[WIRE_LIST_REQUEST + KHO_KEY_MAX];
+};
+
+struct erasure_call {
+    struct admin_call base;
+    unsigned flags;
+    /* A new erasure begins with `request`, and with `keys`, `groups` or `node`. It is `started`
+     * once the keys are deleted and are in the receipt. */
+    struct receipt_claim request;
+    struct key_list groups;
+    char node[KHO_PRINCIPAL_NAME_MAX + 1];
+    bool has_time_limit; /* the groups are erased only up to request.time_ms, which the caller has
+                            chosen */
+    bool started;
+    struct receipt *given; /* the receipt to advance, until it has been verified */
+    struct receipt *receipt;
+    /* The claim comes from this call, or a majority of the current nodes had signed it. */
+    bool authentic;
+    /* During this call, all shards have listed the groups while the receipt had no boundary. */
+    bool all_listed;
+
+    struct key_list keys;  /* to be deleted, and then added to the receipt */
+    struct call *deleting; /* the delete in flight, or NULL */
+    bool has_deleted;
+
+    enum erasure_step step;
+    unsigned retries;
+    uint64_t map_hash;            /* of the attempt's map */
+    bool outdated;                /* the map has changed during the attempt */
+    struct erasure_shard *shards; /* in the order of the receipt's slots */
+    uint32_t shard_count, waiting;
+    int error; /* ends the call when the step ends */
+};
+
+/* --- erase.c ---------------------------------------------------------------------------------- */
+
+/* Replaces the call's receipt with one for this claim and the client's map. It keeps the statements
+ * that remain valid. Returns 0 or an error of receipt_create(). */
+int erasure_rebuild(struct client *client, struct erasure_call *call,
+                    const struct receipt_claim *claim);
+/* Continues after the delete has ended with `status`. */
+void erasure_deleted(struct client *client, struct erasure_call *call, int status,
+                     struct kho_now now);
+
+/* --- erase_keys.c ----------------------------------------------------------------------------- */
+
+/* Fills in the shard's next LIST request. Returns false if it has listed all of its groups. */
+bool erasure_list_request(const struct erasure_call *call, struct erasure_shard *shard);
+/* Adds the keys in one frame of the response to call->keys. */
+void erasure_list_frame(struct client *client, struct erasure_call *call,
+                        struct erasure_shard *shard, const struct wire_header *header,
+                        const uint8_t *body, size_t len);
+/* Moves the shard to its next page, after a complete response. */
+void erasure_list_continue(struct erasure_shard *shard);
+/* Keeps in call->keys only the listed keys that must be added to the receipt. Returns 0, -E2BIG,
+ * or KHO_EUNAVAILABLE if too few replicas of some group have responded. */
+int erasure_list_end(struct client *client, struct erasure_call *call);
+
+/* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be
+ * deleted, or an error. */
+int erasure_delete(struct client *client, struct erasure_call *call, struct kho_now now);
+void erasure_delete_stop(struct client *client, struct erasure_call *call);
+/* Moves the deleted keys into the receipt. Returns 0, -ENOMEM or -E2BIG. */
+int erasure_add_keys(struct client *client, struct erasure_call *call);
+
+#endif

@@ -1,0 +1,321 @@
+/* receipt.c: encodes and decodes receipts (receipt.h), and derives the requests that their
+ * statements must answer.
+ *
+ * Decoding checks the structure and accepts only one encoding of each claim. It checks no
+ * signature; verify.c does that. */
+#include "client/lib/erasure/receipt.h"
+
+#include <errno.h>
+
+#include <internal/proto/wire.h>
+
+#include "client/lib/erasure/key_list.h"
+
+#define RECEIPT_MAGIC "khorcpt"
+
+enum { RECEIPT_FORMAT = 2, RECEIPT_HEADER = 152, RECEIPT_ENTRY = 16 };
+
+_Static_assert(KHO_RECEIPT_KEYS_MAX == ERASURE_KEYS_MAX, "one request has all keys of a receipt");
+_Static_assert(sizeof(struct receipt_slot) == 4 + 2 * ERASURE_STATEMENT_SIZE, "slots are packed");
+
+static void *heap_allocate(const struct kho_heap *heap, size_t size)
+{
+    bool own = heap != NULL && heap->allocate != NULL;
+    void *memory = own ? heap->allocate(size, heap->arg) : malloc(size);
+    return memory != NULL ? memset(memory, 0, size) : NULL;
+}
+
+static void heap_release(const struct kho_heap *heap, void *memory)
+{
+    if (heap == NULL || heap->release == NULL)
+        free(memory);
+    else if (memory != NULL)
+        heap->release(memory, heap->arg);
+}
+
+void receipt_destroy(const struct kho_heap *heap, struct receipt *receipt)
+{
+    heap_release(heap, receipt);
+}
+
+/* Returns the number of shards of the first `nodes` nodes. */
+static uint32_t count_shards(const struct map *map, uint32_t nodes)
+{
+    uint32_t shards = 0;
+    for (uint32_t i = 0; i < nodes; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        shards += node.shards;
+    }
+    return shards;
+}
+
+/* --- Decoding --------------------------------------------------------------------------------- */
+
+bool receipt_has_other_format(const uint8_t *bytes, size_t len)
+{
+    return len >= 10 && memcmp(bytes, RECEIPT_MAGIC, 8) == 0 &&
+           kho_load16(bytes + 8) != RECEIPT_FORMAT;
+}
+
+static bool header_decode(const uint8_t *from, size_t len, struct receipt_claim *ret)
+{
+    if (len < RECEIPT_HEADER || len > KHO_RECEIPT_SIZE_MAX || memcmp(from, RECEIPT_MAGIC, 8) != 0 ||
+        kho_load16(from + 8) != RECEIPT_FORMAT || kho_load32(from + 12) != 0 ||
+        !map_padded_text_valid(from + 88, KHO_NAME_MAX))
+        return false;
+    *ret = (struct receipt_claim){
+        .scheme = {.separator = kho_load16(from + 10), .collection = kho_load32(from + 72)},
+        .time_ms = kho_load64(from + 64),
+        .part = kho_load16(from + 76),
+        .parts = kho_load16(from + 78),
+        .group_count = kho_load32(from + 80),
+        .key_count = kho_load32(from + 84)};
+    memcpy(ret->id.bytes, from + 16, 16);
+    memcpy(ret->cluster.bytes, from + 32, 16);
+    memcpy(ret->node.bytes, from + 48, 16);
+    map_get_text(ret->name, from + 88, KHO_NAME_MAX);
+    if (ret->part >= ret->parts || (ret->parts & (ret->parts - 1)) != 0 ||
+        ret->group_count > KHO_RECEIPT_GROUPS_MAX || ret->key_count > KHO_RECEIPT_KEYS_MAX ||
+        (ret->scheme.separator > UINT8_MAX && ret->scheme.separator != KHO_NO_SEPARATOR))
+        return false;
+    if (kho_id_is_zero(&ret->node))
+        return ret->scheme.collection != KHO_ALL && key_name_valid(ret->name, strlen(ret->name));
+    return ret->scheme.collection == KHO_ALL && ret->name[0] == '\0' &&
+           ret->group_count + ret->key_count == 0;
+}
+
+/* Decodes the entries into `ret_entries`, unless that is NULL. Returns the length of the claim, or
+ * 0 if an entry is invalid. */
+static size_t entries_decode(const struct receipt_claim *claim, const uint8_t *bytes, size_t len,
+                             struct kho_receipt_key *ret_entries)
+{
+    struct kho_receipt_key before = {0};
+    size_t at = RECEIPT_HEADER;
+    for (uint32_t i = 0; i < claim->group_count + claim->key_count; i++) {
+        if (len - at < RECEIPT_ENTRY)
+            return 0;
+        const uint8_t *from = bytes + at;
+        struct kho_receipt_key entry = {.version = {kho_load64(from), kho_load32(from + 8)},
+                                        .superseded = from[12],
+                                        .conditional = from[13],
+                                        .key_len = kho_load16(from + 14),
+                                        .key = from + RECEIPT_ENTRY};
+        bool first = i == 0 || i == claim->group_count, is_key = i >= claim->group_count;
+        at += RECEIPT_ENTRY + entry.key_len;
+        if (at > len || entry.key_len > KHO_KEY_MAX || entry.superseded > 1 ||
+            entry.conditional > 1 ||
+            (is_key && (entry.key_len == 0 || entry.version.counter == 0)) ||
+            (!first && key_list_order(&before, entry.key, entry.key_len) >= 0))
+            return 0;
+        if (ret_entries != NULL)
+            ret_entries[i] = entry;
+        before = entry;
+    }
+    return at;
+}
+
+static void view_init(struct receipt *receipt, const uint8_t *bytes, size_t len)
+{
+    const struct receipt_claim *claim = &receipt->claim;
+    struct kho_receipt *view = &receipt->view;
+    uint16_t separator = claim->scheme.separator;
+    *view = (struct kho_receipt){.bytes = bytes,
+                                 .len = len,
+                                 .collection = claim->name,
+                                 .current_name = receipt->current_name,
+                                 .collection_id = claim->scheme.collection,
+                                 .separator = separator == KHO_NO_SEPARATOR ? -1 : separator,
+                                 .time_ms = claim->time_ms,
+                                 .before_ms = claim->time_ms,
+                                 .keys = claim->keys,
+                                 .key_count = claim->key_count,
+                                 .groups = claim->groups,
+                                 .group_count = claim->group_count,
+                                 .part = claim->part,
+                                 .parts = claim->parts,
+                                 .epoch = receipt->map.epoch,
+                                 .signer = receipt->signer,
+                                 .nodes = receipt->nodes};
+    memcpy(view->id, claim->id.bytes, 16);
+    memcpy(view->cluster, claim->cluster.bytes, 16);
+    for (uint32_t i = 0; i < claim->key_count; i++)
+        view->before_ms =
+            kho_min(view->before_ms, claim->keys[i].version.counter >> KHO_COUNTER_TIME_BITS);
+    int index = map_collection_by_id(&receipt->map, claim->scheme.collection);
+    if (index >= 0) {
+        struct map_collection collection;
+        map_collection(&receipt->map, (uint32_t)index, &collection);
+        memcpy(receipt->current_name, collection.name, sizeof receipt->current_name);
+    }
+}
+
+int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len,
+                   struct receipt **ret_receipt)
+{
+    struct receipt_claim claim;
+    struct map map;
+    size_t claim_len =
+        header_decode(bytes, len, &claim) ? entries_decode(&claim, bytes, len, NULL) : 0;
+    if (claim_len == 0 || len - claim_len < 4)
+        return KHO_ERECEIPT;
+    size_t map_at = claim_len + 4, map_len = kho_load32(bytes + claim_len);
+    if (map_len > len - map_at || map_decode(bytes + map_at, map_len, &map) != 0)
+        return KHO_ERECEIPT;
+    uint32_t slot_count = count_shards(&map, map.node_count);
+    if (len - map_at - map_len != slot_count * sizeof(struct receipt_slot))
+        return KHO_ERECEIPT;
+
+    size_t entry_count = (size_t)claim.group_count + claim.key_count;
+    size_t node_count = (size_t)map.node_count + map.security.lost_count;
+    uint32_t request_len = ERASURE_REQUEST_SIZE + claim.key_count * ERASURE_KEY_SIZE;
+    struct receipt *receipt =
+        heap_allocate(heap, sizeof *receipt + entry_count * sizeof(struct kho_receipt_key) +
+                                node_count * sizeof *receipt->nodes + request_len + len);
+    if (receipt == NULL)
+        return -ENOMEM;
+    struct kho_receipt_key *entries = (void *)(receipt + 1);
+    receipt->nodes = (void *)(entries + entry_count);
+    receipt->boundary_request = (void *)(receipt->nodes + node_count);
+    receipt->boundary_request_len = request_len;
+    uint8_t *copy = memcpy(receipt->boundary_request + request_len, bytes, len);
+    receipt->claim_len = entries_decode(&claim, copy, len, entries);
+    int status = map_decode(copy + map_at, map_len, &receipt->map);
+    KHO_ASSERT(status == 0 && receipt->claim_len == claim_len);
+    receipt->slots = (void *)(copy + map_at + map_len);
+    receipt->slot_count = slot_count;
+    claim.groups = entries;
+    claim.keys = entries + claim.group_count;
+    claim.scheme.seed = map.seed;
+    claim.scheme.partitions = map.partitions;
+    receipt->claim = claim;
+    view_init(receipt, copy, len);
+    *ret_receipt = receipt;
+    return 0;
+}
+
+/* --- Encoding --------------------------------------------------------------------------------- */
+
+static size_t entries_size(const struct kho_receipt_key *entries, uint32_t count)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < count; i++)
+        size += RECEIPT_ENTRY + entries[i].key_len;
+    return size;
+}
+
+static uint8_t *entries_encode(const struct kho_receipt_key *entries, uint32_t count, uint8_t *to)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        kho_store64(to, entries[i].version.counter);
+        kho_store32(to + 8, entries[i].version.writer);
+        to[12] = (uint8_t)entries[i].superseded;
+        to[13] = (uint8_t)entries[i].conditional;
+        kho_store16(to + 14, (uint16_t)entries[i].key_len);
+        to = map_put_bytes(to + RECEIPT_ENTRY, entries[i].key, entries[i].key_len);
+    }
+    return to;
+}
+
+int receipt_create(const struct kho_heap *heap, const struct receipt_claim *claim,
+                   const struct map *map, struct receipt **ret_receipt)
+{
+    size_t len = RECEIPT_HEADER + entries_size(claim->groups, claim->group_count) +
+                 entries_size(claim->keys, claim->key_count) + 4 + map->length +
+                 count_shards(map, map->node_count) * sizeof(struct receipt_slot);
+    uint8_t *bytes = heap_allocate(heap, len);
+    if (bytes == NULL)
+        return -ENOMEM;
+    memcpy(bytes, RECEIPT_MAGIC, 8);
+    kho_store16(bytes + 8, RECEIPT_FORMAT);
+    kho_store16(bytes + 10, claim->scheme.separator);
+    memcpy(bytes + 16, claim->id.bytes, 16);
+    memcpy(bytes + 32, claim->cluster.bytes, 16);
+    memcpy(bytes + 48, claim->node.bytes, 16);
+    kho_store64(bytes + 64, claim->time_ms);
+    kho_store32(bytes + 72, claim->scheme.collection);
+    kho_store16(bytes + 76, claim->part);
+    kho_store16(bytes + 78, claim->parts);
+    kho_store32(bytes + 80, claim->group_count);
+    kho_store32(bytes + 84, claim->key_count);
+    map_put_text(bytes + 88, claim->name, KHO_NAME_MAX);
+    uint8_t *to = entries_encode(claim->groups, claim->group_count, bytes + RECEIPT_HEADER);
+    to = entries_encode(claim->keys, claim->key_count, to);
+    kho_store32(to, map->length);
+    memcpy(to + 4, map->bytes, map->length);
+    int status = receipt_decode(heap, bytes, len, ret_receipt);
+    heap_release(heap, bytes);
+    return status;
+}
+
+/* --- The requests ----------------------------------------------------------------------------- */
+
+static int bind_boundary(const struct crypto *crypto, struct receipt *receipt,
+                         struct erasure_request *request)
+{
+    const struct receipt_claim *claim = &receipt->claim;
+    size_t len = KHO_MUTATION(receipt_text_unbound) ? 0 : receipt->claim_len;
+    int status =
+        crypto->digest(&(struct crypto_bytes){receipt->view.bytes, len}, 1, request->challenge);
+    if (status != 0)
+        return status;
+    uint8_t *to = receipt->boundary_request;
+    erasure_request_encode(request, to);
+    for (size_t i = 0; i < claim->key_count; i++) {
+        const struct kho_receipt_key *entry = &claim->keys[i];
+        struct erasure_key key = {.tombstone = {entry->version.counter, entry->version.writer}};
+        key.partition = key_locate(&claim->scheme, entry->key, entry->key_len, &key.hash);
+        erasure_key_encode(&key, to + ERASURE_REQUEST_SIZE + i * ERASURE_KEY_SIZE);
+    }
+    return erasure_subject(crypto, to, receipt->boundary_request_len, receipt->boundary_subject);
+}
+
+int receipt_bind(const struct crypto *crypto, struct receipt *receipt)
+{
+    struct erasure_request request = {.kind = ERASURE_BOUNDARY,
+                                      .collection = receipt->claim.scheme.collection};
+    int status = bind_boundary(crypto, receipt, &request);
+    for (uint32_t i = 0; i < receipt->slot_count && status == 0; i++) {
+        uint8_t before[CRYPTO_DIGEST_SIZE];
+        memcpy(before, request.challenge, sizeof before);
+        const struct crypto_bytes parts[] = {{before, sizeof before},
+                                             {receipt->slots[i].boundary, ERASURE_STATEMENT_SIZE}};
+        status = crypto->digest(parts, 2, request.challenge);
+    }
+    if (status != 0)
+        return status;
+    request.kind = ERASURE_PROGRESS;
+    erasure_request_encode(&request, receipt->progress_request);
+    return erasure_subject(crypto, receipt->progress_request, ERASURE_REQUEST_SIZE,
+                           receipt->progress_subject);
+}
+
+/* --- Queries ---------------------------------------------------------------------------------- */
+
+struct receipt_slot *receipt_slots(const struct receipt *receipt, uint32_t node)
+{
+    return receipt->slots + count_shards(&receipt->map, node);
+}
+
+bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *node)
+{
+    return kho_id_is_zero(&claim->node) || kho_id_equal(&claim->node, &node->incarnation);
+}
+
+bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len)
+{
+    struct key_hash hash = key_hash(claim->scheme.collection, key, key_len, claim->scheme.seed);
+    return ((hash.low >> 32) & (claim->parts - 1u)) == claim->part;
+}
+
+bool receipt_is_later_than(const struct receipt_claim *claim, struct version version)
+{
+    return version.counter >> KHO_COUNTER_TIME_BITS < claim->time_ms;
+}
+
+const struct kho_receipt_key *receipt_find(const struct kho_receipt_key *entries, size_t count,
+                                           const void *key, size_t key_len)
+{
+    size_t at = key_list_position(entries, count, key, key_len);
+    return at < count && key_list_order(&entries[at], key, key_len) == 0 ? &entries[at] : NULL;
+}

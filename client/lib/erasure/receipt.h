@@ -1,0 +1,112 @@
+/* receipt.h: the format of a receipt (R14). All integers are little-endian.
+ *
+ * A receipt has a claim, which says what is erased, and evidence. The evidence is a signed map and
+ * one slot per shard of that map. A slot stores the shard's two signed statements, BOUNDARY and
+ * PROGRESS (proto/erasure.h).
+ *
+ * A shard signs the challenge of the request, but never sees the claim. The challenge of each
+ * BOUNDARY is the SHA-256 of the claim. The challenge of each PROGRESS starts as that hash. For
+ * each slot in turn, it is then replaced by the SHA-256 of itself and the slot's boundary. Every
+ * byte except the slots' `cause` is therefore signed, and the format needs no checksum.
+ *
+ * The claim
+ *   off len field
+ *     0   8 the text "khorcpt" and a zero
+ *     8   2 format       2
+ *    10   2 separator    of the collection, or KHO_NO_SEPARATOR
+ *    12   4 reserved     0
+ *    16  16 id           random
+ *    32  16 cluster
+ *    48  16 node         the incarnation of the one drained node that is erased, or zero
+ *    64   8 time_ms      the cluster's time when the erasure, or the one that it repeats, began
+ *    72   4 collection   its id; KHO_ALL if `node` is set, and there are then no entries
+ *    76   2 part         the receipt covers only the groups' keys in this part, counted from 0
+ *    78   2 parts        into how many parts those keys are divided by hash; a power of two
+ *    80   4 group_count
+ *    84   4 key_count
+ *    88  64 name         of the collection, NUL-padded
+ *   152   … entries      { counter 8, writer 4, superseded 1, conditional 1, key_len 2, key } for
+ *                        each group and then for each key, both in the order of key_list_order()
+ *
+ * The evidence
+ *     0   4 map_len
+ *     4   … map
+ *     …   … slots        { cause 4, boundary 224, progress 224 } for each shard of each node of the
+ *                        map, in order. A missing statement is all zeros. `cause` is the error of
+ *                        the latest request to the shard, or 0 */
+#ifndef KHO_CLIENT_LIB_ERASURE_RECEIPT_H
+#define KHO_CLIENT_LIB_ERASURE_RECEIPT_H
+
+#include <internal/proto/erasure.h>
+#include <internal/proto/map.h>
+#include <kho/erasure.h>
+
+struct receipt_slot {
+    uint8_t cause[4];
+    uint8_t boundary[ERASURE_STATEMENT_SIZE], progress[ERASURE_STATEMENT_SIZE];
+};
+
+/* What a receipt says is erased. The entries are borrowed. */
+struct receipt_claim {
+    struct kho_id id, cluster, node;
+    uint64_t time_ms;
+    char name[KHO_NAME_MAX + 1];
+    struct key_scheme scheme; /* `seed` and `partitions` come from the map */
+    uint16_t part, parts;
+    const struct kho_receipt_key *groups, *keys;
+    uint32_t group_count, key_count;
+};
+
+/* A decoded receipt. One allocation contains this struct and everything that it points to. */
+struct receipt {
+    struct kho_receipt view; /* must be the first member; receipt_judge() completes it */
+    struct receipt_claim claim;
+    size_t claim_len;
+    struct map map;
+    struct receipt_slot *slots; /* part of view.bytes */
+    uint32_t slot_count;
+    struct kho_receipt_node *nodes;
+    char current_name[KHO_NAME_MAX + 1], signer[KHO_PRINCIPAL_NAME_MAX + 1];
+
+    /* The bodies of the two requests, and their subjects, which are the hashes that the shards
+     * sign. receipt_bind() sets them. */
+    uint8_t *boundary_request;
+    uint32_t boundary_request_len;
+    uint8_t progress_request[ERASURE_REQUEST_SIZE];
+    uint8_t boundary_subject[CRYPTO_DIGEST_SIZE], progress_subject[CRYPTO_DIGEST_SIZE];
+};
+
+/* Returns true if the bytes start like a receipt of another format version. */
+bool receipt_has_other_format(const uint8_t *bytes, size_t len);
+/* Both functions allocate *ret_receipt from `heap`, or with malloc() if that is NULL or zeroed.
+ * They return 0, -ENOMEM or KHO_ERECEIPT. A created receipt has no statements. */
+int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len,
+                   struct receipt **ret_receipt);
+int receipt_create(const struct kho_heap *heap, const struct receipt_claim *claim,
+                   const struct map *map, struct receipt **ret_receipt);
+/* NULL is allowed. */
+void receipt_destroy(const struct kho_heap *heap, struct receipt *receipt);
+
+/* Computes the requests and their subjects from the claim and the present boundaries. Returns 0 or
+ * -ENOMEM. */
+int receipt_bind(const struct crypto *crypto, struct receipt *receipt);
+
+/* Returns the slot of a node's first shard. Its other shards follow. */
+struct receipt_slot *receipt_slots(const struct receipt *receipt, uint32_t node);
+/* Returns true if the claim needs statements from this node. */
+bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *node);
+/* Returns true if a key of the claim's groups belongs to the claim's part. */
+bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len);
+/* Returns true if the erasure was requested after this version was written. */
+bool receipt_is_later_than(const struct receipt_claim *claim, struct version version);
+/* Finds a key among the sorted entries, or returns NULL. */
+const struct kho_receipt_key *receipt_find(const struct kho_receipt_key *entries, size_t count,
+                                           const void *key, size_t key_len);
+
+/* Returns true if the statement in a slot is not missing. */
+static inline bool receipt_is_present(const uint8_t statement[ERASURE_STATEMENT_SIZE])
+{
+    return statement[0] != 0 || memcmp(statement, statement + 1, ERASURE_STATEMENT_SIZE - 1) != 0;
+}
+
+#endif

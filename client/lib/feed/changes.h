@@ -1,0 +1,75 @@
+/* changes.h: raises the fence on all shards, and merges their lists of changed keys into one, in
+ * the order of partition and fingerprint (R9).
+ *
+ * A listing belongs to one map. It runs in no callback of its own: the owner pulls from it, and is
+ * woken when a response has arrived. */
+#ifndef KHO_CLIENT_LIB_FEED_CHANGES_H
+#define KHO_CLIENT_LIB_FEED_CHANGES_H
+
+#include "client/lib/reconcile/list_merge.h"
+
+/* One changed key. */
+struct change {
+    struct position position;
+    struct version version; /* the highest that a replica has listed */
+    uint32_t size;          /* an upper bound on the record's header and value */
+    replica_mask_t holders; /* the replicas that have this version and its value */
+    bool chosen;            /* a get could return this version (R8) */
+};
+
+/* What a listing asks for. */
+struct changes_query {
+    uint32_t collection;
+    uint8_t replicas;
+    struct position from;
+    uint32_t partition_to; /* exclusive */
+    uint64_t after, fence; /* as in the CHANGES request */
+};
+
+struct changes_source;
+
+struct changes {
+    /* The owner zeroes the struct and sets this member. It must only schedule the next pull. */
+    void (*wake)(struct client *client, struct changes *changes, struct kho_now now);
+
+    struct changes_query query;
+    struct position position; /* all changes before it have been pulled */
+    uint64_t fence;           /* a quorum has this fence, for every key before `position` */
+    uint64_t due_ns;          /* after a pull that has to wait: when to pull again at the latest */
+
+    /* Private state. */
+    uint64_t epoch, map_hash;
+    struct changes_source *sources; /* one per shard of every node */
+    uint32_t source_count;
+    uint32_t first_source[KHO_MAP_NODES_MAX]; /* by node */
+    uint32_t limit;                           /* entries per response */
+};
+
+/* Begins a listing under the current map, and abandons the previous one. Returns 0 or -ENOMEM. */
+int changes_start(struct client *client, struct changes *changes,
+                  const struct changes_query *query);
+/* Returns true if the listing began under the current map. No other listing may be pulled from. */
+bool changes_current(const struct client *client, const struct changes *changes);
+
+static inline bool changes_finished(const struct changes *changes)
+{
+    return changes->position.partition >= changes->query.partition_to;
+}
+
+/* Room for the changes of one pull. It is full at either limit. */
+struct changes_batch {
+    struct change *changes;
+    uint32_t count, count_max;
+    uint64_t bytes, bytes_max; /* the sum of the sizes */
+};
+
+/* Appends changes to the batch until it is full, the listing is finished, or a response is needed.
+ * Returns 0, or the reason why the next partition has no quorum: KHO_EUNAVAILABLE, KHO_EUNKNOWN
+ * (damage markers), a node's permanent refusal, or -ENOMEM. The batch is valid in either case. */
+int changes_pull(struct client *client, struct changes *changes, struct changes_batch *batch,
+                 struct kho_now now);
+
+/* Drops the requests in flight and frees all memory. */
+void changes_fini(struct client *client, struct changes *changes);
+
+#endif

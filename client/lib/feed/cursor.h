@@ -1,0 +1,53 @@
+/* cursor.h: what a feed's cursor states, its 48 bytes, and when it is refused (R9). */
+#ifndef KHO_CLIENT_LIB_FEED_CURSOR_H
+#define KHO_CLIENT_LIB_FEED_CURSOR_H
+
+#include <kho/feed.h>
+
+#include "client/lib/reconcile/list_merge.h"
+
+#define CURSOR_PARTS_MAX 1024u
+
+struct cursor {
+    /* Every version whose counter is at or below `after` has been delivered. This is T in R9. */
+    uint64_t after;
+    /* In the middle of a round, the same holds up to `fence` for the keys before `position`.
+     * Between rounds, both are zero. */
+    struct position position;
+    uint64_t fence;
+    bool from_now; /* the first round only raises the fence */
+    uint16_t part, parts;
+    /* These are zero until the first page binds the cursor to a collection. */
+    uint32_t collection;
+    uint32_t cluster_tag;
+    uint32_t epoch; /* of the latest page */
+};
+
+static inline bool cursor_in_round(const struct cursor *cursor)
+{
+    return position_compare(cursor->position, (struct position){0}) > 0;
+}
+
+void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_bytes);
+/* Decodes untrusted bytes. NULL and zeros are the start of the whole collection. Returns 0 or
+ * KHO_ECURSOR. */
+int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor);
+
+/* These implement kho_feed_cursor_init() and kho_feed_cursor_time_ms(). */
+int cursor_first(enum kho_feed_start start, unsigned part, unsigned parts,
+                 struct kho_feed_cursor *ret_cursor);
+uint64_t cursor_time_ms(const struct kho_feed_cursor *cursor);
+
+/* Returns 0 if the cursor may continue in this collection under this map, else KHO_ECURSOR. */
+int cursor_check(const struct cursor *cursor, const struct map *map,
+                 const struct map_collection *collection);
+/* Returns the positions that the current round has yet to cover: from *ret_from up to the start of
+ * the partition *ret_partition_to. */
+void cursor_range(const struct cursor *cursor, uint32_t partitions, struct position *ret_from,
+                  uint32_t *ret_partition_to);
+/* Records that all keys before `position` have been delivered up to `fence`, under `map`. Returns
+ * true if that ends the round. */
+bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,
+                    struct position position, uint64_t fence);
+
+#endif

@@ -1,0 +1,374 @@
+/* feed.c: owns a feed's rounds, and the call that returns one page of a round (R9).
+ *
+ * A round lists the keys whose version is above the cursor (changes.c), reads them page by page
+ * (page.c), and ends by moving the cursor to the fence that it raised (cursor.c). The fence is
+ * taken from the nodes' clocks. If those are not known, an empty listing comes first to learn them.
+ * It also brings the client's map up to date before the cursor is judged by it.
+ *
+ * Only a page that is returned moves the cursor. After an error, a cancellation or a new map, the
+ * listing is abandoned and begins again at the cursor. A listing that only misses the deadline
+ * continues in the next call. All work runs in the call's timer, which the responses merely set. */
+#include "client/lib/feed/feed.h"
+
+#include "client/lib/feed/cursor.h"
+#include "client/lib/feed/page.h"
+#include "client/lib/rpc/clock_relay.h"
+#include "client/lib/rpc/clock_skew.h"
+
+#define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* from the start of one round to that of the next */
+#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often a call checks on a refresh of the map */
+#define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
+
+enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
+
+struct kho_feed {
+    struct queue link; /* in client->feeds */
+    char name[KHO_NAME_MAX + 1];
+    struct cursor cursor;
+    enum feed_phase phase;
+    bool clocks_known;
+    /* The current round began before the feed was opened, so its end does not mean that the feed
+     * has caught up. */
+    bool resumed;
+    uint64_t start_ns; /* the next listing does not start before this time */
+    uint64_t relay_ns; /* the first listing after this time relays the logical clocks */
+    struct changes changes;
+    struct delivered delivered;
+    struct feed_call *call; /* the page in flight, or NULL */
+    kho_call_id last_call;
+    struct change listed[PAGE_CHANGES_MAX];
+};
+
+struct feed_call {
+    struct call call;
+    struct kho_feed *feed; /* valid until the call ends */
+    struct page page;
+    struct kho_feed_cursor cursor;
+};
+
+/* What a phase returns, unless it is an error. */
+enum { STEP_WAIT = 0, STEP_CONTINUE = 1, STEP_PAGE = 2 };
+
+static struct feed_call *feed_call_of(struct call *call)
+{
+    return KHO_CONTAINER_OF(call, struct feed_call, call);
+}
+
+/* --- Starting a listing ----------------------------------------------------------------------- */
+
+/* Looks the collection up. Returns 0 or KHO_ENOCOLLECTION. */
+static int feed_collection(const struct client *client, const struct kho_feed *feed,
+                           struct map_collection *ret_collection)
+{
+    int index = map_collection_by_name(&client->map, feed->name);
+    if (index < 0)
+        return KHO_ENOCOLLECTION;
+    map_collection(&client->map, (uint32_t)index, ret_collection);
+    return 0;
+}
+
+/* Returns the time for a fence, or 0 if too few clocks are known. A node whose clock is ahead
+ * accepts any fence up to it, and writers would then have to draw their ballots above that. */
+static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
+{
+    return skew_cautious_time(client, quorum_of(replicas), now);
+}
+
+/* Without regular relays, the fence would stay below all new versions after a clock fault, and each
+ * round would list them again. Returns 0 or -ENOMEM. */
+static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint64_t wall_ms,
+                             struct kho_now now)
+{
+    if (now.mono_ns < feed->relay_ns)
+        return 0;
+    if (clock_relay_start_all(client, wall_ms != 0 ? wall_ms : now.wall_ms, now) != 0)
+        return -ENOMEM;
+    feed->relay_ns = now.mono_ns + FEED_RELAY_NS;
+    return 0;
+}
+
+static int feed_start(struct client *client, struct kho_feed *feed, struct kho_now now,
+                      uint64_t *ret_due_ns)
+{
+    struct map_collection collection;
+    int error = feed_collection(client, feed, &collection);
+    if (error != 0) {
+        *ret_due_ns = now.mono_ns + FEED_REFRESH_NS;
+        bool refreshing = now.mono_ns < feed->call->call.started_ns + ROUTING_REFRESH_NS &&
+                          routing_refresh(client, now);
+        return refreshing ? STEP_WAIT : error;
+    }
+    *ret_due_ns = feed->start_ns;
+    if (now.mono_ns < feed->start_ns)
+        return STEP_WAIT;
+    struct changes_query query = {
+        .collection = collection.id, .replicas = collection.replicas, .after = KHO_COUNTER_MAX};
+    cursor_range(&feed->cursor, client->map.partitions, &query.from, &query.partition_to);
+    uint64_t time_ms = feed_node_time(client, collection.replicas, now);
+    bool learn_clocks = !feed->clocks_known || time_ms == 0;
+    if (learn_clocks) {
+        query.from.partition = (uint32_t)kho_min(query.from.partition, client->map.partitions - 1);
+        query.partition_to = query.from.partition + 1;
+    } else {
+        if (cursor_check(&feed->cursor, &client->map, &collection) != 0)
+            return KHO_ECURSOR;
+        uint64_t fence_ms = kho_max(clock_relay_time(client, time_ms, now), KHO_FEED_LAG_MS);
+        query.fence =
+            kho_max(version_counter_at(fence_ms - KHO_FEED_LAG_MS), client->map.watermark);
+        query.after = feed->cursor.from_now ? KHO_COUNTER_MAX : feed->cursor.after;
+    }
+    if (feed_relay_clocks(client, feed, time_ms, now) != 0 ||
+        changes_start(client, &feed->changes, &query) != 0)
+        return -ENOMEM;
+    feed->phase = learn_clocks ? FEED_CLOCKS : FEED_LISTING;
+    feed->start_ns = now.mono_ns + FEED_ROUND_NS;
+    return STEP_CONTINUE;
+}
+
+/* --- Listing and reading ---------------------------------------------------------------------- */
+
+static int feed_list(struct client *client, struct kho_feed *feed, struct kho_now now,
+                     uint64_t *ret_due_ns)
+{
+    struct changes_batch batch = {
+        .changes = feed->listed, .count_max = PAGE_CHANGES_MAX, .bytes_max = PAGE_BYTES_MAX};
+    int error = changes_pull(client, &feed->changes, &batch, now);
+    *ret_due_ns = feed->changes.due_ns;
+    if (batch.count > 0) {
+        /* An error is not lost: the next pull meets it again. */
+        feed->phase = FEED_READING;
+        error = page_start(client, &feed->call->page, &feed->changes.query, batch.changes,
+                           batch.count, &feed->delivered);
+        return error != 0 ? error : STEP_CONTINUE;
+    }
+    if (error != 0 || !changes_finished(&feed->changes))
+        return error;
+    if (feed->phase == FEED_LISTING)
+        return STEP_PAGE;
+    feed->clocks_known = true;
+    feed->phase = FEED_IDLE;
+    /* The responses have normally supplied the clocks. If not, the next attempt pauses first. */
+    if (feed_node_time(client, feed->changes.query.replicas, now) != 0)
+        feed->start_ns = now.mono_ns;
+    return STEP_CONTINUE;
+}
+
+/* Abandons the listing and the page. The next listing begins at the cursor. */
+static void feed_abandon(struct client *client, struct kho_feed *feed)
+{
+    page_fini(client, &feed->call->page);
+    feed->phase = FEED_IDLE;
+}
+
+static int feed_read(struct client *client, struct kho_feed *feed, struct kho_now now)
+{
+    struct page *page = &feed->call->page;
+    int error = 0;
+    if (now.mono_ns < feed->call->call.deadline_ns && !page_run(client, page, now))
+        return STEP_WAIT;
+    if (page_complete(page, &error) > 0)
+        return STEP_PAGE;
+    if (error != -EAGAIN)
+        return error;
+    feed_abandon(client, feed);
+    return STEP_CONTINUE;
+}
+
+/* Does the work of the current phase. After STEP_WAIT, it must run again at *ret_due_ns. */
+static int feed_step(struct client *client, struct kho_feed *feed, struct kho_now now,
+                     uint64_t *ret_due_ns)
+{
+    *ret_due_ns = CLIENT_NEVER;
+    if (!client_has_map(client))
+        return STEP_WAIT;
+    if (feed->phase != FEED_IDLE && !changes_current(client, &feed->changes)) {
+        feed_abandon(client, feed);
+        feed->start_ns = now.mono_ns;
+    }
+    if (feed->phase == FEED_IDLE)
+        return feed_start(client, feed, now, ret_due_ns);
+    if (feed->phase == FEED_READING)
+        return feed_read(client, feed, now);
+    return feed_list(client, feed, now, ret_due_ns);
+}
+
+/* --- Ending a page ---------------------------------------------------------------------------- */
+
+/* Returns the complete changes of the page, and moves the cursor past them. */
+static void feed_deliver(struct client *client, struct kho_feed *feed, struct kho_now now)
+{
+    struct feed_call *call = feed->call;
+    struct client_done *done = &call->call.done;
+    const struct changes *changes = &feed->changes;
+    int error = 0;
+    page_stop(client, &call->page);
+    uint32_t complete = page_complete(&call->page, &error);
+    struct position position = error != 0 ? feed->listed[complete].position : changes->position;
+    bool round_ended = cursor_advance(&feed->cursor, &client->map, changes->query.collection,
+                                      position, changes->fence);
+    uint64_t next_after = kho_max(feed->cursor.after, feed->cursor.fence);
+    for (uint32_t i = 0; i < complete; i++)
+        if (feed->listed[i].version.counter > next_after)
+            delivered_add(client, &feed->delivered, feed->listed[i].position,
+                          feed->listed[i].version);
+    feed->phase = round_ended || error != 0 ? FEED_IDLE : FEED_LISTING;
+    if (error != 0 || (round_ended && feed->resumed))
+        feed->start_ns = now.mono_ns;
+    cursor_encode(&feed->cursor, &call->cursor);
+    done->records.results = page_results(&call->page, complete, &done->records.count);
+    done->records.feed_cursor = &call->cursor;
+    done->records.done = round_ended && !feed->resumed;
+    client->observed.feed.changes += done->records.count;
+    if (round_ended) {
+        delivered_end_round(&feed->delivered);
+        feed->resumed = false;
+        client->observed.feed.rounds++;
+    }
+    feed->call = NULL;
+    call_end(client, &call->call, 0);
+}
+
+static void feed_fail(struct client *client, struct kho_feed *feed, int status)
+{
+    struct call *call = &feed->call->call;
+    /* A listing that is only slow has lost nothing, so the next call continues it. */
+    if (status != KHO_EDEADLINE || feed->phase == FEED_READING)
+        feed_abandon(client, feed);
+    client->observed.feed.failed_pages += status != KHO_ECANCELED;
+    feed->call = NULL;
+    call->done.collection = feed->changes.query.collection;
+    call_end(client, call, status);
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void feed_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    struct kho_feed *feed = feed_call_of(call)->feed;
+    uint64_t due_ns;
+    int step;
+    do
+        step = feed_step(client, feed, now, &due_ns);
+    while (step == STEP_CONTINUE);
+    if (step == STEP_PAGE)
+        feed_deliver(client, feed, now);
+    else if (step != STEP_WAIT)
+        feed_fail(client, feed, step);
+    else if (now.mono_ns < call->deadline_ns)
+        call_timer_set(client, call, kho_min(due_ns, call->deadline_ns));
+    else if (!client_has_map(client) && client->map_error != 0)
+        feed_fail(client, feed, client->map_error);
+    else
+        feed_fail(client, feed, KHO_EDEADLINE);
+}
+
+static void feed_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    (void)now;
+    feed_fail(client, feed_call_of(call)->feed, KHO_ECANCELED);
+}
+
+static void feed_wake(struct client *client, struct call *call, struct kho_now now)
+{
+    call_timer_set(client, call, now.mono_ns);
+}
+
+static void feed_release(struct client *client, struct call *call)
+{
+    page_fini(client, &feed_call_of(call)->page);
+    client_release(client, feed_call_of(call));
+}
+
+static const struct call_kind feed_kind = {
+    .timer = feed_timer,
+    .cancel = feed_cancel,
+    .map_changed = feed_wake,
+    .accepts_older_map = true,
+    .release = feed_release,
+};
+
+static void feed_changes_wake(struct client *client, struct changes *changes, struct kho_now now)
+{
+    struct kho_feed *feed = KHO_CONTAINER_OF(changes, struct kho_feed, changes);
+    if (feed->call != NULL)
+        feed_wake(client, &feed->call->call, now);
+}
+
+static void feed_page_wake(struct client *client, struct page *page, struct kho_now now)
+{
+    feed_wake(client, &KHO_CONTAINER_OF(page, struct feed_call, page)->call, now);
+}
+
+/* --- Interface -------------------------------------------------------------------------------- */
+
+int client_feed_open(struct client *client, const char *collection,
+                     const struct kho_feed_cursor *from, struct kho_feed **ret_feed)
+{
+    struct cursor cursor;
+    if (!key_name_valid(collection, strlen(collection)))
+        return KHO_ECOLLECTIONNAME;
+    if (cursor_decode(from, &cursor) != 0)
+        return KHO_ECURSOR;
+    if (client->closing)
+        return KHO_ECLOSED;
+    struct kho_feed *feed = client_allocate_zeroed(client, sizeof *feed);
+    if (feed == NULL)
+        return -ENOMEM;
+    memcpy(feed->name, collection, strlen(collection) + 1);
+    feed->cursor = cursor;
+    feed->resumed = cursor_in_round(&cursor);
+    feed->changes.wake = feed_changes_wake;
+    queue_push(&client->feeds, &feed->link);
+    *ret_feed = feed;
+    return 0;
+}
+
+int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t deadline_ms,
+                     void *context, struct kho_now now, kho_call_id *ret_call)
+{
+    if (feed->call != NULL || call_undelivered(client, feed->last_call) != NULL)
+        return -EALREADY;
+    struct feed_call *call = client_allocate_zeroed(client, sizeof *call);
+    if (call == NULL)
+        return -ENOMEM;
+    int error = call_submit(client, &call->call, &feed_kind, CLIENT_FEED, deadline_ms, context, now,
+                            &feed->last_call);
+    if (error != 0)
+        return error;
+    call->feed = feed;
+    call->page = (struct page){.deadline_ns = call->call.deadline_ns, .wake = feed_page_wake};
+    feed->call = call;
+    /* A call with a short deadline keeps half of its time for the round itself. */
+    feed->start_ns =
+        kho_min(feed->start_ns, now.mono_ns + (call->call.deadline_ns - now.mono_ns) / 2);
+    feed_wake(client, &call->call, now);
+    *ret_call = feed->last_call;
+    return 0;
+}
+
+static void feed_free(struct client *client, struct kho_feed *feed)
+{
+    changes_fini(client, &feed->changes);
+    delivered_fini(client, &feed->delivered);
+    queue_remove(&feed->link);
+    client_release(client, feed);
+}
+
+void client_feed_close(struct client *client, struct kho_feed *feed, struct kho_now now)
+{
+    call_cancel(client, feed->last_call, now);
+    /* A page that has ended but is not yet delivered is cancelled too. If it succeeded, its
+     * callback would request the next page of the closed feed. */
+    struct client_done *done = call_undelivered(client, feed->last_call);
+    if (done != NULL) {
+        done->status = KHO_ECANCELED;
+        memset(&done->records, 0, sizeof done->records);
+    }
+    feed_free(client, feed);
+}
+
+void feeds_destroy(struct client *client)
+{
+    QUEUE_FOREACH_SAFE (link, &client->feeds)
+        feed_free(client, KHO_CONTAINER_OF(link, struct kho_feed, link));
+}

@@ -1,0 +1,402 @@
+/* page.c: owns the reads of one page of a feed, and the memory of its results.
+ *
+ * Normally the listing has shown a change to be chosen. Its record is then read by fingerprint from
+ * one replica, together with the other records of that shard, and is the result if it still has the
+ * listed version. Any other record only supplies the key, which is then settled: read from a quorum
+ * as in a get, and rewritten if necessary.
+ *
+ * If a replica cannot supply a record, the next one is asked. If none can, or settling fails, the
+ * change fails. The page then consists of the changes before it, so no key is ever skipped. */
+#include "client/lib/feed/page.h"
+
+#include <internal/proto/value_codec.h>
+
+#define PAGE_FETCH_TIMEOUT_NS (2000 * CLIENT_MS_NS)
+
+enum {
+    PAGE_RECENT_MS = 10 * 60 * 1000, /* a younger record is assumed not to be reclustered yet */
+    PAGE_PERIOD_MS = 32,   /* recent records of one such period are read from the same node */
+    PAGE_FETCHES_MAX = 32, /* READ requests in flight */
+    PAGE_SETTLE_MAX = 256, /* keys that are settled together */
+    PAGE_CHUNK_BYTES = 64 << 10
+};
+
+enum entry_state {
+    ENTRY_UNREAD,
+    ENTRY_QUEUED, /* a replica has been chosen */
+    ENTRY_FETCHING,
+    ENTRY_UNSETTLED, /* the result has only the key */
+    ENTRY_READ,
+    ENTRY_SKIPPED, /* complete, without a result */
+    ENTRY_FAILED
+};
+
+struct page_entry {
+    enum entry_state state;
+    int error; /* what the change fails with, if it does */
+    /* The replica to read from next, and those that have been chosen so far. */
+    uint32_t node, shard;
+    bool holder;
+    replica_mask_t tried;
+};
+
+struct page_chunk {
+    struct page_chunk *next;
+    size_t used, size;
+    uint8_t bytes[];
+};
+
+/* --- Results ---------------------------------------------------------------------------------- */
+
+static uint8_t *page_allocate(struct client *client, struct page *page, size_t len)
+{
+    struct page_chunk *chunk = page->chunks;
+    if (chunk == NULL || len > chunk->size - chunk->used) {
+        size_t size = kho_max(len, PAGE_CHUNK_BYTES);
+        chunk = client_allocate(client, sizeof *chunk + size);
+        if (chunk == NULL)
+            return NULL;
+        *chunk = (struct page_chunk){.next = page->chunks, .size = size};
+        page->chunks = chunk;
+    }
+    chunk->used += len;
+    page->bytes += len;
+    return chunk->bytes + chunk->used - len;
+}
+
+static void entry_fail(struct page_entry *entry, int error)
+{
+    entry->state = ENTRY_FAILED;
+    entry->error = error;
+}
+
+/* Keeps the key of a record that is not known to be the result. */
+static void page_store_key(struct client *client, struct page *page, uint32_t index,
+                           const struct record *record)
+{
+    uint8_t *key = page_allocate(client, page, record->key_len);
+    if (key == NULL) {
+        entry_fail(&page->entries[index], -ENOMEM);
+        return;
+    }
+    page->results[index] = (struct kho_result){.key = memcpy(key, record->key, record->key_len),
+                                               .key_len = record->key_len};
+    page->changes[index].size = (uint32_t)kho_max(page->changes[index].size, record->raw_len);
+    page->entries[index].state = ENTRY_UNSETTLED;
+}
+
+/* Makes a chosen record the result of a change. */
+static void page_store_record(struct client *client, struct page *page, uint32_t index,
+                              const struct record *record)
+{
+    struct page_entry *entry = &page->entries[index];
+    struct version origin = record_origin(record);
+    bool deleted = record_is_tombstone(record);
+    page->changes[index].version = record->version;
+    /* A tombstone without an origin only states that the key had no record (R8). */
+    if (version_is_zero(origin)) {
+        entry->state = ENTRY_SKIPPED;
+        return;
+    }
+    uint8_t *bytes = page_allocate(client, page, (size_t)record->key_len + record->raw_len);
+    if (bytes == NULL || (!deleted && value_unpack(record, bytes + record->key_len) != 0)) {
+        entry_fail(entry, bytes == NULL ? -ENOMEM : KHO_EDAMAGED);
+        return;
+    }
+    struct kho_result *result = &page->results[index];
+    *result = (struct kho_result){
+        .version = {origin.counter, origin.writer},
+        .key = memcpy(bytes, record->key, record->key_len),
+        .key_len = record->key_len,
+        .value = deleted ? NULL : bytes + record->key_len,
+        .value_len = record->raw_len,
+        .expires_s = record->expires_s,
+        .deleted = deleted,
+    };
+    memcpy(result->hash, record->hash.bytes, sizeof result->hash);
+    entry->state = ENTRY_READ;
+}
+
+uint32_t page_complete(const struct page *page, int *ret_error)
+{
+    uint32_t count = 0;
+    while (count < page->count && (page->entries[count].state == ENTRY_READ ||
+                                   page->entries[count].state == ENTRY_SKIPPED))
+        count++;
+    if (count < page->count)
+        *ret_error =
+            page->entries[count].state == ENTRY_FAILED ? page->entries[count].error : KHO_EDEADLINE;
+    return count;
+}
+
+const struct kho_result *page_results(struct page *page, uint32_t complete, size_t *ret_count)
+{
+    size_t count = 0;
+    for (uint32_t i = 0; i < complete; i++)
+        if (page->entries[i].state == ENTRY_READ)
+            page->results[count++] = page->results[i];
+    *ret_count = count;
+    return page->results;
+}
+
+/* --- Reading by fingerprint ------------------------------------------------------------------- */
+
+/* Returns the index in `nodes` of the replica that is preferred among equals. It spreads the load,
+ * but reads the records of one block from one node, so that the other nodes need not load and cache
+ * that block too. A block holds records that were written at the same time, until compaction
+ * reclusters them by partition. For a recent record, the time therefore selects the node, by
+ * rendezvous hashing, because each partition has its own list of nodes. */
+static uint32_t preferred_replica(const struct change *change, const uint16_t *nodes,
+                                  uint32_t count, struct kho_now now)
+{
+    uint64_t written_ms = change->version.counter >> KHO_COUNTER_TIME_BITS, best_hash = 0;
+    uint32_t best = 0;
+    if (written_ms + PAGE_RECENT_MS < now.wall_ms)
+        return change->position.partition % count;
+    for (uint32_t k = 0; k < count; k++) {
+        uint64_t state = (written_ms / PAGE_PERIOD_MS) << 16 | nodes[k];
+        uint64_t hash = kho_splitmix(&state);
+        best = hash > best_hash ? k : best;
+        best_hash = kho_max(hash, best_hash);
+    }
+    return best;
+}
+
+/* Chooses the replica that a change is read from next, or fails the change if none is left. The
+ * holders come first, and among them those in the client's zone. Any other replica can still supply
+ * the key. */
+static void entry_choose(const struct client *client, const struct page *page, uint32_t index,
+                         struct kho_now now)
+{
+    const struct change *change = &page->changes[index];
+    struct page_entry *entry = &page->entries[index];
+    uint32_t partition = change->position.partition, best = 0, best_rank = 0;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count = placements_nodes(&client->map, partition, page->replicas, nodes, &placements);
+    uint32_t first = preferred_replica(change, nodes, count, now);
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t k = (first + i) % count;
+        uint32_t rank = (change->holders & replica_bit(k)) != 0 ? 3 : 1;
+        rank += !client->endpoints[nodes[k]]->other_zone;
+        if ((entry->tried & replica_bit(k)) == 0 && rank > best_rank) {
+            best = k;
+            best_rank = rank;
+        }
+    }
+    if (best_rank == 0) {
+        entry->state = ENTRY_FAILED;
+        return;
+    }
+    entry->state = ENTRY_QUEUED;
+    entry->tried |= replica_bit(best);
+    entry->holder = (change->holders & replica_bit(best)) != 0;
+    entry->node = nodes[best];
+    entry->shard = routing_shard(client, entry->node, partition);
+}
+
+/* Returns true if the record that is read next may be the result, so that its value is needed. */
+static bool entry_wants_value(const struct page *page, uint32_t index)
+{
+    return page->changes[index].chosen && page->entries[index].holder;
+}
+
+/* Notes that a replica has not supplied the record. If a holder failed for another reason than
+ * damage, the listing is out of date, and a new one may succeed. */
+static void entry_missed(struct page_entry *entry, bool damaged)
+{
+    entry->state = ENTRY_UNREAD;
+    if (entry->holder && !damaged)
+        entry->error = -EAGAIN;
+}
+
+static void page_fetched(struct client *client, struct fetch *fetch, uint32_t index, int status,
+                         uint8_t state, const struct record *record, struct kho_now now)
+{
+    struct page *page = fetch->owner;
+    (void)state, (void)now;
+    if (record == NULL)
+        entry_missed(&page->entries[index], status == KHO_EDAMAGED || status == -EIO);
+    else if (entry_wants_value(page, index) &&
+             version_compare(record->version, page->changes[index].version) == 0)
+        page_store_record(client, page, index, record);
+    else
+        page_store_key(client, page, index, record);
+}
+
+static void page_fetch_ended(struct client *client, struct fetch *fetch, int status,
+                             struct kho_now now)
+{
+    struct page *page = fetch->owner;
+    for (uint32_t i = 0; i < fetch->count && status != 0; i++)
+        if (!fetch->responded[i])
+            entry_missed(&page->entries[fetch->keys[i].tag], false);
+    page->wake(client, page, now);
+}
+
+/* Requests the queued entries that have the same shard as entry `first`, from that one on. */
+static void page_fetch(struct client *client, struct page *page, struct fetch *fetch,
+                       uint32_t first, struct kho_now now)
+{
+    struct fetch_key keys[FETCH_MAX];
+    uint32_t count = 0, node = page->entries[first].node, shard = page->entries[first].shard;
+    for (uint32_t i = first; i < page->count && count < FETCH_MAX; i++) {
+        struct page_entry *entry = &page->entries[i];
+        if (entry->state != ENTRY_QUEUED || entry->node != node || entry->shard != shard)
+            continue;
+        entry->state = ENTRY_FETCHING;
+        keys[count++] = (struct fetch_key){.partition = page->changes[i].position.partition,
+                                           .fingerprint = page->changes[i].position.fingerprint,
+                                           .header_only = !entry_wants_value(page, i),
+                                           .tag = i};
+    }
+    KHO_ASSERT(count > 0);
+    fetch->node = node;
+    fetch->collection = page->collection;
+    fetch->deadline_ns = now.mono_ns + PAGE_FETCH_TIMEOUT_NS;
+    fetch->stall_ns = PAGE_FETCH_TIMEOUT_NS;
+    fetch->record = page_fetched;
+    fetch->end = page_fetch_ended;
+    fetch->owner = page;
+    if (fetch_start(client, fetch, keys, count, now) != 0)
+        for (uint32_t i = 0; i < count; i++)
+            entry_fail(&page->entries[keys[i].tag], -ENOMEM);
+}
+
+/* Starts as many reads as possible. Returns true if some are in flight. */
+static bool page_fetch_all(struct client *client, struct page *page, struct kho_now now)
+{
+    bool in_flight = false;
+    for (uint32_t i = 0; i < page->count; i++)
+        if (page->entries[i].state == ENTRY_UNREAD)
+            entry_choose(client, page, i, now);
+    for (uint32_t f = 0, next = 0; f < page->fetch_count; f++) {
+        struct fetch *fetch = &page->fetches[f];
+        for (; !fetch->active && next < page->count; next++)
+            if (page->entries[next].state == ENTRY_QUEUED)
+                page_fetch(client, page, fetch, next, now);
+        in_flight |= fetch->active;
+    }
+    return in_flight;
+}
+
+/* --- Settling --------------------------------------------------------------------------------- */
+
+static void page_settled(struct client *client, struct settle *settle, struct kho_now now)
+{
+    struct page *page = settle->owner;
+    for (uint32_t i = page->settle_first, k = 0; k < settle->count; i++) {
+        if (page->entries[i].state != ENTRY_UNSETTLED)
+            continue;
+        const struct settle_key *key = &settle->keys[k++];
+        if (key->status != 0)
+            entry_fail(&page->entries[i], key->status);
+        else
+            page_store_record(client, page, i, &key->record);
+    }
+    page->settling = false;
+    page->wake(client, page, now);
+}
+
+/* Starts to settle the next keys, unless a change before them has failed, or values that have grown
+ * since they were listed have filled the page. */
+static void page_settle(struct client *client, struct page *page, struct kho_now now)
+{
+    int error = 0;
+    uint32_t first = page_complete(page, &error), count = 0;
+    if (first == page->count || page->entries[first].state != ENTRY_UNSETTLED ||
+        (first > 0 && page->bytes >= 2 * (uint64_t)PAGE_BYTES_MAX))
+        return;
+    struct settle_key *keys = page->settle.keys;
+    if (keys == NULL)
+        keys = client_allocate(client, kho_min(page->count, PAGE_SETTLE_MAX) * sizeof *keys);
+    if (keys == NULL) {
+        entry_fail(&page->entries[first], -ENOMEM);
+        return;
+    }
+    uint64_t bytes = 0;
+    for (uint32_t i = first; i < page->count && count < PAGE_SETTLE_MAX && bytes < PAGE_BYTES_MAX;
+         i++) {
+        if (page->entries[i].state != ENTRY_UNSETTLED)
+            continue;
+        bytes += page->changes[i].size;
+        keys[count++] = (struct settle_key){
+            .key = page->results[i].key,
+            .key_len = (uint16_t)page->results[i].key_len,
+            .at_least =
+                KHO_MUTATION(feed_at_least) ? (struct version){0} : page->changes[i].version,
+        };
+    }
+    page->settle_first = first;
+    page->settle = (struct settle){.collection = page->collection,
+                                   .keys = keys,
+                                   .count = count,
+                                   .deadline_ns = page->deadline_ns,
+                                   .end = page_settled,
+                                   .owner = page};
+    page->settling = settle_start(client, &page->settle, now) == 0;
+    if (page->settling)
+        client->observed.feed.settled += count;
+    else
+        entry_fail(&page->entries[first], -ENOMEM);
+}
+
+/* --- Lifecycle -------------------------------------------------------------------------------- */
+
+int page_start(struct client *client, struct page *page, const struct changes_query *query,
+               struct change *changes, uint32_t count, const struct delivered *delivered)
+{
+    KHO_ASSERT(count > 0 && page->entries == NULL);
+    uint32_t fetch_count = (uint32_t)kho_min(count, PAGE_FETCHES_MAX);
+    page->entries = client_allocate(client, count * sizeof *page->entries);
+    page->results = client_allocate(client, count * sizeof *page->results);
+    page->fetches = client_allocate_zeroed(client, fetch_count * sizeof *page->fetches);
+    if (page->entries == NULL || page->results == NULL || page->fetches == NULL) {
+        page_fini(client, page);
+        return -ENOMEM;
+    }
+    page->collection = query->collection;
+    page->replicas = query->replicas;
+    page->changes = changes;
+    page->count = count;
+    page->fetch_count = fetch_count;
+    for (uint32_t i = 0; i < count; i++) {
+        struct version known = delivered_find(delivered, changes[i].position);
+        bool skip = version_compare(known, changes[i].version) >= 0;
+        page->entries[i] = (struct page_entry){.state = skip ? ENTRY_SKIPPED : ENTRY_UNREAD,
+                                               .error = KHO_EDAMAGED};
+        changes[i].version = version_max(changes[i].version, known);
+    }
+    return 0;
+}
+
+bool page_run(struct client *client, struct page *page, struct kho_now now)
+{
+    if (page->settling || page_fetch_all(client, page, now))
+        return false;
+    page_settle(client, page, now);
+    return !page->settling;
+}
+
+void page_stop(struct client *client, struct page *page)
+{
+    for (uint32_t i = 0; i < page->fetch_count; i++)
+        fetch_stop(client, &page->fetches[i]);
+    settle_stop(client, &page->settle);
+    page->settling = false;
+}
+
+void page_fini(struct client *client, struct page *page)
+{
+    page_stop(client, page);
+    while (page->chunks != NULL) {
+        struct page_chunk *next = page->chunks->next;
+        client_release(client, page->chunks);
+        page->chunks = next;
+    }
+    client_release(client, page->settle.keys);
+    client_release(client, page->fetches);
+    client_release(client, page->results);
+    client_release(client, page->entries);
+    *page = (struct page){.deadline_ns = page->deadline_ns, .wake = page->wake};
+}

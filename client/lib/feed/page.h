@@ -1,0 +1,59 @@
+/* page.h: reads the records of listed changes, until each is chosen and at least as new as the
+ * version that was listed (R9). */
+#ifndef KHO_CLIENT_LIB_FEED_PAGE_H
+#define KHO_CLIENT_LIB_FEED_PAGE_H
+
+#include "client/lib/feed/changes.h"
+#include "client/lib/feed/delivered.h"
+#include "client/lib/reconcile/fetch.h"
+#include "client/lib/reconcile/settle.h"
+
+/* A page ends with the change that reaches one of these limits. */
+#define PAGE_CHANGES_MAX 4096u
+#define PAGE_BYTES_MAX   (4u << 20)
+
+struct page_entry;
+struct page_chunk;
+
+struct page {
+    /* The owner zeroes the struct and sets these members. `wake` must only schedule page_run(). */
+    uint64_t deadline_ns;
+    void (*wake)(struct client *client, struct page *page, struct kho_now now);
+
+    /* Private state. */
+    uint32_t collection;
+    uint8_t replicas;
+    struct change *changes;
+    uint32_t count;
+    struct page_entry *entries; /* one per change */
+    struct kho_result *results; /* one per change, until page_results() */
+    struct page_chunk *chunks;  /* the keys and values */
+    uint64_t bytes;
+    struct fetch *fetches;
+    uint32_t fetch_count;
+    struct settle settle;
+    bool settling;
+    uint32_t settle_first; /* the first entry of the running settle */
+};
+
+/* Begins a page for at least one change of `query`, except those found in `delivered`. `changes` is
+ * borrowed until page_stop(), and the version of each is raised to the one that is read. Returns 0
+ * or -ENOMEM. */
+int page_start(struct client *client, struct page *page, const struct changes_query *query,
+               struct change *changes, uint32_t count, const struct delivered *delivered);
+/* Sends the reads that are due, under the map of the listing. Returns true when nothing is left to
+ * wait for. */
+bool page_run(struct client *client, struct page *page, struct kho_now now);
+/* Returns how many of the first changes are complete. If that is not all, *ret_error says why the
+ * next one is not: an error of a get, -EAGAIN if it should be listed again, or KHO_EDEADLINE if it
+ * is still being read. */
+uint32_t page_complete(const struct page *page, int *ret_error);
+/* Returns the results of the first `complete` changes, which live until page_fini(). Call it once,
+ * after page_stop(). */
+const struct kho_result *page_results(struct page *page, uint32_t complete, size_t *ret_count);
+/* Drops the reads in flight. A page that has not started is allowed, here and in page_fini(). */
+void page_stop(struct client *client, struct page *page);
+/* Stops the page and frees its memory. It may then be started again. */
+void page_fini(struct client *client, struct page *page);
+
+#endif

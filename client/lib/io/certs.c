@@ -1,0 +1,40 @@
+/* certs.c: loads a client's certificate directory (certs.h). */
+#include "client/lib/io/certs.h"
+
+#include <time.h>
+#include <unistd.h>
+
+#include <kho/error.h>
+
+int certs_load(struct certs *certs, const char *directory, char ret_error[CREDENTIALS_ERROR_SIZE])
+{
+    struct certs loaded = {.stamp = credentials_files_stamp(directory)};
+    /* Symbolic links are not resolved, because replacing one is a way to install new files. */
+    bool relative = directory[0] != '/';
+    if (relative && getcwd(loaded.directory, sizeof loaded.directory) == NULL)
+        return pem_error(ret_error, KHO_ECERTFILES, directory,
+                         "the working directory is unknown; give an absolute path");
+    size_t len = strlen(loaded.directory), room = sizeof loaded.directory - len;
+    if ((size_t)snprintf(loaded.directory + len, room, "%s%s", relative ? "/" : "", directory) >=
+        room)
+        return pem_error(ret_error, KHO_ECERTFILES, directory,
+                         "the path is too long; move the directory");
+    /* The exact clock is needed, because a certificate may have been issued a moment ago. */
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    int status =
+        credentials_load(directory, NULL, (uint64_t)now.tv_sec, &loaded.credentials, ret_error);
+    if (status != 0)
+        return status;
+    const struct principal *self = &credentials_crypto(loaded.credentials)->self;
+    if (self->role == KHO_ROLE_NODE) {
+        pem_error(ret_error, KHO_ECERTNAME, directory,
+                  "this is the certificate of node '%s', which a client cannot use; name that of a "
+                  "service, an admin, a monitor or an auditor",
+                  self->name);
+        credentials_unref(loaded.credentials);
+        return KHO_ECERTNAME;
+    }
+    *certs = loaded;
+    return 0;
+}

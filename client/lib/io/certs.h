@@ -1,0 +1,19 @@
+/* certs.h: a client's certificate directory, and the credentials that were last loaded from it. */
+#ifndef KHO_CLIENT_LIB_IO_CERTS_H
+#define KHO_CLIENT_LIB_IO_CERTS_H
+
+#include <limits.h>
+
+#include <internal/security/credentials.h>
+
+struct certs {
+    char directory[PATH_MAX];        /* absolute, so that the program may call chdir() */
+    struct credentials *credentials; /* a reference, or NULL if nothing is loaded */
+    uint64_t stamp;                  /* of the files from which `credentials` were loaded */
+};
+
+/* Loads a directory. Returns 0, or an error of credentials_load() with a sentence in `ret_error`,
+ * and `certs` is then unchanged. The caller releases the reference that `certs` held before. */
+int certs_load(struct certs *certs, const char *directory, char ret_error[CREDENTIALS_ERROR_SIZE]);
+
+#endif

@@ -1,0 +1,51 @@
+/* libcurl.h: loads libcurl at run time.
+ *
+ * Only a client with the option etcd needs libcurl, which depends on about 30 other libraries.
+ * libkho therefore does not link with it, and calls it through a table of function pointers. */
+#ifndef KHO_CLIENT_LIB_IO_LIBCURL_H
+#define KHO_CLIENT_LIB_IO_LIBCURL_H
+
+/* The replacement for CURLOPT_PROTOCOLS is missing before libcurl 7.85. */
+#define CURL_DISABLE_DEPRECATION
+#include <curl/curl.h>
+
+/* The library that is loaded may be newer than these headers. */
+#if !CURL_AT_LEAST_VERSION(7, 87, 0)
+#define CURLOPT_QUICK_EXIT ((CURLoption)(CURLOPTTYPE_LONG + 322))
+#endif
+
+/* X(name) for each function curl_name() that libkho calls. */
+#define LIBCURL_FUNCTIONS(X)                                                                       \
+    X(easy_cleanup)                                                                                \
+    X(easy_getinfo)                                                                                \
+    X(easy_init)                                                                                   \
+    X(easy_setopt)                                                                                 \
+    X(global_init)                                                                                 \
+    X(multi_add_handle)                                                                            \
+    X(multi_assign)                                                                                \
+    X(multi_cleanup)                                                                               \
+    X(multi_info_read)                                                                             \
+    X(multi_init)                                                                                  \
+    X(multi_remove_handle)                                                                         \
+    X(multi_setopt)                                                                                \
+    X(multi_socket_action)                                                                         \
+    X(multi_timeout)                                                                               \
+    X(slist_append)                                                                                \
+    X(slist_free_all)                                                                              \
+    X(version_info)
+
+/* The compiler does not check the variable arguments of these calls. A number must be a long. */
+struct libcurl {
+#define LIBCURL_MEMBER(name) __typeof__(curl_##name) *name;
+    LIBCURL_FUNCTIONS(LIBCURL_MEMBER)
+#undef LIBCURL_MEMBER
+};
+
+/* The table is valid, and never changes, once libcurl_load() has returned 0. */
+extern struct libcurl libcurl;
+
+/* Loads libcurl for the life of the process. Any thread may call it. Only the first call does the
+ * work, and all calls return its result: 0, or KHO_ENOLIBCURL if libcurl is missing or too old. */
+int libcurl_load(void);
+
+#endif

@@ -1,0 +1,82 @@
+/* os.c: the system services that the driver uses: memory, clocks, fork detection and seeds. */
+#include "client/lib/io/os.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/random.h>
+#include <time.h>
+
+void *os_allocate(const struct kho_heap *heap, size_t size)
+{
+    return heap->allocate(size, heap->arg);
+}
+
+void *os_allocate_zeroed(const struct kho_heap *heap, size_t size)
+{
+    void *memory = os_allocate(heap, size);
+    if (memory != NULL)
+        memset(memory, 0, size);
+    return memory;
+}
+
+void os_release(const struct kho_heap *heap, void *memory)
+{
+    if (memory != NULL)
+        heap->release(memory, heap->arg);
+}
+
+struct kho_now os_now(void)
+{
+    struct timespec mono, wall;
+    clock_gettime(CLOCK_MONOTONIC, &mono);
+    /* The client's wall time is only for display, so the coarse clock is enough. It costs a fifth
+     * as much. */
+    clock_gettime(CLOCK_REALTIME_COARSE, &wall);
+    return (struct kho_now){.mono_ns = (uint64_t)mono.tv_sec * 1000000000u + (uint64_t)mono.tv_nsec,
+                            .wall_ms =
+                                (uint64_t)wall.tv_sec * 1000u + (uint64_t)wall.tv_nsec / 1000000u};
+}
+
+static atomic_uint forks;
+
+static void forks_child(void)
+{
+    forks++;
+}
+
+static int forks_error;
+
+static void forks_watch_once(void)
+{
+    forks_error = -pthread_atfork(NULL, NULL, forks_child);
+}
+
+int os_forks_watch(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, forks_watch_once);
+    return forks_error;
+}
+
+unsigned os_forks(void)
+{
+    return forks;
+}
+
+void os_entropy(void *to, size_t len)
+{
+    KHO_ASSERT(len <= 256);
+    /* Once the kernel's pool is seeded, reads of up to 256 bytes are never short. Before that, a
+     * signal can interrupt the wait. */
+    while (getrandom(to, len, 0) != (ssize_t)len)
+        KHO_ASSERT(errno == EINTR);
+}
+
+uint64_t os_seed(void)
+{
+    uint64_t seed = 0;
+    os_entropy(&seed, sizeof seed);
+    return seed;
+}

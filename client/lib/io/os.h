@@ -1,0 +1,23 @@
+/* os.h: the system services that the driver uses: memory, clocks, fork detection and seeds. */
+#ifndef KHO_CLIENT_LIB_IO_OS_H
+#define KHO_CLIENT_LIB_IO_OS_H
+
+#include <internal/base/base.h>
+#include <kho/kho.h>
+
+void *os_allocate(const struct kho_heap *heap, size_t size);
+/* Like os_allocate(), but zeroes the memory. Both return NULL if the heap fails. */
+void *os_allocate_zeroed(const struct kho_heap *heap, size_t size);
+void os_release(const struct kho_heap *heap, void *memory);
+
+struct kho_now os_now(void);
+/* Starts counting forks. os_forks() then changes in each child, so a client can detect that it was
+ * inherited without a system call per operation. Returns 0 or -ENOMEM. */
+int os_forks_watch(void);
+unsigned os_forks(void);
+/* Gets up to 256 random bytes from the kernel. */
+void os_entropy(void *to, size_t len);
+/* Returns 64 random bits from the kernel. */
+uint64_t os_seed(void);
+
+#endif

@@ -1,0 +1,421 @@
+/* secure.c: owns the TLS state of a client's connections, and its credentials (secure.h).
+ *
+ * A CONNECT op goes to net.c unchanged, but the core learns of its end only after the handshake.
+ * SEND ops wait here. The first one is encrypted straight from the core's buffer, and ends when
+ * net.c has sent its records. Received bytes are decrypted into one buffer that all connections
+ * share. A CLOSE op goes to net.c, and ends after the ops that still wait here.
+ *
+ * A failure during the handshake ends the CONNECT op with its cause, and a later one is reported as
+ * a disconnection.
+ *
+ * The metadata of the certificate files is checked once per second, and before each handshake.
+ * Invalid files leave the old credentials in use. They are reported only if they are still there a
+ * second later, because the files of a valid set are not replaced at the same instant. */
+#include "client/lib/io/secure.h"
+
+#include <errno.h>
+
+#include <internal/security/fork_guard.h>
+#include <internal/security/tls.h>
+
+enum { PLAIN_BYTES = 256 << 10, CHECK_INTERVAL_NS = 1000000000 };
+
+struct channel {
+    struct tls *tls;           /* NULL until TCP has connected */
+    struct client_op *connect; /* the core's CONNECT op, during the handshake */
+    struct queue sends;        /* the core's SEND ops */
+    bool first_encrypted;      /* the first of `sends` is in the output of `tls` */
+    struct client_op records;  /* our own SEND op; its length is 0 unless it is in flight */
+    struct queue ready_link;   /* in secure->ready */
+    bool ended; /* it has failed or is being closed, so the core gets no more input */
+    bool mute;  /* nothing more is sent */
+};
+
+struct secure {
+    struct net *net;
+    const struct net_core *core;
+    void *owner;
+    secure_reloaded_fn reloaded;
+
+    struct channel **channels; /* indexed by handle; NULL if the handle is unused */
+    uint32_t channel_capacity;
+    struct queue ready; /* channels that may have something to send */
+    bool alert_queued;  /* see filter_next_op() */
+
+    struct certs certs;
+    uint64_t check_ns;       /* when to look at the files again */
+    uint64_t rejected_stamp; /* of the files that have last failed to load */
+    uint64_t report_ns;      /* when to report those files, or UINT64_MAX */
+
+    uint8_t plain[PLAIN_BYTES];
+};
+
+/* --- Reloading -------------------------------------------------------------------------------- */
+
+/* Returns true if the files were loaded. */
+static bool reload(struct secure *secure, struct kho_now now)
+{
+    char problem[CREDENTIALS_ERROR_SIZE];
+    struct credentials *old = secure->certs.credentials;
+    int error = certs_load(&secure->certs, secure->certs.directory, problem);
+    if (error == 0) {
+        secure->reloaded(secure->owner, credentials_crypto(secure->certs.credentials), 0, NULL);
+        credentials_unref(old);
+    } else if (now.mono_ns >= secure->report_ns) {
+        secure->report_ns = UINT64_MAX;
+        secure->reloaded(secure->owner, NULL, error, problem);
+    }
+    return error == 0;
+}
+
+/* Files that were rejected are tried again once per interval, because a certificate that is not
+ * valid yet becomes valid without any change. */
+static void check_files(struct secure *secure, struct kho_now now)
+{
+    uint64_t stamp = credentials_files_stamp(secure->certs.directory);
+    if (stamp == secure->rejected_stamp && now.mono_ns < secure->check_ns)
+        return;
+    secure->check_ns = now.mono_ns + CHECK_INTERVAL_NS;
+    if (stamp == secure->certs.stamp)
+        return;
+    if (stamp != secure->rejected_stamp)
+        secure->report_ns = secure->check_ns;
+    secure->rejected_stamp = reload(secure, now) ? 0 : stamp;
+}
+
+void secure_reload(struct secure *secure, struct kho_now now)
+{
+    secure->report_ns = now.mono_ns;
+    secure->rejected_stamp = credentials_files_stamp(secure->certs.directory);
+    if (reload(secure, now))
+        secure->rejected_stamp = 0;
+    net_request_step(secure->net);
+}
+
+/* --- Channels --------------------------------------------------------------------------------- */
+
+static struct channel *channel_find(const struct secure *secure, int32_t conn)
+{
+    return (uint32_t)conn < secure->channel_capacity ? secure->channels[conn] : NULL;
+}
+
+/* Returns false if memory runs out. */
+static bool channel_create(struct secure *secure, int32_t conn)
+{
+    const struct kho_heap *heap = &secure->net->heap;
+    KHO_ASSERT(conn >= 0 && channel_find(secure, conn) == NULL);
+    if ((uint32_t)conn >= secure->channel_capacity) {
+        uint32_t capacity = 2 * (uint32_t)conn + 16;
+        struct channel **channels = os_allocate_zeroed(heap, capacity * sizeof(void *));
+        if (channels == NULL)
+            return false;
+        if (secure->channel_capacity > 0)
+            memcpy(channels, secure->channels, secure->channel_capacity * sizeof(void *));
+        os_release(heap, secure->channels);
+        secure->channels = channels;
+        secure->channel_capacity = capacity;
+    }
+    struct channel *channel = os_allocate_zeroed(heap, sizeof *channel);
+    if (channel == NULL)
+        return false;
+    channel->records = (struct client_op){.kind = CLIENT_OP_SEND, .conn = conn};
+    queue_init(&channel->sends);
+    queue_init(&channel->ready_link);
+    secure->channels[conn] = channel;
+    return true;
+}
+
+static void channel_destroy(struct secure *secure, struct channel *channel)
+{
+    secure->channels[channel->records.conn] = NULL;
+    queue_remove(&channel->ready_link);
+    fork_guard_enter();
+    tls_destroy(channel->tls);
+    fork_guard_leave();
+    os_release(&secure->net->heap, channel);
+}
+
+static void channel_schedule(struct secure *secure, struct channel *channel)
+{
+    if (queue_empty(&channel->ready_link))
+        queue_push(&secure->ready, &channel->ready_link);
+}
+
+static void op_end(struct secure *secure, struct client_op *op, int result, struct kho_now now)
+{
+    op->result = result;
+    secure->core->completed(secure->owner, op, now);
+    net_request_step(secure->net);
+}
+
+static void channel_end_connect(struct secure *secure, struct channel *channel, int result,
+                                struct kho_now now)
+{
+    struct client_op *op = channel->connect;
+    channel->connect = NULL;
+    op_end(secure, op, result, now);
+}
+
+static void channel_end_send(struct secure *secure, struct channel *channel, int result,
+                             struct kho_now now)
+{
+    channel->first_encrypted = false;
+    op_end(secure, KHO_CONTAINER_OF(queue_pop(&channel->sends), struct client_op, link), result,
+           now);
+}
+
+/* Reports the first failure to the core, which then closes the connection. */
+static void channel_fail(struct secure *secure, struct channel *channel, int error,
+                         struct kho_now now)
+{
+    if (channel->ended)
+        return;
+    channel->ended = true;
+    if (channel->connect != NULL)
+        channel_end_connect(secure, channel, error, now);
+    else
+        secure->core->disconnected(secure->owner, channel->records.conn, error, now);
+    net_request_step(secure->net);
+}
+
+/* --- Receiving -------------------------------------------------------------------------------- */
+
+static void channel_receive(struct secure *secure, struct channel *channel,
+                            struct crypto_bytes input, struct kho_now now)
+{
+    for (int len = PLAIN_BYTES; len == PLAIN_BYTES && !channel->ended;) {
+        fork_guard_enter();
+        len = tls_receive(channel->tls, &input, secure->plain, PLAIN_BYTES);
+        fork_guard_leave();
+        if (len < 0) {
+            secure->alert_queued |= channel->connect != NULL;
+            channel_fail(secure, channel, len, now);
+        } else if (channel->connect != NULL && tls_peer(channel->tls) != NULL) {
+            channel->connect->peer = *tls_peer(channel->tls);
+            channel_end_connect(secure, channel, 0, now);
+        }
+        if (len > 0)
+            secure->core->received(secure->owner, channel->records.conn, secure->plain, (size_t)len,
+                                   now);
+    }
+    if (tls_output(channel->tls).len > 0)
+        channel_schedule(secure, channel);
+}
+
+static void filter_received(void *filter, int32_t conn, const uint8_t *bytes, size_t len,
+                            struct kho_now now)
+{
+    struct channel *channel = channel_find(filter, conn);
+    if (channel->tls != NULL)
+        channel_receive(filter, channel, (struct crypto_bytes){bytes, len}, now);
+    else /* a TLS server never speaks first */
+        channel_fail(filter, channel, KHO_ENOTLS, now);
+}
+
+static void filter_disconnected(void *filter, int32_t conn, int error, struct kho_now now)
+{
+    channel_fail(filter, channel_find(filter, conn), error, now);
+}
+
+/* --- Ops that net.c has completed ------------------------------------------------------------- */
+
+static void channel_connected(struct secure *secure, struct channel *channel, struct client_op *op,
+                              struct kho_now now)
+{
+    if (op->result != 0 || channel->ended) {
+        channel->ended = true;
+        op_end(secure, op, op->result != 0 ? op->result : -ECANCELED, now);
+        return;
+    }
+    /* A node may have closed the previous connection because the old certificate was revoked. */
+    check_files(secure, now);
+    channel->connect = op;
+    fork_guard_enter();
+    channel->tls = tls_create(secure->certs.credentials, TLS_CLIENT);
+    fork_guard_leave();
+    if (channel->tls == NULL)
+        channel_fail(secure, channel, -ENOMEM, now);
+    else
+        channel_receive(secure, channel, (struct crypto_bytes){NULL, 0}, now);
+}
+
+static void channel_sent(struct secure *secure, struct channel *channel, struct kho_now now)
+{
+    int result = channel->records.result;
+    size_t len = channel->records.len;
+    channel->records.len = 0;
+    if (result != 0) {
+        channel->mute = true;
+        /* If the node has closed the connection, its alert is still to be read, and net.c then
+         * reports the disconnection. */
+        if (result != -EPIPE && result != -ECONNRESET)
+            channel_fail(secure, channel, result, now);
+        return;
+    }
+    tls_sent(channel->tls, len);
+    channel_schedule(secure, channel);
+    if (channel->first_encrypted && tls_output(channel->tls).len == 0)
+        channel_end_send(secure, channel, 0, now);
+}
+
+static void channel_closed(struct secure *secure, struct channel *channel, struct kho_now now)
+{
+    KHO_ASSERT(channel->records.len == 0);
+    if (channel->connect != NULL)
+        channel_end_connect(secure, channel, -ECANCELED, now);
+    while (!queue_empty(&channel->sends))
+        channel_end_send(secure, channel, -ECANCELED, now);
+    channel_destroy(secure, channel);
+}
+
+static void filter_completed(void *filter, struct client_op *op, struct kho_now now)
+{
+    struct channel *channel = channel_find(filter, op->conn);
+    if (op->kind == CLIENT_OP_CONNECT) {
+        channel_connected(filter, channel, op, now);
+    } else if (op->kind == CLIENT_OP_SEND) {
+        channel_sent(filter, channel, now);
+    } else {
+        if (channel != NULL)
+            channel_closed(filter, channel, now);
+        op_end(filter, op, op->result, now);
+    }
+}
+
+/* --- Ops for net.c ---------------------------------------------------------------------------- */
+
+/* Returns the op that sends the channel's next records, or NULL. */
+static struct client_op *channel_next_op(struct secure *secure, struct channel *channel)
+{
+    if (channel->mute || channel->records.len > 0)
+        return NULL;
+    if (!channel->ended && !channel->first_encrypted && !queue_empty(&channel->sends)) {
+        const struct client_op *op = KHO_CONTAINER_OF(channel->sends.next, struct client_op, link);
+        fork_guard_enter();
+        int error = tls_send(channel->tls, op->data, op->len);
+        fork_guard_leave();
+        channel->first_encrypted = error == 0;
+        if (error != 0)
+            channel_fail(secure, channel, error, os_now());
+    }
+    struct crypto_bytes output = tls_output(channel->tls);
+    channel->records.data = output.data;
+    channel->records.len = (uint32_t)output.len;
+    return output.len > 0 ? &channel->records : NULL;
+}
+
+/* Takes an op of the core. Returns true if net.c must perform it. */
+static bool filter_submit(struct secure *secure, struct client_op *op)
+{
+    struct channel *channel = channel_find(secure, op->conn);
+    if (op->kind == CLIENT_OP_CONNECT) {
+        if (channel_create(secure, op->conn))
+            return true;
+        op_end(secure, op, -ENOMEM, os_now());
+        return false;
+    }
+    if (op->kind == CLIENT_OP_CLOSE) {
+        if (channel != NULL)
+            channel->ended = channel->mute = true;
+        return true;
+    }
+    KHO_ASSERT(channel != NULL && tls_peer(channel->tls) != NULL);
+    queue_push(&channel->sends, &op->link);
+    channel_schedule(secure, channel);
+    return false;
+}
+
+/* Returns the next op for net.c. If our handshake has failed, the alert that tells the node why
+ * is sent one step before further ops, because a CLOSE op in the same step would cancel it. */
+static struct client_op *filter_next_op(void *filter)
+{
+    struct secure *secure = filter;
+    for (;;) {
+        struct client_op *op = NULL;
+        struct queue *link;
+        while (op == NULL && (link = queue_pop(&secure->ready)) != NULL)
+            op = channel_next_op(secure, KHO_CONTAINER_OF(link, struct channel, ready_link));
+        if (op != NULL)
+            return op;
+        if (secure->alert_queued) {
+            secure->alert_queued = false;
+            net_request_step(secure->net);
+            return NULL;
+        }
+        op = secure->core->next_op(secure->owner);
+        if (op == NULL || filter_submit(secure, op))
+            return op;
+    }
+}
+
+/* --- Steps ------------------------------------------------------------------------------------ */
+
+static void filter_tick(void *filter, struct kho_now now)
+{
+    struct secure *secure = filter;
+    if (now.mono_ns >= secure->check_ns)
+        check_files(secure, now);
+    if (now.mono_ns >= secure->core->deadline(secure->owner))
+        secure->core->tick(secure->owner, now);
+}
+
+static void filter_step_end(void *filter, struct kho_now now)
+{
+    struct secure *secure = filter;
+    secure->core->step_end(secure->owner, now);
+}
+
+static uint64_t filter_deadline(void *filter)
+{
+    struct secure *secure = filter;
+    return kho_min(secure->check_ns, secure->core->deadline(secure->owner));
+}
+
+static void filter_deliver(void *filter)
+{
+    struct secure *secure = filter;
+    secure->core->deliver(secure->owner);
+}
+
+static const struct net_core filter_core = {.completed = filter_completed,
+                                            .received = filter_received,
+                                            .disconnected = filter_disconnected,
+                                            .tick = filter_tick,
+                                            .step_end = filter_step_end,
+                                            .deadline = filter_deadline,
+                                            .next_op = filter_next_op,
+                                            .deliver = filter_deliver};
+
+/* --- Lifecycle -------------------------------------------------------------------------------- */
+
+int secure_create(struct net *net, const struct certs *certs, secure_reloaded_fn reloaded,
+                  struct secure **ret_secure)
+{
+    struct secure *secure = os_allocate(&net->heap, sizeof *secure);
+    if (secure == NULL)
+        return -ENOMEM;
+    memset(secure, 0, offsetof(struct secure, plain));
+    secure->net = net;
+    secure->core = net->core;
+    secure->owner = net->owner;
+    secure->reloaded = reloaded;
+    secure->certs = *certs;
+    credentials_ref(certs->credentials);
+    queue_init(&secure->ready);
+    net->core = &filter_core;
+    net->owner = secure;
+    *ret_secure = secure;
+    return 0;
+}
+
+void secure_destroy(struct secure *secure)
+{
+    if (secure == NULL)
+        return;
+    for (uint32_t i = 0; i < secure->channel_capacity; i++)
+        if (secure->channels[i] != NULL)
+            channel_destroy(secure, secure->channels[i]);
+    credentials_unref(secure->certs.credentials);
+    os_release(&secure->net->heap, secure->channels);
+    os_release(&secure->net->heap, secure);
+}

@@ -1,0 +1,625 @@
+/* ballot.c: one ballot of a key op, from drawing it to its being chosen or lost (R8.4 to R8.6).
+ *
+ * The key op draws a ballot from the nodes' time, and asks all replicas for a promise. With the
+ * promises of a quorum in each placement, it proposes a record to all replicas. Q acknowledgements
+ * make the record chosen. A ballot lives in one epoch, and is used for at most one proposal. The
+ * promise of a suspect counts only if all replicas have promised (R3).
+ *
+ * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
+ * op then releases its promises, so that the next writer need not wait for their holds. It tries
+ * again after a random pause, with a ballot above everything that it has heard. Once a replica has
+ * refused, the key op limits its wait for a slow replica, because the other replicas may accept a
+ * new ballot.
+ *
+ * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
+ *
+ * In an attested rewrite, the replicas sign their promises, and the proposal carries them
+ * (proof.h). Such a promise has no hold, so it is never released.
+ *
+ * The key op ends with an error if no ballot could succeed, because too many replicas are
+ * unavailable, damaged or full. */
+#include "client/lib/kv/cas.h"
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proof.h"
+#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/read.h"
+#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/write_block.h"
+#include "client/lib/rpc/clock_relay.h"
+
+#define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
+#define BALLOT_LOSSES_MAX     8u
+#define BALLOT_CLOCK_RETRIES  3u
+#define BALLOT_AHEAD_MAX_MS   10000u
+#define BALLOT_RECENT_MS      1000u
+/* The longest mean pause, in round trips. It halves each time a key op has waited this long. */
+#define BALLOT_BACKOFF_ROUND_TRIPS 16u
+#define BALLOT_BACKOFF_HALVING_NS  (300 * CLIENT_MS_NS)
+/* How long a contended proposal waits for a replica that has promised its ballot. */
+#define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
+/* How far ahead of its clock a node lets a restricted client go (R11.7). */
+#define BALLOT_READER_LEAD_MS 15000u
+#define BALLOT_WRITER_LEAD_MS 30000u
+/* The age at which a node's reported time is outdated, and so is a ballot. */
+#define BALLOT_AGE_MAX_MS KHO_BALLOT_AGE_MAX_MS
+
+/* The replicas of a ballot, by what can still be expected from them. */
+struct ballot_view {
+    replica_mask_t available;
+    replica_mask_t able;    /* available, and could serve another ballot */
+    replica_mask_t trusted; /* able, and not suspect */
+    replica_mask_t awaited; /* the response is outstanding, and worth waiting for */
+    replica_mask_t sent;    /* the request has left the client once, and has no response yet */
+};
+
+/* Returns true if a replica refused a proposal only because its ballot is too low by now. */
+static bool ballot_was_overtaken(int status)
+{
+    return status == KHO_EPROMISED || status == KHO_ESTALE;
+}
+
+/* Returns true if a replica's response is worth waiting for, although another one has refused. A
+ * replica that has promised will most likely accept the proposal, however slow its disk is. Without
+ * its response, the write would need a verdict, which the next writers soon hide. */
+static bool ballot_expects(const struct client *client, const struct replica_op *replica_op,
+                           struct kho_now now)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    const struct proposer *proposer = proposer_of(key_op);
+    uint64_t wait_ns = CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns;
+    if (!proposer->rewriting && (key_op->responded & replica_op_bit(replica_op)) != 0)
+        wait_ns += BALLOT_COMMIT_WAIT_NS;
+    /* Half of the call's remaining time is kept for another ballot. */
+    wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - proposer->drawn_ns) / 2);
+    return reader_session_healthy(client, replica_op->session, now) ||
+           (replica_op->session->state == SESSION_UP && now.mono_ns < proposer->drawn_ns + wait_ns);
+}
+
+static struct ballot_view ballot_summarise(const struct client *client, const struct key_op *key_op,
+                                           struct kho_now now)
+{
+    struct ballot_view view = {0};
+    bool patient = !proposer_of(key_op)->contended;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (r->session->unavailable)
+            continue;
+        replica_mask_t bit = replica_op_bit(r);
+        bool able = key_op->phase == KEY_OP_QUERY ? !r->unknown
+                                                  : !r->refused || ballot_was_overtaken(r->error);
+        view.available |= bit;
+        view.able |= able ? bit : 0;
+        view.trusted |= able && !r->suspect ? bit : 0;
+        view.sent |= r->stage == REPLICA_OP_SENT && !r->sent_twice ? bit : 0;
+        if (r->stage != REPLICA_OP_IDLE && (patient || ballot_expects(client, r, now)))
+            view.awaited |= bit;
+    }
+    return view;
+}
+
+/* Waits for more responses. After a refusal, it also checks regularly that they are still worth
+ * waiting for. */
+static void ballot_wait(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (proposer_of(key_op)->contended)
+        cas_sleep(client, key_op, CAS_PATIENCE_NS, now);
+}
+
+static void ballot_fail(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    key_op_abort(client, key_op, key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
+}
+
+/* --- Drawing ---------------------------------------------------------------------------------- */
+
+/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
+ * reported their time recently. A minority of wrong clocks cannot move it in either direction.
+ *
+ * An outdated report may be wrong, because the clock may have been set since. It still takes part,
+ * so that it can outvote a slow clock while its node is down. It cannot move the result outside the
+ * range of the recent reports, because those are a quorum. */
+static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    /* A report must not become outdated while the key op waits for the others. */
+    uint64_t asked_ns =
+        proposer->step == PROPOSER_AWAITING_CLOCKS ? proposer->drawn_ns : now.mono_ns;
+    uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
+    replica_mask_t recent = 0;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        const struct session *session = key_op->replica_ops[k].session;
+        uint64_t age_ns = now.mono_ns - kho_min(session->wall_received_ns, now.mono_ns);
+        times[k] = session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
+        if (times[k] != 0 &&
+            session->wall_received_ns + BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns)
+            recent |= replica_bit(k);
+    }
+    if (!placements_have_quorum(key_op->placements, recent, key_op->call->quorum))
+        return 0;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        if (times[k] <= latest)
+            continue;
+        replica_mask_t reached = 0;
+        for (uint32_t other = 0; other < key_op->replica_count; other++)
+            reached |= times[other] >= times[k] ? replica_bit(other) : 0;
+        if (placements_have_quorum(key_op->placements, reached, key_op->call->quorum))
+            latest = times[k];
+    }
+    return latest;
+}
+
+/* Returns the counter that the next ballot must exceed. */
+static uint64_t ballot_floor(const struct client *client, const struct key_op *key_op,
+                             uint64_t wall_ms)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    struct key_condition condition = key_op_condition(key_op);
+    uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
+    floor = kho_max(floor, proposer->at_least.counter);
+    /* The version of KHO_IF_VERSION only saves a refusal. It may be invented, so it must not push
+     * the key's promise far ahead. */
+    if (condition.kind == KHO_IF_NEWER ||
+        condition.version.counter < version_counter_at(wall_ms + BALLOT_RECENT_MS))
+        floor = kho_max(floor, condition.version.counter);
+    if (proposer->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
+        return floor;
+    /* A hostile reader can keep the promise ahead of the clock, so a slow write must draw its
+     * ballot `ahead_ms` above the promise too. */
+    uint64_t limit = version_counter_at(wall_ms + BALLOT_READER_LEAD_MS + BALLOT_AHEAD_MAX_MS);
+    return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
+}
+
+/* Returns the counter that is `lead_ms` ahead of the time from which ballots are drawn. */
+static uint64_t ballot_counter_in(const struct client *client, const struct key_op *key_op,
+                                  uint64_t lead_ms, struct kho_now now)
+{
+    return version_counter_at(clock_relay_time(client, ballot_node_time(key_op, now), now) +
+                              lead_ms);
+}
+
+/* Notes a counter that a replica has reported, so that the next ballot exceeds it. If the counter
+ * is ahead of all clocks that the client knows, the logical clocks have moved (R15). */
+static void ballot_note_counter(struct client *client, struct key_op *key_op, uint64_t counter,
+                                struct kho_now now)
+{
+    key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
+    if (counter <= proposer_of(key_op)->ballot.counter)
+        return;
+    uint64_t wall_ms = ballot_node_time(key_op, now);
+    if (counter > version_counter_at(wall_ms + LOGICAL_LEAD_MIN_MS) &&
+        counter > ballot_counter_in(client, key_op, 0, now))
+        clock_relay_start(client, wall_ms, now);
+}
+
+/* Notes whether an attested ballot may exceed the counter that a replica has reported (R11.7). */
+static void ballot_note_reach(const struct client *client, struct replica_op *replica_op,
+                              uint64_t counter, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(replica_op->key_op);
+    uint64_t time_ms =
+        kho_max(ballot_node_time(replica_op->key_op, now),
+                logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], now.mono_ns));
+    proposer->far_replicas &= (replica_mask_t)~replica_op_bit(replica_op);
+    if (counter >= version_counter_at(time_ms + BALLOT_READER_LEAD_MS) &&
+        counter >= proposer->bound.counter + KHO_COUNTER_STEP)
+        proposer->far_replicas |= replica_op_bit(replica_op);
+}
+
+/* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
+ * ballot from the clock carries a serial number in its low bits and in its writer id. A ballot that
+ * follows another counter gets a random writer id instead. */
+static struct version ballot_draw(struct client *client, uint64_t floor, uint64_t wall_ms)
+{
+    uint64_t serial = client->ballot_serial++;
+    uint64_t counter = version_counter_at(wall_ms) | (serial & ((1u << KHO_COUNTER_TIME_BITS) - 1));
+    uint32_t writer = (uint32_t)(serial >> KHO_COUNTER_TIME_BITS);
+    if (counter > floor)
+        return (struct version){counter, writer};
+    if (!KHO_MUTATION(ballot_unique))
+        writer = (uint32_t)kho_random_next(&client->random);
+    return (struct version){floor + 1, writer};
+}
+
+/* Returns true if the ballot needs no promises (R8.10). A joining replica may still lack the fences
+ * of a feed, and a read before the write means that the key is under a legal hold. A ballot
+ * ahead of `wall_ms` could overrule a later delete by a client that knows only the wall clocks. */
+static bool ballot_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
+{
+    return key_op->fresh_key && !proposer_of(key_op)->own_saved &&
+           proposer_of(key_op)->ballot.counter >> KHO_COUNTER_TIME_BITS == wall_ms &&
+           (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
+}
+
+void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    uint64_t wall_ms =
+        KHO_MUTATION(version_from_client_clock) ? now.wall_ms : ballot_node_time(key_op, now);
+    if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return;
+    }
+    /* The replica that has forced the ballot beyond the others' limit may have failed before its
+     * clock was relayed. Otherwise it reports its counter again. */
+    if (proposer->beyond_limit)
+        key_op->highest_version = proposer->rewriting ? proposer->bound : (struct version){0};
+    if (proposer->step != PROPOSER_IDLE)
+        key_op_reset_replicas(client, key_op);
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
+    key_op->votes = key_op->responded = 0;
+    key_op->refusal = 0;
+    proposer->step = wall_ms != 0 ? PROPOSER_PREPARING : PROPOSER_AWAITING_CLOCKS;
+    proposer->wake_ns = 0;
+    proposer->contended = proposer->overtaken = false;
+    proposer->beyond_limit = false;
+    proposer->promised_version = (struct version){0};
+    proposer->promised_state = WIRE_ABSENT;
+    proposer->drawn_ns = now.mono_ns;
+    uint64_t time_ms = clock_relay_time(client, wall_ms, now);
+    if (wall_ms != 0)
+        proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, time_ms),
+                                       time_ms + proposer->ahead_ms);
+    bool unprepared = wall_ms != 0 && ballot_may_skip_promises(key_op, wall_ms);
+    key_op->fresh_key &= wall_ms == 0;
+    if (unprepared) {
+        proposer->ballot.writer = KHO_WRITER_UNPREPARED;
+        /* The record replaces whatever is below its ballot, so that is its parent. */
+        proposer->promised_version = proposer->ballot;
+        cas_promised(client, key_op, now);
+        return;
+    }
+    proposer->ballot.writer =
+        proposer->ballot.writer << 1 | (proposer->rewriting ? CAS_WRITER_REWRITE : 0);
+    if (proposer->ballot.writer == KHO_WRITER_UNPREPARED)
+        proposer->ballot.writer++;
+    /* Any response tells the node's time, so a PROBE serves to learn it. */
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        replica_op_submit(client, r, wall_ms != 0 ? REPLICA_OP_PREPARE : REPLICA_OP_PROBE, now);
+    ballot_advance(client, key_op, now);
+}
+
+static void ballot_check_clocks(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (ballot_node_time(key_op, now) != 0)
+        ballot_begin(client, key_op, now);
+    else if (!placements_have_quorum(key_op->placements,
+                                     ballot_summarise(client, key_op, now).available,
+                                     key_op->call->quorum))
+        ballot_fail(client, key_op, now);
+}
+
+/* --- Losing ----------------------------------------------------------------------------------- */
+
+/* Returns the mean pause before the next ballot. It grows with the losses, so that competitors
+ * spread out. It then shrinks with time, so that the one that has waited longest is likely to win.
+ */
+static uint64_t ballot_pause_ns(const struct proposer *proposer, struct kho_now now)
+{
+    uint64_t round_trips = kho_min(1u << 2 * proposer->losses, BALLOT_BACKOFF_ROUND_TRIPS);
+    uint64_t halvings = (now.mono_ns - proposer->first_loss_ns) / BALLOT_BACKOFF_HALVING_NS;
+    uint64_t measured_ns = round_trips * proposer->round_trip_ns >> kho_min(halvings, 5);
+    uint64_t least_ns = kho_min(BALLOT_BACKOFF_MIN_NS << proposer->losses, CAS_PATIENCE_NS);
+    return kho_max(kho_min(measured_ns, BALLOT_BACKOFF_HALVING_NS), least_ns);
+}
+
+void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    bool may_hold = proposer->step == PROPOSER_PREPARING && !key_op->attested;
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
+    key_op->call->has_backed_off = true;
+    client->writes_due = true; /* the call may have deferred proposals for other keys */
+    proposer->step = PROPOSER_BACKING_OFF;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (may_hold && (r->replied || r->stage == REPLICA_OP_SENT))
+            replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
+        else
+            replica_op_detach(client, r);
+    }
+    if (proposer->losses == 0)
+        proposer->first_loss_ns = now.mono_ns;
+    uint64_t mean_ns = ballot_pause_ns(proposer, now);
+    if (proposer->losses < BALLOT_LOSSES_MAX)
+        proposer->losses++;
+    proposer->wake_ns = 0;
+    cas_sleep(client, key_op, 1 + kho_random_below(&client->random, 2 * mean_ns), now);
+}
+
+/* Notes that the ballot is lost. If it was overtaken because it was slow, as a large value can be
+ * by the fence of a feed, the next one is drawn far enough ahead to last twice as long. */
+static void ballot_note_loss(struct client *client, struct proposer *proposer, struct kho_now now)
+{
+    uint64_t took_ns = now.mono_ns - kho_min(proposer->drawn_ns, now.mono_ns);
+    client->observed.cas_retries++;
+    if (proposer->overtaken && took_ns > CAS_PATIENCE_NS)
+        proposer->ahead_ms = (uint16_t)kho_min(2 * took_ns / CLIENT_MS_NS, BALLOT_AHEAD_MAX_MS);
+}
+
+/* --- Promises --------------------------------------------------------------------------------- */
+
+void cas_prepare_encode(const struct key_op *key_op, uint8_t *to)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    if (key_op->attested) {
+        proof_prepare_encode(key_op, proposer->ballot, to);
+        return;
+    }
+    struct wire_prepare_request request = {
+        .key = {key_op->call->collection, key_op->partition, key_op->hash},
+        .ballot = proposer->ballot,
+        .release = proposer->step == PROPOSER_BACKING_OFF,
+        .insist = proposer->insist && proposer->step == PROPOSER_PREPARING,
+        .bound = proposer->bound.counter,
+    };
+    wire_prepare_request_encode(&request, to);
+}
+
+static bool ballot_has_promises(const struct key_op *key_op)
+{
+    struct placements placements = key_op->placements;
+    if (KHO_MUTATION(both_placements))
+        placements.current = placements.previous;
+    return placements_voted(placements, key_op->votes, key_op->responded,
+                            KHO_MUTATION(promise_quorum_one) ? 1 : key_op->call->quorum);
+}
+
+/* Returns true if the responses show that the ballot was drawn from a time long past. The client's
+ * monotonic clock stops while its host is suspended, so the age of a report does not always reveal
+ * that. The record would look old, and a retention period would end too early. */
+static bool ballot_is_outdated(const struct key_op *key_op, struct kho_now now)
+{
+    uint64_t ballot_ms = proposer_of(key_op)->ballot.counter >> KHO_COUNTER_TIME_BITS;
+    return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(key_op, now);
+}
+
+static void ballot_check_promises(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    const struct kv_call *call = key_op->call;
+    if (ballot_has_promises(key_op)) {
+        if (ballot_is_outdated(key_op, now)) {
+            ballot_note_loss(client, proposer, now);
+            ballot_back_off(client, key_op, now);
+            return;
+        }
+        if (!proposer->rewriting) {
+            cas_promised(client, key_op, now);
+            return;
+        }
+        if (version_compare(proposer->promised_version, proposer->bound) == 0) {
+            client->observed.cas_rewrites++;
+            ballot_propose(client, key_op, now);
+            return;
+        }
+        /* A rewrite also needs the promise of a replica that has its record. */
+        proposer->contended = true;
+    }
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (!placements_voted(key_op->placements, view.trusted, view.able, call->quorum)) {
+        ballot_fail(client, key_op, now);
+    } else if (view.awaited != 0 &&
+               placements_voted(key_op->placements, key_op->votes | view.awaited,
+                                key_op->responded | view.awaited, call->quorum)) {
+        ballot_wait(client, key_op, now);
+    } else {
+        ballot_note_loss(client, proposer, now);
+        ballot_back_off(client, key_op, now);
+    }
+}
+
+/* Returns why the response is no promise that the ballot can use, or WIRE_PROMISED. */
+static enum wire_refusal ballot_refusal(const struct proposer *proposer,
+                                        const struct wire_prepare_response *response)
+{
+    const struct wire_probe_response *probe = &response->probe;
+    if (response->refusal != WIRE_PROMISED)
+        return (enum wire_refusal)response->refusal;
+    if (probe->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes))
+        return WIRE_REFUSED_UNABLE;
+    if (version_compare(probe->version, proposer->bound) > 0)
+        return WIRE_REFUSED_BOUND;
+    return version_compare(probe->version, proposer->ballot) >= 0 ? WIRE_REFUSED_BALLOT
+                                                                  : WIRE_PROMISED;
+}
+
+static void ballot_note_promise(struct replica_op *replica_op,
+                                const struct wire_probe_response *probe)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(version_compare(probe->version, proposer->ballot) < 0); /* R8.4 */
+    KHO_ASSERT(version_compare(probe->version, proposer->bound) <= 0);
+    int order = version_compare(probe->version, proposer->promised_version);
+    if (order > 0 || (order == 0 && proposer->promised_state == WIRE_VALUE_UNKNOWN)) {
+        proposer->promised_version = probe->version;
+        proposer->promised_state = probe->state;
+    }
+    key_op->responded |= replica_op_bit(replica_op);
+    if (!replica_op->suspect)
+        key_op->votes |= replica_op_bit(replica_op);
+    replica_op->replied = true;
+}
+
+/* Returns true if a replica's record makes it likely that "if absent" is false, which no bound can
+ * express. Without this, all losers of a race would have to get the hold, one after another. */
+static bool ballot_key_exists(const struct key_op *key_op, const struct wire_probe_response *probe)
+{
+    return probe->state == WIRE_PRESENT && !proposer_of(key_op)->rewriting &&
+           key_op_condition(key_op).kind == KHO_IF_ABSENT && !proposer_of(key_op)->has_base;
+}
+
+/* Handles a ballot that is too far ahead for a replica whose wall clock shows `wall_ms`. Returns
+ * true if that replica may accept a later ballot. */
+static bool ballot_note_too_far(struct client *client, struct key_op *key_op, uint64_t wall_ms,
+                                struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    uint64_t counter = proposer->ballot.counter;
+    clock_relay_start(client, ballot_node_time(key_op, now), now);
+    uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
+    if (counter <= ballot_counter_in(client, key_op, lead_ms, now))
+        return true;
+    /* If no replica has forced the ballot that high, the caller's version has, or the clocks have
+     * been set back. In the second case, the refusals bring the new time. */
+    if (counter > key_op->highest_version.counter + 1)
+        return proposer->losses < BALLOT_CLOCK_RETRIES;
+    if (client_is_restricted(client)) {
+        proposer->beyond_limit = true;
+        return true;
+    }
+    /* `insist` lifts the limit of one day. If it has not helped, the ballot is only worth retrying
+     * if the replica's limit is about to reach it. */
+    if (proposer->insist && !proposer->contended)
+        return counter <= version_counter_limit(wall_ms + KHO_CLOCK_SKEW_MAX_MS, 0);
+    proposer->insist = true;
+    return true;
+}
+
+static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal,
+                                const struct wire_probe_response *probe)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct proposer *proposer = proposer_of(key_op);
+    if (refusal == WIRE_REFUSED_UNABLE) {
+        replica_op->unknown = true;
+        return;
+    }
+    replica_op_note_error(replica_op,
+                          refusal == WIRE_REFUSED_TOO_FAR ? KHO_ETOOFAR : KHO_EPROMISED);
+    proposer->contended = true;
+    proposer->overtaken |= refusal == WIRE_REFUSED_BALLOT;
+    proposer->must_read |= refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
+}
+
+void ballot_query_response(struct client *client, struct replica_op *replica_op,
+                           const struct wire_prepare_response *response, bool suspect,
+                           uint64_t wall_ms, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct proposer *proposer = proposer_of(key_op);
+    if (proposer->step == PROPOSER_PREPARING) {
+        proposer_note_round_trip(proposer, proposer->drawn_ns, now);
+        enum wire_refusal refusal = ballot_refusal(proposer, response);
+        uint64_t heard = kho_max(response->promise, response->probe.version.counter);
+        heard = kho_max(heard, response->probe.watermark);
+        replica_op->suspect = suspect;
+        if (heard >= KHO_COUNTER_CEILING) { /* no correct node can have sent this */
+            replica_op_note_error(replica_op, KHO_EMALFORMED);
+            refusal = WIRE_REFUSED_UNABLE;
+        } else if (refusal != WIRE_REFUSED_UNABLE) {
+            ballot_note_counter(client, key_op, heard, now);
+            if (key_op->attested)
+                ballot_note_reach(client, replica_op, heard, now);
+        }
+        if (refusal == WIRE_REFUSED_TOO_FAR && !ballot_note_too_far(client, key_op, wall_ms, now)) {
+            replica_op_note_error(replica_op, KHO_ETOOFAR);
+            key_op->refusal = KHO_ETOOFAR;
+            refusal = WIRE_REFUSED_UNABLE;
+        }
+        if (refusal == WIRE_PROMISED)
+            ballot_note_promise(replica_op, &response->probe);
+        else
+            ballot_note_refusal(replica_op, refusal, &response->probe);
+    }
+    ballot_advance(client, key_op, now);
+}
+
+/* --- The proposal ----------------------------------------------------------------------------- */
+
+void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(version_compare(proposer->promised_version, proposer->ballot) <= 0);
+    KHO_ASSERT((key_op->votes & ~key_op->responded) == 0);
+    write_block_leave(client, key_op);
+    key_op->standalone = key_op->attested; /* a write block has no room for attestations */
+    key_op_set_phase(client, key_op, KEY_OP_WRITE);
+    client->writes_due |= key_op->call->has_backed_off;
+    key_op->version = proposer->ballot;
+    key_op->acks = 0;
+    key_op->refusal = 0;
+    proposer->step = PROPOSER_PROPOSING;
+    proposer->wake_ns = 0;
+    proposer->contended = proposer->overtaken = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        replica_op_submit(client, r, REPLICA_OP_WRITE, now);
+    ballot_advance(client, key_op, now);
+}
+
+static void ballot_check_acks(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    uint32_t quorum = KHO_MUTATION(write_quorum_one) ? 1 : key_op->call->quorum;
+    if (placements_have_quorum(key_op->placements, key_op->acks, quorum)) {
+        if (proposer->rewriting)
+            cas_read_done(client, key_op, now);
+        else
+            cas_applied(client, key_op, now);
+        return;
+    }
+    /* Even if the ballot is lost, further refusals can prove that no replica has the proposal. */
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited, quorum) ||
+        (key_op->acks == 0 && (view.awaited & view.sent) != 0)) {
+        ballot_wait(client, key_op, now);
+        return;
+    }
+    /* Only a PREPARE shows whether a better ballot exists, as after the clocks were set back. */
+    bool unprepared = proposer->ballot.writer == KHO_WRITER_UNPREPARED;
+    if (!placements_have_quorum(key_op->placements, view.able, quorum) &&
+        !(unprepared && key_op->refusal == KHO_ETOOFAR)) {
+        ballot_fail(client, key_op, now);
+        return;
+    }
+    ballot_note_loss(client, proposer, now);
+    if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
+        /* The verdict cannot wait, because two later writes would hide it. */
+        key_op->sent_before = true;
+        cas_attempt(client, key_op, now);
+    } else {
+        ballot_back_off(client, key_op, now);
+    }
+}
+
+/* A copy is compared neither with the key's promise, which the replica may have given for another
+ * key with the same hash, nor with the limit of one day ahead. */
+void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
+{
+    if (client_is_restricted(client))
+        return;
+    bool writing = replica_op->kind == REPLICA_OP_WRITE;
+    bool refuses_copy =
+        replica_op->refused &&
+        !(writing && (replica_op->error == KHO_EPROMISED || replica_op->error == KHO_ETOOFAR));
+    if (!replica_op->acked && !refuses_copy && !(writing && replica_op->stage != REPLICA_OP_IDLE))
+        replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
+}
+
+void ballot_write_response(struct client *client, struct replica_op *replica_op, int status,
+                           struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (status == KHO_ETOOFAR)
+        clock_relay_start(client, replica_op->session->wall_ms, now);
+    if (!key_op_note_write(client, replica_op, status, now))
+        return;
+    if (key_op->retained) {
+        ballot_copy_to(client, replica_op, now);
+        if (key_op_pending_replicas(key_op) == 0)
+            key_op_retained_end(client, key_op);
+        return;
+    }
+    if (ballot_was_overtaken(status))
+        proposer_of(key_op)->contended = proposer_of(key_op)->overtaken = true;
+    ballot_check_acks(client, key_op, now);
+}
+
+void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    enum proposer_step step = (enum proposer_step)proposer_of(key_op)->step;
+    if (step == PROPOSER_AWAITING_CLOCKS)
+        ballot_check_clocks(client, key_op, now);
+    else if (step == PROPOSER_PREPARING)
+        ballot_check_promises(client, key_op, now);
+    else if (step == PROPOSER_PROPOSING)
+        ballot_check_acks(client, key_op, now);
+}

@@ -1,0 +1,201 @@
+/* chosen.c: reads a record that is both chosen and current (R8.7, R8.8).
+ *
+ * A version is chosen if Q replicas of each placement report exactly that version. It is current if
+ * the replicas that report it or a lower one have the votes of a quorum. Normally the first
+ * responses show both, and the read takes one round trip (kv/read.c).
+ *
+ * If they do not, a write is usually in flight, so the read asks again after a short pause. If the
+ * replicas still disagree after a few round trips, the writer has probably failed. The read then
+ * rewrites the highest record under a ballot of its own. It must not copy that record, because a
+ * later ballot may have overruled it. Only during a rebalance does it copy, and only a version that
+ * is chosen in the old placement. A restricted client never copies, and rewrites with attestations
+ * unless it may write (R11).
+ *
+ * The read fails like any other, and also if its rewrite does. */
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proof.h"
+#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/read.h"
+
+#define CHOSEN_PAUSE_MIN_NS  UINT64_C(250000)
+#define CHOSEN_DOUBLINGS_MAX 4u
+
+void chosen_read(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    proposer->step = PROPOSER_READING;
+    proposer->wake_ns = 0;
+    proposer->overdue = false;
+    proposer->asks = 0;
+    proposer->asked_ns = now.mono_ns;
+    reader_start(client, key_op, now);
+}
+
+/* --- Finding a version ------------------------------------------------------------------------ */
+
+/* Narrows the view to the responses below its highest version. Returns false if they are no quorum,
+ * so that no lower version can be current. */
+static bool chosen_look_below(const struct key_op *key_op, struct reader_view *view)
+{
+    struct version highest = view->highest;
+    *view = reader_summarise(key_op, &highest);
+    return placements_voted(key_op->placements, view->votes, view->responded, key_op->call->quorum);
+}
+
+/* Narrows the view to a version that the read may return. Returns false if there is none. */
+static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
+{
+    do {
+        if (version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
+            return false;
+        if (placements_have_quorum(key_op->placements, view->holders, key_op->call->quorum) ||
+            KHO_MUTATION(read_chosen) || KHO_MUTATION(read_quorum_one))
+            return true;
+    } while (chosen_look_below(key_op, view));
+    return false;
+}
+
+/* Returns true if the view's highest version only has to be copied for the read to return it. */
+static bool chosen_may_copy(const struct key_op *key_op, const struct reader_view *view)
+{
+    if (version_is_zero(view->highest) ||
+        version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
+        return false;
+    return KHO_MUTATION(write_back_chosen) ||
+           (placements_joint(key_op->placements) &&
+            replica_mask_has_at_least(view->holders & key_op->placements.previous,
+                                      key_op->call->quorum));
+}
+
+static bool chosen_in_hand(const struct key_op *key_op, struct version version)
+{
+    return key_op->have_record &&
+           (version_compare(key_op->version, version) == 0 || KHO_MUTATION(older_record_returned));
+}
+
+/* Returns true if some replica can supply the record of the view's highest version, and promise a
+ * ballot for it. */
+static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
+{
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable &&
+            (proposer_of(key_op)->far_replicas & replica_op_bit(r)) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if the key op holds the record of the view's highest version. The absence of a
+ * record is a tombstone with version zero. Otherwise it fetches the record, which may end the key
+ * op. */
+static bool chosen_obtain(struct client *client, struct key_op *key_op,
+                          const struct reader_view *view, struct kho_now now)
+{
+    if (version_is_zero(view->highest))
+        reader_set_tombstone(client, key_op, view->highest);
+    if (chosen_in_hand(key_op, view->highest))
+        return true;
+    key_op->have_record = false;
+    if (!reader_read_outstanding(client, key_op, true, now))
+        reader_probe_all(client, key_op, now);
+    reader_fetch(client, key_op, view, now);
+    return false;
+}
+
+/* --- Deciding --------------------------------------------------------------------------------- */
+
+/* Makes the read fetch what the client needs to rewrite the view's highest version. Returns false
+ * if the rewrite cannot go on, in which case the key op waits for a response or has ended. */
+static bool chosen_want_record(struct client *client, struct key_op *key_op,
+                               const struct reader_view *view, struct kho_now now)
+{
+    uint32_t collection = key_op->call->collection;
+    if (!version_is_zero(view->highest)) {
+        /* Under a legal hold, a node cannot tell a service's rewrite from a new value, unless it is
+         * attested. */
+        if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now) ||
+            (key_op->call->held && client_is_restricted(client)))
+            return reader_want_attestation(client, key_op, now);
+        reader_want_value(client, key_op, now);
+        return true;
+    }
+    /* No node attests the absence of a record, so only a client that may delete can rewrite it. */
+    if (kv_call_is_write(key_op->call) ||
+        client_has_right(client, collection, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, now)) {
+        key_op->attested = false;
+        return true;
+    }
+    if (view->pending == 0)
+        key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
+    return false;
+}
+
+/* Rewrites the highest record. If it cannot be rewritten, a lower one will do, provided that the
+ * replicas without a higher version are a quorum. The bound makes sure that only they give
+ * promises. */
+static void chosen_rewrite(struct client *client, struct key_op *key_op,
+                           const struct reader_view *view, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    struct reader_view lower = *view;
+    bool is_quorum = true;
+    while (is_quorum && !chosen_rewritable(key_op, &lower))
+        is_quorum = chosen_look_below(key_op, &lower);
+    const struct reader_view *target = is_quorum ? &lower : view;
+    if (!chosen_want_record(client, key_op, target, now) ||
+        !chosen_obtain(client, key_op, target, now))
+        return;
+    key_op->highest_version = version_max(key_op->highest_version, target->highest);
+    proposer->bound = target->highest;
+    proposer->rewriting = true;
+    ballot_begin(client, key_op, now);
+}
+
+void chosen_decide(struct client *client, struct key_op *key_op, struct reader_view *view,
+                   struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    struct reader_view chosen = *view;
+    if (chosen_find(key_op, &chosen)) {
+        proposer->wake_ns = 0;
+        if (chosen_obtain(client, key_op, &chosen, now))
+            cas_read_done(client, key_op, now);
+        return;
+    }
+    if (proposer->asked_ns != 0)
+        proposer_note_round_trip(proposer, proposer->asked_ns, now);
+    proposer->asked_ns = 0;
+    reader_probe_all(client, key_op, now);
+    if (!client_is_restricted(client) && chosen_may_copy(key_op, view)) {
+        proposer->wake_ns = 0;
+        reader_want_value(client, key_op, now);
+        if (chosen_obtain(client, key_op, view, now))
+            reader_write_back(client, key_op, view, now);
+    } else if (proposer->overdue) {
+        chosen_rewrite(client, key_op, view, now);
+    } else {
+        if (proposer->disagreed_ns == 0)
+            proposer->disagreed_ns = now.mono_ns;
+        /* Asking again discards the outstanding responses, which may settle the read. */
+        uint64_t pending_ns =
+            view->pending != 0 && proposer->asks > 0 ? proposer->round_trip_ns : 0;
+        cas_sleep(client, key_op, kho_max(CHOSEN_PAUSE_MIN_NS << proposer->asks, pending_ns), now);
+    }
+}
+
+void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    uint64_t patience_ns =
+        kho_max(CAS_PATIENCE_NS, CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns);
+    proposer->overdue = now.mono_ns >= proposer->disagreed_ns + patience_ns;
+    if (proposer->overdue) {
+        reader_advance(client, key_op, now);
+        return;
+    }
+    if (proposer->asks < CHOSEN_DOUBLINGS_MAX)
+        proposer->asks++;
+    proposer->asked_ns = now.mono_ns;
+    reader_ask(client, key_op, now);
+    /* Asking all replicas at the same moment gives the best chance that a busy key agrees. */
+    reader_probe_all(client, key_op, now);
+}

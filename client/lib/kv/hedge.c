@@ -1,0 +1,250 @@
+/* hedge.c: repeats a read at another replica if the first one is late.
+ *
+ * It owns the READ and PROBE frames that may still be hedged, in order of sending, and the latency
+ * statistics (latency.h). Normally a frame is packed, sent and answered in time, and its latency
+ * goes into the histogram.
+ *
+ * Each session tracks its 99th percentile latency. A request is late if it takes longer than the
+ * median of those percentiles. That threshold is at least HEDGE_AFTER_MIN and at most the option
+ * hedge_ms. Until latencies are known, it is hedge_ms. The reads of a late frame are sent to other
+ * replicas.
+ *
+ * Hedges are paid from a budget: each new read adds 1, and each hedge costs HEDGE_COST. Hedges are
+ * therefore at most 5 % of the reads, and an overload that makes every read late does not double
+ * the load. A node that is completely silent for hedge_ms has probably failed, so its reads are
+ * hedged regardless of the budget. A node that is much slower than the others is chosen last for a
+ * while.
+ *
+ * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
+#include "client/lib/kv/hedge.h"
+
+#include "client/lib/kv/read.h"
+#include "client/lib/kv/replica_op.h"
+
+#define HEDGE_AFTER_MIN   CLIENT_MS_NS
+#define HEDGE_COST        20u
+#define HEDGE_BURST_MAX   512u
+#define HEDGE_SLOW_FACTOR 4u
+#define HEDGE_SLOW_NS     (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
+
+static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
+
+static bool hedge_is_kind(enum replica_op_kind kind)
+{
+    return kind == REPLICA_OP_READ || kind == REPLICA_OP_PROBE;
+}
+
+/* --- The budget ------------------------------------------------------------------------------- */
+
+void hedge_init(struct client *client)
+{
+    client->hedge_budget = (uint64_t)HEDGE_COST * HEDGE_BURST_MAX;
+}
+
+void hedge_budget_add(struct client *client)
+{
+    if (client->hedge_budget < (uint64_t)HEDGE_COST * HEDGE_BURST_MAX)
+        client->hedge_budget++;
+}
+
+/* --- Latency statistics ----------------------------------------------------------------------- */
+
+void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now)
+{
+    queue_init(&frame->unhedged);
+    frame->send_serial = session->send_serial + 1;
+    frame->sent_ns = now.mono_ns;
+    if (hedge_is_kind((enum replica_op_kind)frame->kind))
+        queue_push(&session->unhedged[frame->kind], &frame->unhedged);
+}
+
+/* Resets `sent_ns` of the frames in this send to now. The step that packed them may have been long,
+ * and that time must not count as the node's latency. */
+void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now)
+{
+    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
+        QUEUE_FOREACH (link, &session->unhedged[hedge_kinds[i]]) {
+            struct request_frame *frame = KHO_CONTAINER_OF(link, struct request_frame, unhedged);
+            if (frame->send_serial > send_serial)
+                break;
+            if (frame->send_serial == send_serial)
+                frame->sent_ns = kho_max(frame->sent_ns, now.mono_ns);
+        }
+    }
+}
+
+/* Updates the running estimate of the median of the sessions' 99th percentiles. `p99` is one
+ * session's 99th percentile. The estimate moves towards it by at most an eighth of its own value,
+ * so a minority of slow nodes cannot move the estimate far. */
+static void hedge_update_median(struct client *client, enum replica_op_kind kind, uint64_t p99)
+{
+    uint64_t *median = &client->hedge_after_ns[kind];
+    if (*median == 0)
+        *median = p99;
+    else if (p99 > *median)
+        *median = kho_min(p99, *median + *median / 8);
+    else
+        *median = kho_max(p99, *median - *median / 8);
+}
+
+void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
+                       struct kho_now now)
+{
+    enum replica_op_kind kind = (enum replica_op_kind)frame->kind;
+    struct session *session = frame->session;
+    queue_remove(&frame->unhedged);
+    if (!responded || !hedge_is_kind(kind) || frame->had_large_value || frame->attested)
+        return;
+    if (kind == REPLICA_OP_READ && session->endpoint != NULL)
+        latency_window_add(&session->endpoint->observed.read_latency, now.mono_ns - frame->sent_ns,
+                           now.mono_ns);
+    struct latency *latency = &session->latency[kind];
+    if (!latency_add(latency, now.mono_ns - frame->sent_ns, now.mono_ns))
+        return;
+    uint64_t p99 = latency_p99(latency);
+    hedge_update_median(client, kind, p99);
+    if (p99 <= HEDGE_SLOW_FACTOR * kho_max(client->hedge_after_ns[kind], HEDGE_AFTER_MIN))
+        return;
+    /* Avoid this slow node for a while. Clear its histograms, so that it is judged only by new
+     * samples when it is used again. */
+    session->slow_until_ns = now.mono_ns + HEDGE_SLOW_NS;
+    memset(session->latency, 0, sizeof session->latency);
+}
+
+/* Returns the time after which a request of this kind is late. */
+static uint64_t hedge_after(const struct client *client, enum replica_op_kind kind)
+{
+    uint64_t after = client->hedge_after_ns[kind];
+    if (after == 0)
+        return client->hedge_ns;
+    return kho_min(kho_max(after, HEDGE_AFTER_MIN), client->hedge_ns);
+}
+
+/* --- Reads that wait to be sent --------------------------------------------------------------- */
+
+/* Moves the READs that are queued on the session to other replicas. A queued PROBE stays on the
+ * session, and its key op probes all other replicas too. */
+static void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now)
+{
+    struct queue moved, *link;
+    queue_init(&moved);
+    session->reads_moved_ns = session->waiting_since_ns;
+    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
+        queue_append_all(&moved, &session->waiting[hedge_kinds[i]]);
+        session->waiting_count[hedge_kinds[i]] = 0;
+    }
+    while ((link = queue_pop(&moved)) != NULL) {
+        struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
+        replica_op->stage = REPLICA_OP_IDLE;
+        if (replica_op->kind == REPLICA_OP_READ) {
+            reader_source_lost(client, replica_op, now);
+            continue;
+        }
+        replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
+        reader_probe_all(client, replica_op->key_op, now);
+    }
+}
+
+void hedge_session_broke(struct client *client, struct session *session, struct kho_now now)
+{
+    hedge_move_waiting(client, session, now);
+}
+
+/* Returns true if reads wait to be sent on the session, and hedge_move_waiting() has not run since
+ * the node last responded. Reads are moved to other replicas only once per period of silence,
+ * because a read that is queued here again had no other replica to go to. */
+static bool hedge_waiting_stuck(const struct session *session)
+{
+    return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&
+           session->reads_moved_ns != session->waiting_since_ns;
+}
+
+/* --- Reads in flight -------------------------------------------------------------------------- */
+
+/* Returns true if the op belongs to an unfinished read that may have another replica to try. */
+static bool hedge_helps(const struct replica_op *replica_op)
+{
+    return replica_op != NULL && replica_op->key_op->phase == KEY_OP_READ &&
+           (replica_op->kind == REPLICA_OP_READ || !replica_op->key_op->queried_all);
+}
+
+/* Hedges the entries of a frame. If `silent` is set, the node has been silent for hedge_ms, and the
+ * budget is no limit. Returns false if the budget ran out before the last entry. */
+static bool hedge_frame(struct client *client, struct request_frame *frame, bool silent,
+                        struct kho_now now)
+{
+    for (; frame->hedged < frame->count; frame->hedged++) {
+        struct replica_op *replica_op = frame->replica_ops[frame->hedged];
+        if (!hedge_helps(replica_op))
+            continue;
+        if (!silent && client->hedge_budget < HEDGE_COST)
+            return false;
+        client->hedge_budget -= kho_min(client->hedge_budget, HEDGE_COST);
+        client->observed.hedges++;
+        if (replica_op->kind == REPLICA_OP_READ)
+            reader_hedge(client, replica_op->key_op, now);
+        else
+            reader_probe_all(client, replica_op->key_op, now);
+    }
+    queue_remove(&frame->unhedged);
+    return true;
+}
+
+static bool hedge_possible(const struct client *client, const struct session *session)
+{
+    return session->state == SESSION_UP && session->inflight_count > 0 &&
+           client->hedge_ns != CLIENT_NEVER;
+}
+
+void hedge_session(struct client *client, struct session *session, struct kho_now now)
+{
+    if (!hedge_possible(client, session))
+        return;
+    bool silent = now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
+    if (silent && hedge_waiting_stuck(session))
+        hedge_move_waiting(client, session, now);
+    if (!silent && now.mono_ns < session->hedge_wait_ns)
+        return;
+    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
+        struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
+        uint64_t after = hedge_after(client, hedge_kinds[i]);
+        while (!queue_empty(unhedged)) {
+            struct request_frame *frame =
+                KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
+            if (now.mono_ns - frame->sent_ns < after)
+                break;
+            /* A large value is arriving, so the node is not late. */
+            if (frame->large_replica_op != NULL && frame->count == 1 && !silent) {
+                frame->sent_ns = now.mono_ns;
+                queue_remove(&frame->unhedged);
+                queue_push(unhedged, &frame->unhedged);
+                continue;
+            }
+            if (!hedge_frame(client, frame, silent, now)) {
+                session->hedge_wait_ns = now.mono_ns + kho_max(after, HEDGE_AFTER_MIN);
+                return;
+            }
+        }
+    }
+}
+
+uint64_t hedge_deadline(const struct client *client, const struct session *session)
+{
+    uint64_t at = CLIENT_NEVER;
+    if (!hedge_possible(client, session))
+        return at;
+    for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
+        const struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
+        if (queue_empty(unhedged))
+            continue;
+        const struct request_frame *oldest =
+            KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
+        at = kho_min(at, oldest->sent_ns + hedge_after(client, hedge_kinds[i]));
+    }
+    uint64_t silent_at = session->waiting_since_ns + client->hedge_ns;
+    if (at != CLIENT_NEVER)
+        at = kho_max(at, kho_min(session->hedge_wait_ns, silent_at));
+    if (hedge_waiting_stuck(session))
+        at = kho_min(at, silent_at);
+    return at;
+}

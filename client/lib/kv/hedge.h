@@ -1,0 +1,28 @@
+/* hedge.h: sends a read to another replica if the first one responds late. */
+#ifndef KHO_CLIENT_LIB_KV_HEDGE_H
+#define KHO_CLIENT_LIB_KV_HEDGE_H
+
+#include "client/lib/kv/state/types.h"
+
+/* Gives a new client the full hedge budget. */
+void hedge_init(struct client *client);
+/* Adds a fraction of one hedge to the budget. Each read calls it once. */
+void hedge_budget_add(struct client *client);
+/* Notes that a frame was packed at `now` into the session's next send buffer, which will get the
+ * serial number session->send_serial + 1. A READ or PROBE frame can be hedged from then on. */
+void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now);
+/* Notes that the driver has completed a send. The response time of the frames in that send is
+ * measured from now. */
+void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now);
+/* Notes that the request in a frame has ended. If the node responded to a READ or PROBE, its
+ * latency is recorded, unless the response had a large value or attestations. */
+void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
+                       struct kho_now now);
+/* Moves the reads that wait on a broken connection to other replicas. */
+void hedge_session_broke(struct client *client, struct session *session, struct kho_now now);
+/* Hedges the reads that are overdue on this session. */
+void hedge_session(struct client *client, struct session *session, struct kho_now now);
+/* Returns when hedge_session() is next due, or CLIENT_NEVER. */
+uint64_t hedge_deadline(const struct client *client, const struct session *session);
+
+#endif

@@ -1,0 +1,101 @@
+/* key_op.h: the start and the end of a key op. */
+#ifndef KHO_CLIENT_LIB_KV_KEY_OP_H
+#define KHO_CLIENT_LIB_KV_KEY_OP_H
+
+#include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/state/types.h"
+
+/* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
+ * continues with its other replicas, or ends if they cannot form a quorum. */
+void key_ops_session_unavailable(struct client *client, struct session *session,
+                                 struct kho_now now);
+/* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
+void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Starts the key ops that reached the front of their key queue in this step. */
+void key_ops_run_ready(struct client *client, struct kho_now now);
+/* Withdraws the key op's requests, and forgets what its replicas have reported. */
+void key_op_reset_replicas(struct client *client, struct key_op *key_op);
+/* Ends a write whose record has reached the replicas in `acks`. It is retained while requests to
+ * other replicas are outstanding. */
+void key_op_applied(struct client *client, struct key_op *key_op);
+void key_op_end_read(struct client *client, struct key_op *key_op, int status);
+/* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
+ * write that some replica may have stored ends in doubt. It does nothing if the key op has already
+ * ended. */
+void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now);
+/* Stops sending an applied write to its lagging replicas. */
+void key_op_retained_end(struct client *client, struct key_op *key_op);
+/* Sends a retained write again after the map has changed. A retained write is applied, but some
+ * replicas have not acknowledged it. It goes to all replicas, including those that already have
+ * it. It is a copy, so a restricted client leaves it to repair (R11). */
+void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Returns the number of replica ops that are waiting or in flight. */
+uint32_t key_op_pending_replicas(const struct key_op *key_op);
+/* Records a replica's response to a write. Returns false if the refusal was temporary, and the
+ * request has been queued again. */
+bool key_op_note_write(struct client *client, struct replica_op *replica_op, int status,
+                       struct kho_now now);
+/* Returns true if the key op is in the phase WRITE, and a replica may have stored its record. */
+bool key_op_attempt_may_be_stored(const struct key_op *key_op);
+
+/* Sets the phase, and counts the call's key ops that are in the phase QUERY (send.c). */
+static inline void key_op_set_phase(struct client *client, struct key_op *key_op,
+                                    enum key_op_phase phase)
+{
+    key_op->call->querying_count += phase == KEY_OP_QUERY;
+    if (key_op->phase == KEY_OP_QUERY && --key_op->call->querying_count == 0)
+        client->writes_due = true;
+    key_op->phase = (uint8_t)phase;
+}
+/* Returns true if a replica may have stored an earlier attempt of the write. */
+static inline bool key_op_in_doubt(const struct key_op *key_op)
+{
+    return key_op->has_token || key_op->sent_before;
+}
+/* Returns true if a legal hold forbids the write (R14). `live` says whether the key has a record.
+ * Call it only after a round trip, which reveals whether a newer map has lifted the legal hold. */
+static inline bool key_op_held(const struct key_op *key_op, bool live)
+{
+    return key_op->call->held && (live || key_op->call->verb == CLIENT_DEL);
+}
+static inline bool key_op_running(const struct key_op *key_op)
+{
+    return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
+}
+
+/* --- Prefetching ------------------------------------------------------------------------------ */
+
+/* A write has about 1 KiB of state, which the client visits at submission, at each send and at each
+ * response. With thousands of writes in flight, most visits would miss the CPU's cache. Loops over
+ * writes therefore prefetch a later one. Reads end too soon to gain from this. */
+enum {
+    PREFETCH_WRITES_MIN = 256, /* fewer writes in flight stay in the cache */
+    PREFETCH_DISTANCE = 12,    /* how many key ops a loop looks ahead */
+    PREFETCH_LINE_BYTES = 64
+};
+
+static inline bool prefetch_pays(const struct client *client)
+{
+    return client->key_queues.count >= PREFETCH_WRITES_MIN;
+}
+
+static inline void prefetch_bytes(const void *from, size_t len)
+{
+#pragma GCC unroll 4
+    for (size_t at = 0; at < len; at += PREFETCH_LINE_BYTES)
+        kho_prefetch_write((const uint8_t *)from + at);
+}
+
+/* Prefetches a later key op of the same call, and its replica ops. A session's queue is a linked
+ * list, which a loop cannot look ahead in, but it is mostly in the order of the calls. */
+static inline void prefetch_later_key_op(const struct client *client, const struct key_op *key_op)
+{
+    const struct kv_call *call = key_op->call;
+    size_t index = key_op->index + PREFETCH_DISTANCE, width = call->replica_ops_per_key;
+    if (!prefetch_pays(client) || index >= call->count)
+        return;
+    prefetch_bytes(&call->key_ops[index], sizeof *key_op);
+    prefetch_bytes(&call->replica_ops[index * width], width * sizeof(struct replica_op));
+}
+
+#endif

@@ -1,0 +1,138 @@
+/* proposer.h: the state of a key op in the protocol (R8), and how its three parts call each other.
+ *
+ *   cas.c      what the caller asked for: the condition, the verdict and the result
+ *   ballot.c   one ballot: the promises, and then the proposal
+ *   chosen.c   a read that ends with a chosen record, and rewrites one if it must
+ *
+ * A write runs ballots until one is chosen. It reads if it needs the record to decide its
+ * condition, or a verdict on a proposal in doubt. A read runs a ballot only to rewrite. In each
+ * case the key op holds the record that is being sent or was last read. */
+#ifndef KHO_CLIENT_LIB_KV_PROPOSER_H
+#define KHO_CLIENT_LIB_KV_PROPOSER_H
+
+#include "client/lib/kv/cas.h"
+
+struct reader_view;
+
+/* A read waits for the replicas to agree for this time or this many round trips, whichever is
+ * longer. */
+#define CAS_PATIENCE_NS          (20 * CLIENT_MS_NS)
+#define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
+/* A slower response is taken for a stall, which says nothing about the next round trip. */
+#define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
+
+/* This bit of a ballot's writer id marks a rewrite. It is only a hint that the record's origin is
+ * not its ballot. */
+#define CAS_WRITER_REWRITE 1u
+
+enum proposer_step {
+    PROPOSER_IDLE,
+    PROPOSER_READING,
+    PROPOSER_AWAITING_CLOCKS, /* too few replicas have reported their time recently */
+    PROPOSER_PREPARING,
+    PROPOSER_READING_PARENT, /* the ballot has its promises, which report a rewrite */
+    PROPOSER_PROPOSING,
+    PROPOSER_BACKING_OFF /* the promises of a lost ballot are released meanwhile */
+};
+
+struct proposer {
+    uint8_t lineage[KHO_LINEAGE_SIZE]; /* of the key op's record */
+    uint64_t wake_ns;                  /* when the step continues without a response, or 0 */
+    uint8_t step;                      /* enum proposer_step */
+
+    /* The ballot. */
+    uint8_t losses;         /* ballots lost so far, which set the backoff */
+    uint8_t promised_state; /* enum wire_state of `promised_version` */
+    bool rewriting : 1;     /* it proposes the record that was read, and not the caller's */
+    bool contended : 1;     /* a replica has refused it for a reason that another ballot can cure */
+    bool overtaken : 1;     /* that reason was a higher promise */
+    bool beyond_limit : 1;  /* that reason was the limit of a restricted client (R11.7) */
+    bool insist : 1;        /* see wire_prepare_request.insist */
+    /* The write. */
+    bool must_read : 1; /* the next attempt begins with a read */
+    bool has_base : 1;  /* a read has shown that the record with version `bound` meets the condition
+                         */
+    bool own_saved : 1; /* the caller's record is in `own`, because the key op holds another */
+    /* The read. */
+    bool overdue : 1; /* the replicas have disagreed for too long, so the read will rewrite */
+    uint8_t asks;     /* how often the read has asked again */
+
+    replica_mask_t far_replicas; /* their promises are beyond the limit of an attested ballot */
+
+    uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
+    uint32_t round_trip_ns; /* of the latest PREPARE or read */
+    uint64_t drawn_ns;
+    uint64_t asked_ns; /* when the read last asked the replicas, or 0 once that is measured */
+    struct version ballot;
+    struct version bound;            /* a promise counts only if it reports at most this version */
+    struct version promised_version; /* the highest version that the promises report */
+    struct version at_least;         /* the read's result must not be lower */
+    uint64_t disagreed_ns;           /* since when the read has found no chosen version, or 0 */
+
+    /* The members from here on are rarely used, and are not initialised. */
+    struct version base_origin;
+    uint64_t first_loss_ns; /* valid if `losses` is not 0 */
+    struct record own;
+    uint8_t own_lineage[KHO_LINEAGE_SIZE];
+};
+
+static inline struct proposer *proposer_of(const struct key_op *key_op)
+{
+    return (struct proposer *)key_op->call->proposers.block + key_op->index;
+}
+
+static inline void proposer_note_round_trip(struct proposer *proposer, uint64_t sent_ns,
+                                            struct kho_now now)
+{
+    uint64_t took_ns = now.mono_ns - kho_min(sent_ns, now.mono_ns);
+    proposer->round_trip_ns = (uint32_t)kho_min(took_ns, CAS_ROUND_TRIP_MAX_NS);
+}
+
+/* --- cas.c ------------------------------------------------------------------------------------ */
+
+/* Makes the current step continue after `pause_ns`, unless it is already due to. */
+void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, struct kho_now now);
+/* Begins the key op's next attempt. */
+void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now now);
+/* The ballot for the caller's record has its promises. */
+void cas_promised(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Handles a READ's response in the step READING_PARENT. `record` is NULL if it has none. */
+void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
+                         struct kho_now now);
+/* The key op holds a chosen record that is current, and at least `at_least`. */
+void cas_read_done(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Ends a write as applied. The key op holds a chosen record, which is its own or a later one. */
+void cas_applied(struct client *client, struct key_op *key_op, struct kho_now now);
+
+/* --- ballot.c --------------------------------------------------------------------------------- */
+
+/* Draws a ballot and asks for promises. The caller has set `bound` and `rewriting`. */
+void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Sends the key op's record under the ballot, which has its promises. */
+void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Releases the ballot's promises, if it has any, and calls cas_attempt() after a random pause. */
+void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Sends the key op's record, which must be chosen, as a copy if the replica lacks it and would not
+ * refuse a copy. A restricted client sends nothing (R11). */
+void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now);
+/* Takes the next action in the phases QUERY and WRITE, as after a replica became unavailable. */
+void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Handles the response to a PREPARE, or to a PROBE, for which only `response->probe` is set. */
+void ballot_query_response(struct client *client, struct replica_op *replica_op,
+                           const struct wire_prepare_response *response, bool suspect,
+                           uint64_t wall_ms, struct kho_now now);
+/* Handles the response to a write in the phase WRITE, or to a retained write. */
+void ballot_write_response(struct client *client, struct replica_op *replica_op, int status,
+                           struct kho_now now);
+
+/* --- chosen.c --------------------------------------------------------------------------------- */
+
+/* Starts a read that ends in cas_read_done(). The caller has set `at_least`. */
+void chosen_read(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Takes the next action of a read that has the votes of a quorum. */
+void chosen_decide(struct client *client, struct key_op *key_op, struct reader_view *view,
+                   struct kho_now now);
+/* Continues a read whose pause is over. */
+void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now now);
+
+#endif

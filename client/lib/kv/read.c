@@ -1,0 +1,613 @@
+/* read.c: the read of one record.
+ *
+ * A read sends READ to one replica, the source, and PROBE to enough others for a quorum. If they
+ * agree, it ends after one round trip. The remaining replicas are probed if the votes differ, or if
+ * one is missing or late.
+ *
+ * While the partition is being rebalanced, the votes and the write-back each need their quorum in
+ * both placements (R5, quorum.h). Replicas of the previous placement are preferred as the source.
+ *
+ * With the votes of a quorum, chosen.c decides which version to return, and whether it must first
+ * be written back to replicas that lack it (read repair).
+ *
+ * A write-back must carry a purge generation that its target reported before the source was read
+ * (R7). The first requests are sent together, so their responses do not establish that order. The
+ * client therefore probes the source again after the target has responded, to confirm the version.
+ * A version names one value (R6), so that is as good as reading the record again. A READ that is
+ * sent after the targets have responded needs no confirmation. A key that is constantly overwritten
+ * therefore takes no longer to read.
+ *
+ * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
+ * is tried. If none is left, the read ends with KHO_EDAMAGED or KHO_ECOLLISION. A slow source is
+ * hedged (hedge.c). If no quorum is reachable, the read ends with KHO_EUNAVAILABLE. The read
+ * restarts after KHO_EPURGED, and after the loss of a replica whose response it depends on. */
+#include "client/lib/kv/read.h"
+
+#include "client/lib/kv/hedge.h"
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proof.h"
+#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/replica_op.h"
+
+static bool reader_replica_pending(const struct replica_op *replica_op)
+{
+    return !replica_op->replied && !replica_op->unknown && !replica_op->session->unavailable;
+}
+
+struct reader_view reader_summarise(const struct key_op *key_op, const struct version *below)
+{
+    struct reader_view view = {0};
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (reader_replica_pending(r))
+            view.pending |= replica_op_bit(r);
+        if (!r->replied || (below != NULL && version_compare(r->version, *below) >= 0))
+            continue;
+        view.highest = version_max(view.highest, r->version);
+        view.responded |= replica_op_bit(r);
+        if (!r->suspect)
+            view.votes |= replica_op_bit(r);
+    }
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        bool at = reader_replica_has(r, view.highest);
+        bool copied = r->acked && version_compare(key_op->version, view.highest) == 0;
+        if (at || copied)
+            view.holders |= replica_op_bit(r);
+    }
+    return view;
+}
+
+/* --- Purge generations (R7) ------------------------------------------------------------------- */
+
+/* Sends a PROBE or a READ to one replica, and records in `known_at_request` which replicas have
+ * reported their purge generation before this request. Only they may get a write-back of the
+ * version that the response shows (R7). */
+static void reader_request(struct client *client, struct replica_op *replica_op,
+                           enum replica_op_kind kind, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    replica_op->known_at_request = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->replied || r->unknown)
+            replica_op->known_at_request |= replica_op_bit(r);
+    replica_op_submit(client, replica_op, kind, now);
+}
+
+/* Records the purge generation that a replica has reported. If it differs from the one known
+ * before, a record may be written back to this replica only after a new request to a source has
+ * shown its version. */
+static void reader_note_purge_generation(struct replica_op *replica_op, uint64_t purge_generation)
+{
+    struct key_op *key_op = replica_op->key_op;
+    replica_op->known_for_response = replica_op->known_at_request;
+    if (replica_op->purge_generation == purge_generation)
+        return;
+    replica_op->purge_generation = purge_generation;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        r->known_at_request &= (replica_mask_t)~replica_op_bit(replica_op);
+        r->known_for_response &= (replica_mask_t)~replica_op_bit(replica_op);
+    }
+}
+
+/* Returns the replicas to which `version` may be written back. A replica qualifies if it had
+ * already reported its purge generation when the client sent some request whose response showed
+ * `version`. */
+static replica_mask_t reader_write_back_targets(const struct key_op *key_op, struct version version)
+{
+    replica_mask_t before = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_replica_has(r, version))
+            before |= r->known_for_response;
+    return before;
+}
+
+/* --- Choosing replicas ------------------------------------------------------------------------ */
+
+#define READER_ROTATION_READS 64u /* consecutive reads that go to the same replica first */
+
+bool reader_session_healthy(const struct client *client, const struct session *session,
+                            struct kho_now now)
+{
+    return session->state == SESSION_UP && !session->incarnation_mismatch &&
+           !session->unavailable && session->paused_until_ns == 0 &&
+           (session->inflight_count == 0 ||
+            now.mono_ns - session->waiting_since_ns < client->hedge_ns);
+}
+
+/* Returns the replica's rank as a source; the lowest is preferred. Replicas in the client's zone
+ * come first, and client->read_rotation breaks ties. Up to READER_ROTATION_READS consecutive reads
+ * of one step have the same first choice if they have the same replicas. They then share frames,
+ * and only one node has to decompress a block that holds neighbouring keys. */
+static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    uint32_t before = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        before += r->session->endpoint->node < replica_op->session->endpoint->node;
+    return (before + client->read_rotation) % key_op->replica_count +
+           (replica_op->session->endpoint->other_zone ? 2 : 0) * key_op->replica_count;
+}
+
+void readers_rotate(struct client *client)
+{
+    if (client->rotation_reads_left < READER_ROTATION_READS)
+        client->read_rotation++;
+    client->rotation_reads_left = READER_ROTATION_READS;
+}
+
+/* Returns true if a READ may be sent to this replica. If `highest` is not NULL, the replica must
+ * have reported that version. */
+static bool reader_can_supply(const struct replica_op *replica_op, const struct version *highest)
+{
+    bool reading = replica_op->kind == REPLICA_OP_READ && replica_op->stage != REPLICA_OP_IDLE;
+    if (reading || replica_op->no_value || replica_op->unknown || replica_op->session->unavailable)
+        return false;
+    if (highest != NULL && !reader_replica_has(replica_op, *highest))
+        return false;
+    return !replica_op->replied || replica_op->state == WIRE_PRESENT ||
+           replica_op->state == WIRE_TOMBSTONE;
+}
+
+/* Returns true if the replica has neither responded nor a request outstanding. */
+static bool reader_unqueried(const struct replica_op *replica_op)
+{
+    return replica_op->stage == REPLICA_OP_IDLE && !replica_op->replied && !replica_op->unknown;
+}
+
+/* Chooses a replica to READ from, or returns NULL. The replica must not have a READ outstanding,
+ * and must have version `highest` unless that is NULL. If `healthy` is set, its session must be
+ * healthy. Replicas that are not slow are preferred. So are replicas that have not been queried
+ * yet, because their response adds a vote. */
+static struct replica_op *reader_choose_source(const struct client *client,
+                                               const struct key_op *key_op,
+                                               const struct version *highest, bool healthy,
+                                               struct kho_now now)
+{
+    uint32_t replica_count = key_op->replica_count, best_rank = 0;
+    struct replica_op *best = NULL;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (!reader_can_supply(r, highest) ||
+            (healthy && !reader_session_healthy(client, r->session, now)))
+            continue;
+        uint32_t rank = reader_rank(client, r);
+        if (now.mono_ns < r->session->slow_until_ns)
+            rank += 4 * replica_count;
+        if (!reader_unqueried(r))
+            rank += replica_count;
+        /* A joining replica is the least likely to have the record. */
+        if ((key_op->placements.previous & replica_op_bit(r)) == 0)
+            rank += 8 * replica_count;
+        if (best == NULL || rank < best_rank) {
+            best = r;
+            best_rank = rank;
+        }
+    }
+    return best;
+}
+
+void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->queried_all || key_op->phase != KEY_OP_READ)
+        return;
+    key_op->queried_all = true;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_unqueried(r))
+            reader_request(client, r, REPLICA_OP_PROBE, now);
+}
+
+/* Returns the replicas that have voted, or whose vote is expected from a healthy session. */
+static replica_mask_t reader_votes_expected(const struct client *client,
+                                            const struct key_op *key_op, struct kho_now now)
+{
+    replica_mask_t votes = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->replied
+                ? !r->suspect
+                : r->stage != REPLICA_OP_IDLE && reader_session_healthy(client, r->session, now))
+            votes |= replica_op_bit(r);
+    return votes;
+}
+
+/* Stores the most preferred replica that has not been queried yet, or NULL, in `ret_next`. Returns
+ * false if the session of any replica is not healthy. */
+static bool reader_next_to_probe(const struct client *client, const struct key_op *key_op,
+                                 struct kho_now now, struct replica_op **ret_next)
+{
+    uint32_t best = UINT32_MAX;
+    *ret_next = NULL;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (!reader_session_healthy(client, r->session, now))
+            return false;
+        uint32_t rank = reader_rank(client, r);
+        if (now.mono_ns < r->session->slow_until_ns)
+            rank += 4 * key_op->replica_count;
+        if (!reader_unqueried(r) || rank >= best)
+            continue;
+        best = rank;
+        *ret_next = r;
+    }
+    return true;
+}
+
+/* Probes replicas in order of preference, until enough votes are expected. It probes all replicas
+ * if hedging is disabled. It also does so if some replica is not healthy, so that the client
+ * notices when that replica recovers. */
+static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    uint32_t enough = key_op->call->quorum;
+    replica_mask_t votes = reader_votes_expected(client, key_op, now);
+    while (!placements_have_quorum(key_op->placements, votes, enough)) {
+        struct replica_op *next;
+        bool healthy =
+            reader_next_to_probe(client, key_op, now, &next) && client->hedge_ns != CLIENT_NEVER;
+        if (!healthy || next == NULL) {
+            reader_probe_all(client, key_op, now);
+            return;
+        }
+        reader_request(client, next, REPLICA_OP_PROBE, now);
+        votes |= replica_op_bit(next);
+    }
+}
+
+bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
+                             struct kho_now now)
+{
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->unavailable &&
+            (!healthy || reader_session_healthy(client, r->session, now)))
+            return true;
+    return false;
+}
+
+void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->phase != KEY_OP_READ)
+        return;
+    /* A record older than the highest reported version is useless, so another source is needed. */
+    struct reader_view view = reader_summarise(key_op, NULL);
+    bool older = key_op->have_record && version_compare(key_op->version, view.highest) < 0;
+    if (!key_op->have_record || older) {
+        struct replica_op *replica_op =
+            reader_choose_source(client, key_op, older ? &view.highest : NULL, true, now);
+        if (replica_op != NULL)
+            reader_request(client, replica_op, REPLICA_OP_READ, now);
+    }
+    reader_probe_all(client, key_op, now);
+}
+
+void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (!replica_op->replied)
+        reader_request(client, replica_op, REPLICA_OP_PROBE, now);
+    if (!reader_read_outstanding(client, key_op, false, now))
+        reader_hedge(client, key_op, now);
+    reader_advance(client, key_op, now);
+}
+
+void reader_start(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    key_op_set_phase(client, key_op, KEY_OP_READ);
+    key_op->want_value = key_op->want_value || key_op->call->verb == CLIENT_GET;
+    key_op->have_record = false;
+    key_op->attested = false;
+    key_op->tombstone = false;
+    key_op->version = (struct version){0};
+    reader_ask(client, key_op, now);
+}
+
+void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    key_op->confirming = false;
+    key_op->queried_all = false;
+    key_op->refusal = 0;
+    key_op_reset_replicas(client, key_op);
+    struct replica_op *source = reader_choose_source(client, key_op, NULL, true, now);
+    if (source == NULL)
+        source = reader_choose_source(client, key_op, NULL, false, now);
+    if (source != NULL)
+        reader_request(client, source, REPLICA_OP_READ, now);
+    reader_probe_quorum(client, key_op, now);
+    hedge_budget_add(client);
+    client->rotation_reads_left -= client->rotation_reads_left > 0;
+    if (client->rotation_reads_left == 0)
+        readers_rotate(client);
+    reader_advance(client, key_op, now);
+}
+
+/* --- Advancing a read ------------------------------------------------------------------------- */
+
+/* Marks the read as holding the record with this version. If it held another version before, the
+ * write-backs of that one are cancelled and their results are forgotten. */
+static void reader_set_version(struct client *client, struct key_op *key_op, struct version version)
+{
+    key_op->have_record = true;
+    if (version_compare(key_op->version, version) == 0)
+        return;
+    key_op->version = version;
+    key_op->confirming = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (r->kind == REPLICA_OP_WRITE_BACK && r->stage != REPLICA_OP_IDLE)
+            replica_op_detach(client, r);
+        r->acked = false;
+        r->refused = false;
+    }
+}
+
+void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version)
+{
+    reader_set_version(client, key_op, version);
+    key_op_set_record(key_op, &(struct record){.flags = KHO_RECORD_TOMBSTONE, .version = version});
+    key_op->raw = NULL;
+}
+
+/* Drops the record, and repeats the outstanding READs, because they ask for too little. */
+static void reader_read_again(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    key_op->want_value = true;
+    key_op->have_record = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
+            reader_request(client, r, REPLICA_OP_READ, now);
+}
+
+void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (!key_op->want_value)
+        reader_read_again(client, key_op, now);
+}
+
+bool reader_want_attestation(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->attested)
+        return true;
+    if (proof_begin(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return false;
+    }
+    reader_read_again(client, key_op, now);
+    return true;
+}
+
+/* The read cannot finish with the responses that it has. If one of them came from a replica that is
+ * now unreachable, the read starts again, because the others may still form a quorum. Otherwise it
+ * ends with `status`. */
+static void reader_restart_or_end(struct client *client, struct key_op *key_op, int status,
+                                  struct kho_now now)
+{
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (r->replied && r->session->unavailable) {
+            reader_start(client, key_op, now);
+            return;
+        }
+    }
+    key_op_abort(client, key_op, status, now);
+}
+
+/* Returns the reason why no replica can supply the record. */
+static int reader_fetch_error(const struct key_op *key_op)
+{
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->no_value && r->collides)
+            return KHO_ECOLLISION;
+    return KHO_EDAMAGED;
+}
+
+void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                  struct kho_now now)
+{
+    if (reader_read_outstanding(client, key_op, true, now))
+        return;
+    struct replica_op *source = reader_choose_source(client, key_op, &view->highest, true, now);
+    if (source == NULL && reader_read_outstanding(client, key_op, false, now))
+        return;
+    if (source == NULL)
+        source = reader_choose_source(client, key_op, &view->highest, false, now);
+    if (source != NULL)
+        reader_request(client, source, REPLICA_OP_READ, now);
+    else if (view->pending == 0)
+        reader_restart_or_end(client, key_op, reader_fetch_error(key_op), now);
+}
+
+/* Probes a replica that has the highest version once more. If it still has that version, the record
+ * may be written back to the replicas that have responded by now (R7). */
+static void reader_confirm(struct client *client, struct key_op *key_op,
+                           const struct reader_view *view, struct kho_now now)
+{
+    struct replica_op *source = NULL;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (!reader_replica_has(r, view->highest) || r->session->unavailable)
+            continue;
+        if (source == NULL || reader_session_healthy(client, r->session, now))
+            source = r;
+    }
+    if (source == NULL) {
+        /* The replicas that had the version are unreachable. Wait for the others, if any can still
+         * respond. */
+        if (view->pending == 0)
+            reader_restart_or_end(client, key_op, KHO_EUNAVAILABLE, now);
+        return;
+    }
+    key_op->confirming = true;
+    key_op->confirm_replica = (uint8_t)(source - key_op->replica_ops);
+    reader_request(client, source, REPLICA_OP_PROBE, now);
+}
+
+/* Writes the record back to the replicas that lack it. Returns the replicas that have it or may get
+ * it. Sets *ret_needs_confirm if another replica could get it after the source is probed again. */
+static replica_mask_t reader_send_write_backs(struct client *client, struct key_op *key_op,
+                                              const struct reader_view *view,
+                                              bool *ret_needs_confirm, struct kho_now now)
+{
+    replica_mask_t possible = view->holders,
+                   before = reader_write_back_targets(key_op, view->highest);
+    *ret_needs_confirm = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        bool lacks = r->unknown || (r->replied && !reader_replica_has(r, view->highest));
+        if (!lacks || r->acked || r->refused || r->session->unavailable)
+            continue;
+        if ((before & replica_op_bit(r)) == 0) {
+            *ret_needs_confirm = true;
+            continue;
+        }
+        if (r->kind != REPLICA_OP_WRITE_BACK || r->stage == REPLICA_OP_IDLE)
+            replica_op_submit(client, r, REPLICA_OP_WRITE_BACK, now);
+        if (r->stage != REPLICA_OP_IDLE)
+            possible |= replica_op_bit(r);
+    }
+    return possible;
+}
+
+void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                       struct kho_now now)
+{
+    bool needs_confirm;
+    if (placements_have_quorum(key_op->placements,
+                               reader_send_write_backs(client, key_op, view, &needs_confirm, now),
+                               key_op->call->quorum))
+        return;
+    if (key_op->confirming && !key_op->replica_ops[key_op->confirm_replica].session->unavailable)
+        return;
+    if (needs_confirm)
+        reader_confirm(client, key_op, view, now);
+    else if (view->pending == 0)
+        reader_restart_or_end(client, key_op,
+                              key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
+}
+
+/* Ends a read that can no longer get a quorum. The status is KHO_EUNAVAILABLE if any replica is
+ * unavailable. Otherwise the replicas responded but could not vote, and it is KHO_EDAMAGED. */
+static void reader_no_majority(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    int status = KHO_EDAMAGED;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->session->unavailable)
+            status = KHO_EUNAVAILABLE;
+    key_op_abort(client, key_op, status, now);
+}
+
+void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    const struct kv_call *call = key_op->call;
+    if (key_op->phase != KEY_OP_READ)
+        return;
+    struct reader_view view = reader_summarise(key_op, NULL);
+    uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->quorum;
+    if (!placements_voted(key_op->placements, view.votes, view.responded, votes)) {
+        if (!key_op->queried_all &&
+            !placements_have_quorum(key_op->placements, reader_votes_expected(client, key_op, now),
+                                    call->quorum))
+            reader_probe_all(client, key_op, now);
+        if (!placements_voted(key_op->placements, view.votes | view.pending,
+                              view.responded | view.pending, call->quorum))
+            reader_no_majority(client, key_op, now);
+        return;
+    }
+    chosen_decide(client, key_op, &view, now);
+}
+
+/* --- Responses -------------------------------------------------------------------------------- */
+
+void reader_probe_response(struct client *client, struct replica_op *replica_op,
+                           const struct wire_probe_response *response, bool suspect,
+                           struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    replica_op->unknown = response->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes);
+    replica_op->replied = !replica_op->unknown;
+    replica_op->suspect = suspect;
+    replica_op->state = response->state;
+    reader_note_purge_generation(replica_op, response->purge_generation);
+    replica_op->version = response->state == WIRE_ABSENT ? (struct version){0} : response->version;
+    replica_op->no_value |= response->state == WIRE_VALUE_UNKNOWN;
+    if (key_op->confirming && replica_op == &key_op->replica_ops[key_op->confirm_replica])
+        key_op->confirming = false;
+    reader_advance(client, key_op, now);
+}
+
+bool reader_needs_version(const struct key_op *key_op, struct version version)
+{
+    return !key_op->have_record || version_compare(version, key_op->version) > 0;
+}
+
+static void reader_accept_record(struct client *client, struct key_op *key_op,
+                                 const struct reader_record *read)
+{
+    const struct record *record = &read->record;
+    bool tombstone = record_is_tombstone(record);
+    bool usable = tombstone || !key_op->want_value || record->value != NULL;
+    if (!usable || !reader_needs_version(key_op, record->version))
+        return;
+    reader_set_version(client, key_op, record->version);
+    key_op_set_record(key_op, record);
+    key_op->raw = read->raw;
+    if (read->attestation != NULL)
+        proof_set_record(key_op, read->attestation);
+}
+
+void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
+                          bool suspect, const struct wire_read_response *response,
+                          const struct reader_record *read, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase == KEY_OP_QUERY && proposer_of(key_op)->step == PROPOSER_READING_PARENT) {
+        cas_parent_response(client, key_op, read != NULL ? &read->record : NULL, now);
+        return;
+    }
+    if (key_op->phase != KEY_OP_READ)
+        return;
+    if (status == -ENOMEM) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return;
+    }
+    if (status != 0) {
+        /* This replica cannot supply the record. If it has not voted, a PROBE requests its vote. */
+        replica_op_note_error(replica_op, status);
+        replica_op->no_value = true;
+        replica_op->collides = status == KHO_ECOLLISION;
+        /* After KHO_EUNKNOWN, the replica may have lost the version that it reported earlier, so it
+         * has to vote again. */
+        replica_op->replied &= status != KHO_EUNKNOWN;
+        if (!replica_op->replied)
+            reader_request(client, replica_op, REPLICA_OP_PROBE, now);
+        if (!reader_read_outstanding(client, key_op, false, now))
+            reader_hedge(client, key_op, now);
+    } else {
+        replica_op->unknown = false;
+        replica_op->replied = true;
+        replica_op->suspect = suspect;
+        replica_op->state = response->state;
+        reader_note_purge_generation(replica_op, response->purge_generation);
+        replica_op->version = read != NULL ? read->record.version : (struct version){0};
+        if (read != NULL)
+            reader_accept_record(client, key_op, read);
+    }
+    reader_advance(client, key_op, now);
+}
+
+void reader_write_back_response(struct client *client, struct replica_op *replica_op, int status,
+                                struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase != KEY_OP_READ)
+        return;
+    switch (status) {
+    case 0:
+        replica_op->acked = true;
+        client->observed.read_repairs++;
+        break;
+    case KHO_EPURGED:
+        reader_start(client, key_op, now);
+        return;
+    case KHO_EEPOCHOLD:
+    case KHO_EBEHIND:
+    case KHO_EBUSY:
+    case KHO_ESTOPPING:
+        session_pause_key_ops(replica_op->session, now);
+        replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
+        return;
+    default:
+        replica_op->refused = true;
+        key_op->refusal = status;
+    }
+    reader_advance(client, key_op, now);
+}

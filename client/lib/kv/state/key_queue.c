@@ -1,0 +1,119 @@
+/* key_queue.c: allows one write per key at a time.
+ *
+ * One client's writes to a key are sent in order of submission, with rising counters, so a write
+ * starts only when its predecessor has ended. It inherits the predecessor's version as a lower
+ * bound, because its own promises may not see a write that ended in doubt. A chained hash table
+ * holds the front of each queue. If there is no memory to grow the table, it only gets slower. */
+#include "client/lib/kv/state/key_queue.h"
+
+static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
+{
+    return (uint32_t)(key_op->hash.high & (client->key_queues.bucket_count - 1));
+}
+
+/* Inserts the key op into a bucket's chain at `link`. */
+static void bucket_insert(struct key_op **link, struct key_op *key_op)
+{
+    key_op->bucket_link = link;
+    key_op->bucket_next = *link;
+    if (*link != NULL)
+        (*link)->bucket_link = &key_op->bucket_next;
+    *link = key_op;
+}
+
+/* Reads neither the bucket nor another key op, because they are unlikely to be in the CPU cache. */
+static void bucket_remove(struct key_op *key_op)
+{
+    *key_op->bucket_link = key_op->bucket_next;
+    if (key_op->bucket_next != NULL)
+        key_op->bucket_next->bucket_link = key_op->bucket_link;
+    key_op->bucket_link = NULL;
+}
+
+int key_queue_reserve(struct client *client, uint32_t more)
+{
+    struct key_queue_table *table = &client->key_queues;
+    /* Keep most chains empty, because each key op in a chain costs a CPU cache miss. */
+    uint64_t wanted = ((uint64_t)table->count + more) * 4;
+    if (table->bucket_count >= wanted && table->bucket_count > 0)
+        return 0;
+    uint64_t buckets = table->bucket_count == 0 ? 256 : table->bucket_count;
+    while (buckets < wanted)
+        buckets *= 2;
+    struct key_op **fresh =
+        (struct key_op **)client_allocate_zeroed(client, (size_t)buckets * sizeof(struct key_op *));
+    if (fresh == NULL)
+        return table->bucket_count > 0 ? 0 : -ENOMEM;
+    KHO_ASSERT((buckets & (buckets - 1)) == 0);
+    struct key_op **old = table->buckets;
+    uint32_t old_count = table->bucket_count;
+    table->buckets = fresh;
+    table->bucket_count = (uint32_t)buckets;
+    for (uint32_t i = 0; i < old_count; i++) {
+        for (struct key_op *key_op = old[i], *next; key_op != NULL; key_op = next) {
+            next = key_op->bucket_next;
+            bucket_insert(&fresh[key_queue_bucket(client, key_op)], key_op);
+        }
+    }
+    client_release(client, old);
+    return 0;
+}
+
+static bool key_queue_same_key(const struct key_op *a, const struct key_op *b)
+{
+    return a->hash.high == b->hash.high && a->hash.low == b->hash.low &&
+           a->call->collection == b->call->collection;
+}
+
+void key_queue_prefetch(const struct client *client, const struct key_op *key_op)
+{
+    kho_prefetch_write(&client->key_queues.buckets[key_queue_bucket(client, key_op)]);
+}
+
+void key_queue_prefetch_chain(const struct client *client, const struct key_op *key_op)
+{
+    const struct key_op *head = client->key_queues.buckets[key_queue_bucket(client, key_op)];
+    kho_prefetch_write(head != NULL ? head : key_op);
+}
+
+void key_queue_prefetch_leave(const struct key_op *key_op)
+{
+    kho_prefetch_write(key_op->bucket_link);
+    kho_prefetch_write(key_op->bucket_next);
+}
+
+bool key_queue_join(struct client *client, struct key_op *key_op)
+{
+    KHO_ASSERT(client->key_queues.bucket_count > 0);
+    struct key_op **bucket = &client->key_queues.buckets[key_queue_bucket(client, key_op)];
+    if (KHO_MUTATION(order_swapped))
+        return true;
+    for (struct key_op *head = *bucket; head != NULL; head = head->bucket_next) {
+        if (!key_queue_same_key(head, key_op))
+            continue;
+        queue_push(&head->waiters, &key_op->link);
+        return false;
+    }
+    bucket_insert(bucket, key_op);
+    client->key_queues.count++;
+    return true;
+}
+
+void key_queue_leave(struct client *client, struct key_op *key_op)
+{
+    struct key_op **at = key_op->bucket_link;
+    if (at == NULL)
+        return;
+    bucket_remove(key_op);
+    struct queue *link = queue_pop(&key_op->waiters);
+    if (link == NULL) {
+        client->key_queues.count--;
+        return;
+    }
+    struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
+    bucket_insert(at, next);
+    queue_append_all(&next->waiters, &key_op->waiters);
+    next->highest_version =
+        version_max(next->highest_version, version_max(key_op->highest_version, key_op->version));
+    queue_push(&client->ready_key_ops, &next->link);
+}

@@ -1,0 +1,21 @@
+/* key_queue.h: orders one client's writes to the same key. */
+#ifndef KHO_CLIENT_LIB_KV_STATE_KEY_QUEUE_H
+#define KHO_CLIENT_LIB_KV_STATE_KEY_QUEUE_H
+
+#include "client/lib/kv/state/types.h"
+
+/* Adds a write to the queue of its key. Returns true if it is at the front and may start. */
+bool key_queue_join(struct client *client, struct key_op *key_op);
+/* Prefetches the bucket that key_queue_join() will read. */
+void key_queue_prefetch(const struct client *client, const struct key_op *key_op);
+/* Reads that bucket, and prefetches the first key op in it. */
+void key_queue_prefetch_chain(const struct client *client, const struct key_op *key_op);
+/* Prefetches what key_queue_leave() will write. */
+void key_queue_prefetch_leave(const struct key_op *key_op);
+/* Removes the write if it is at the front of its queue, and makes the next one ready. */
+void key_queue_leave(struct client *client, struct key_op *key_op);
+/* Grows the hash table of key queues for `more` additional writes. Returns -ENOMEM only if there is
+ * no table yet and none can be allocated, and 0 otherwise. */
+int key_queue_reserve(struct client *client, uint32_t more);
+
+#endif

@@ -1,0 +1,266 @@
+/* types.h: the state of put, del, append, get and stat calls in flight.
+ *
+ * A kv call has one key op per key, and a key op has one replica op per replica. A replica op is
+ * idle, waits in its session's queue, or is part of a request frame in flight. A response goes to
+ * the replica op and then to its key op, which moves through these phases:
+ *
+ *   write   QUEUED -> QUERY -> WRITE -> ENDED (then retained until all R replicas have it)
+ *   read    READ -> ENDED
+ *
+ * The protocol (proposer.h) decides on each transition. A write may also read and a read may also
+ * write, so a key op can pass through QUERY, WRITE and READ several times.
+ *
+ * One allocation holds the struct kv_call with its key ops, results, replica ops, keys and values.
+ * Only values that are read may need further allocations. The memory lives until the result has
+ * been delivered and no replica op is outstanding. */
+#ifndef KHO_CLIENT_LIB_KV_STATE_TYPES_H
+#define KHO_CLIENT_LIB_KV_STATE_TYPES_H
+
+#include <internal/proto/attestation.h>
+
+#include "client/lib/base/context.h"
+#include "client/lib/base/quorum.h"
+#include "client/lib/rpc/session.h"
+
+struct kv_call;
+struct proof;
+struct request_frame;
+struct write_block;
+struct large_write;
+
+enum replica_op_stage {
+    REPLICA_OP_IDLE,
+    REPLICA_OP_WAITING, /* in session->waiting[kind], or in session->large_writes */
+    REPLICA_OP_SENT     /* in flight, in a request frame or as a large write */
+};
+
+/* The part of a key op that concerns one replica. */
+struct replica_op {
+    struct queue link;
+    struct key_op *key_op;
+    struct session *session;
+    struct request_frame *frame; /* while SENT: the frame that carries the op, as entry `index` */
+    struct large_write *large; /* while WAITING or SENT: the op's own request, for a large value */
+    uint32_t index;
+    uint8_t kind;  /* enum replica_op_kind */
+    uint8_t stage; /* enum replica_op_stage */
+    /* What the replica has reported about the key. */
+    uint8_t state;     /* enum wire_state */
+    bool replied : 1;  /* `version` and `purge_generation` are known */
+    bool suspect : 1;  /* the response is not a vote (R3) */
+    bool unknown : 1;  /* the replica answered unknown (R2) */
+    bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
+    bool collides : 1; /* the reason is that it has another key with this fingerprint */
+    /* The outcome of the write at this replica. */
+    bool acked : 1;
+    bool refused : 1;
+    bool maybe_stored : 1; /* the write was sent and not definitely refused */
+    bool sent_twice : 1;   /* an earlier send of the write may have been stored */
+    bool attested : 1;     /* the request needs a frame with KHO_FRAME_ATTESTED */
+    /* For reads. A write-back must carry a purge generation that its target reported before the
+     * record was read (R7). `known_at_request` has the replicas whose purge generation was known
+     * when the latest request to this replica was sent. When the response arrives, it is copied to
+     * `known_for_response`. Only those replicas may get a write-back of the version in that
+     * response. */
+    replica_mask_t known_at_request, known_for_response;
+    int16_t error; /* why the replica refused the latest request that was sent to it, or 0 */
+    struct version version;
+    uint64_t purge_generation;
+};
+
+enum key_op_phase {
+    KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
+    KEY_OP_QUEUED,     /* behind another write to its key, or ready to start */
+    KEY_OP_QUERY,
+    KEY_OP_WRITE,
+    KEY_OP_READ,
+    KEY_OP_ENDED
+};
+
+struct key_op {
+    /* At the front of a key queue: the next key op in its bucket, and the pointer to this one. */
+    struct key_op *bucket_next, **bucket_link;
+    struct key_hash hash;
+    struct queue link;    /* in the `waiters` of another key op, or in client->ready_key_ops */
+    struct queue waiters; /* at the front of a key queue: the writes behind this one */
+    struct kv_call *call;
+    uint32_t index;
+    uint32_t partition;
+    struct replica_op *replica_ops;
+    /* The write block that holds this record with its current version, or NULL. */
+    struct write_block *write_block;
+    const uint8_t *key;
+    /* The value to write, or the value that was read, in the encoding given by `codec`. */
+    const uint8_t *value;
+    const uint8_t *raw;  /* get: the uncompressed value for the caller */
+    uint8_t *lineage;    /* the record's lineage; NULL until the call is resolved */
+    struct proof *proof; /* in the call's memory; NULL until `attested` is first set */
+    uint32_t value_len;  /* uncompressed length */
+    uint32_t stored_len;
+    uint32_t expires_s;
+    uint32_t ballot_epoch; /* write: the epoch in which its ballot was proposed (R8), or 0 */
+    uint16_t key_len;
+    uint8_t codec;
+    uint8_t phase;
+    uint8_t replica_count; /* replicas of either placement */
+    struct placements placements;
+    /* `responded` has the replicas that have promised the ballot, and `votes` has those among them
+     * that are not suspect (R3). */
+    replica_mask_t votes, responded;
+    replica_mask_t acks;
+    bool tombstone : 1;
+    bool has_token : 1;      /* a retry with a token, so replicas may already have the version */
+    bool fresh_key : 1;      /* the client has generated the key, and has drawn no ballot for it */
+    bool sent_before : 1;    /* an earlier attempt may have been stored */
+    bool have_record : 1;    /* read: the value or header of `version` has arrived */
+    bool want_value : 1;     /* read: a get, or a stat that must write back */
+    bool confirming : 1;     /* read: a probe checks that the source still has `version` */
+    bool queried_all : 1;    /* read: every replica has been queried, or is about to be */
+    bool retained : 1;       /* an applied write that is still being sent to lagging replicas */
+    bool standalone : 1;     /* write: the record is not sent in a write block */
+    bool attested : 1;       /* it reads and writes its record with attestations (proof.h) */
+    uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
+    /* The error of the latest refusal by a replica; in a write, KHO_ECONFLICT is never
+     * overwritten. */
+    int refusal;
+    struct kho_id content_hash; /* the content hash of the value */
+    /* The sum of `id_hash` over the sessions of the replica ops. A collision is harmless: the
+     * records share a write block, and a session that lacks some of them sends its own
+     * individually. */
+    uint32_t replica_set;
+    struct version version;
+    /* The next ballot must exceed this version. Its initial value is the version of the previous
+     * write in the key queue. */
+    struct version highest_version;
+};
+
+/* The condition of one write. */
+struct key_condition {
+    enum kho_condition kind;
+    struct version version;
+};
+
+/* A buffer that holds the values that a read call has received. */
+struct value_arena {
+    struct value_arena *next;
+    size_t used, size;
+    uint8_t bytes[];
+};
+
+struct kv_call {
+    struct call call; /* must be the first member */
+    struct queue retained_link;
+    struct pooled_block proposers; /* one per key op, once the call is resolved (proposer.h) */
+    /* Set for a call that the client makes for its own use (kv_call_start_internal()). */
+    void (*internal_end)(struct client *client, struct kv_call *call, struct kho_now now);
+    enum client_verb verb;
+    uint64_t serial; /* order of submission, for flush */
+    uint32_t count;
+    uint32_t querying_count; /* key ops in the phase QUERY */
+    uint32_t ended_count;
+    uint32_t retained_count;      /* key ops that continue in the background */
+    uint32_t replica_ops_per_key; /* replica ops allocated per key op */
+    bool delivered;
+    bool all_ended;
+    bool resolved;         /* the collection was found and the keys are hashed */
+    bool settled;          /* nothing is left to write, and flushes have been notified */
+    bool in_retained_list; /* in client->retained */
+    bool has_expiry;       /* some item has an expiry time */
+    bool has_backed_off;   /* a key op has backed off, so its writes are due at once (send.c) */
+    bool held;             /* the collection is under a legal hold in the current map */
+    int unresolved_error;  /* why the current map does not resolve the call */
+    uint32_t collection;
+    struct key_scheme key_scheme;
+    uint8_t replicas, quorum;
+    uint64_t bytes; /* total size of keys and values */
+    char collection_name[KHO_NAME_MAX + 1];
+    struct key_op *key_ops;
+    struct kho_result *results;
+    struct key_condition *conditions; /* NULL if no item has a condition or a token */
+    uint8_t *copy_at;                 /* where the next item's key and value are copied to */
+    struct replica_op *replica_ops;
+    /* Replaces the replica ops in the call's own allocation if a later map needed more of them, or
+     * NULL. */
+    struct replica_op *replica_ops_allocated;
+    struct value_arena *arenas;
+    struct detail **details; /* a hash table of the results' details (detail.c), or NULL */
+    const char *denial;      /* the detail of the records that were denied, or NULL */
+    size_t block_bytes;
+    /* Unused bytes at the end of the call's allocation, for values that are read. */
+    uint32_t free_bytes;
+    uint8_t *free_at;
+};
+
+/* A request in flight that carries replica ops of one kind. */
+struct request_frame {
+    struct request request; /* must be the first member */
+    struct session *session;
+    uint8_t kind;
+    bool attested;         /* the frame has KHO_FRAME_ATTESTED */
+    bool had_large_value;  /* the response had a large value, so its latency is not recorded */
+    struct queue unhedged; /* in session->unhedged[kind], or in no list */
+    uint64_t send_serial;  /* serial number of the send that carries the frame */
+    uint64_t sent_ns;
+    uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
+    uint32_t count;
+    uint32_t responded; /* PROBE, PREPARE, WRITE: entries answered so far, which come in order */
+    /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
+    bool large_in_progress;
+    bool large_suspect;
+    int large_status; /* 0, or why the value is unusable */
+    struct replica_op *large_replica_op;
+    struct wire_read_response large_response;
+    /* The large record's header; its key pointer is NULL, because the key was checked on
+     * arrival. */
+    struct record large;
+    uint8_t large_lineage[KHO_LINEAGE_SIZE];
+    uint8_t large_attestation[ATTESTATION_SIZE];
+    uint8_t *large_bytes; /* in the call's memory; NULL if the read does not need the value */
+    uint32_t large_received;
+    struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */
+};
+
+/* The write of a value that needs frames of its own. */
+struct large_write {
+    struct request request; /* must be the first member */
+    struct replica_op *replica_op;
+    uint8_t body[]; /* the preamble and the record's header */
+};
+
+_Static_assert(offsetof(struct request_frame, request) == 0 &&
+                   offsetof(struct large_write, request) == 0,
+               "session_destroy() frees both through their request");
+
+static inline bool kv_call_is_write(const struct kv_call *call)
+{
+    return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
+}
+static inline struct key_condition key_op_condition(const struct key_op *key_op)
+{
+    const struct key_condition *conditions = key_op->call->conditions;
+    return conditions != NULL ? conditions[key_op->index] : (struct key_condition){0};
+}
+/* Returns the version of the key op's record that applications see. */
+static inline struct version key_op_origin(const struct key_op *key_op)
+{
+    return key_op->lineage != NULL ? lineage_decode(key_op->lineage).origin : key_op->version;
+}
+/* Returns the encoded size of the key op's record. */
+static inline uint32_t key_op_record_size(const struct key_op *key_op)
+{
+    return KHO_RECORD_HEADER + key_op->key_len + KHO_LINEAGE_SIZE + key_op->stored_len;
+}
+static inline struct replica_op *replica_ops_begin(const struct key_op *key_op)
+{
+    return key_op->replica_ops;
+}
+static inline struct replica_op *replica_ops_end(const struct key_op *key_op)
+{
+    return key_op->replica_ops + key_op->replica_count;
+}
+static inline replica_mask_t replica_op_bit(const struct replica_op *replica_op)
+{
+    return replica_bit((uint32_t)(replica_op - replica_op->key_op->replica_ops));
+}
+
+#endif

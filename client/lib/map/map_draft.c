@@ -1,0 +1,121 @@
+/* map_draft.c: owns the editable copy of the map from which an update makes its proposal.
+ *
+ * The current map is unpacked with the next epoch, edited, and then encoded and signed. A draft
+ * fails if memory runs out, the edit refuses, or the result is too large or cannot be signed. */
+#include "client/lib/map/map_draft.h"
+
+static void draft_unpack(const struct map *map, struct map_update_parts *to, struct kho_now now)
+{
+    uint16_t *table = to->table;
+    uint32_t *since = to->since;
+    to->parts = (struct map_parts){
+        .cluster = map->cluster,
+        .epoch = map->epoch + 1,
+        .seed = map->seed,
+        .changed_ms = now.wall_ms,
+        .partitions = map->partitions,
+        .replicas = map->replicas,
+        .width = map->width,
+        .authority = map->authority,
+        .etcd_id = map->etcd_id,
+        .etcd_since = map->etcd_since,
+        .watermark = map->watermark,
+        .term = kho_max(map->term, 1u),
+        .node_count = map->node_count,
+        .collection_count = map->collection_count,
+        .nodes = to->nodes,
+        .collections = to->collections,
+        .table = table,
+        .since = since,
+        .previous = map->previous,
+        .previous_count = map->previous_count,
+    };
+    for (uint32_t i = 0; i < map->node_count; i++)
+        map_node(map, i, &to->nodes[i]);
+    for (uint32_t i = 0; i < map->collection_count; i++)
+        map_collection(map, i, &to->collections[i]);
+    for (uint32_t p = 0; p < map->partitions; p++)
+        for (uint32_t k = 0; k < map->width; k++) {
+            table[(size_t)p * map->width + k] = map_replica(map, p, k);
+            since[(size_t)p * map->width + k] = map_replica_since(map, p, k);
+        }
+}
+
+void map_draft_destroy(struct client *client, struct map_update_parts *parts)
+{
+    if (parts == NULL)
+        return;
+    client_release(client, parts->table);
+    client_release(client, parts->since);
+    client_release(client, parts->previous);
+    client_release(client, parts->entries.grants);
+    client_release(client, parts);
+}
+
+static struct map_update_parts *draft_allocate(struct client *client)
+{
+    const struct map *map = &client->map;
+    size_t cells = (size_t)map->partitions * map->width;
+    struct map_update_parts *parts = client_allocate_zeroed(client, sizeof *parts);
+    if (parts == NULL)
+        return NULL;
+    parts->table = client_allocate(client, cells * sizeof *parts->table);
+    parts->since = client_allocate(client, cells * sizeof *parts->since);
+    parts->previous = client_allocate(client, map->partitions * map_row_size(map->width));
+    if (parts->table != NULL && parts->since != NULL && parts->previous != NULL)
+        return parts;
+    map_draft_destroy(client, parts);
+    return NULL;
+}
+
+int map_draft_create(struct client *client, struct map_update *update,
+                     struct map_update_parts **ret_parts, struct kho_now now)
+{
+    struct map_update_parts *parts = draft_allocate(client);
+    int rc = parts == NULL ? -ENOMEM : client->map.epoch >= UINT32_MAX ? KHO_EMAP : 0;
+    if (rc == 0) {
+        draft_unpack(&client->map, parts, now);
+        parts->parts.change_id = ++client->change_serial;
+        update->now = now;
+        rc = signing_unpack(client, &parts->parts, &parts->entries);
+    }
+    if (rc == 0)
+        rc = update->edit(client, update, parts);
+    if (rc != 0) {
+        map_draft_destroy(client, parts);
+        parts = NULL;
+    }
+    *ret_parts = parts;
+    return rc;
+}
+
+int map_draft_encode(struct client *client, struct map_update *update,
+                     struct map_update_parts *parts, struct kho_now now)
+{
+    bool signs = parts->parts.security.level != KHO_SECURITY_OFF;
+    int rc =
+        signs ? signing_complete(client, &parts->parts, &parts->entries, &update->erased, now) : 0;
+    if (rc != 0)
+        return rc;
+    size_t size = map_size(&parts->parts);
+    struct map map;
+    if (size > KHO_MAP_SIZE_MAX)
+        return KHO_ETOOLARGE;
+    client_release(client, update->body);
+    update->body_len = WIRE_MAP_PUSH_HEADER + (uint32_t)size;
+    update->body = client_allocate(client, update->body_len);
+    if (update->body == NULL)
+        return -ENOMEM;
+    memset(update->body, 0, WIRE_MAP_PUSH_HEADER);
+    kho_store64(update->body, client->map.epoch);
+    kho_store64(update->body + 8, client->map.hash);
+    update->body[16] = 1;
+    map_encode(&parts->parts, update->body + WIRE_MAP_PUSH_HEADER);
+    if (signs)
+        rc = signing_sign(client, update->body + WIRE_MAP_PUSH_HEADER, size, now);
+    if (rc == 0)
+        rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER, size, &map);
+    if (rc == 0)
+        update->hash = map.hash;
+    return rc;
+}

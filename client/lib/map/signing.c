@@ -1,0 +1,296 @@
+/* signing.c: owns what an admin does to sign the successor of a map (signing.h).
+ *
+ * The admin first connects to the nodes. It then copies the security section, lets the edit change
+ * it, dates the map, signs it, and applies the nodes' own rule to the result. That last step
+ * matters because etcd commits whatever it is given, and a committed map cannot be taken back.
+ *
+ * The admin needs the nodes for two reasons. First, the time of a signed map never decreases, so
+ * wrong clocks on the admin's machine and on a minority of the nodes must not decide it. Second, a
+ * client accepts a map whose signer has expired since, so the holder of an expired key can forge a
+ * map by backdating it. A new signature would make such a map valid, so the admin builds on it only
+ * if a majority of the nodes holds it. */
+#include "client/lib/map/signing.h"
+
+#include "client/lib/rpc/epoch.h"
+
+int signing_check_node(const struct wire_hello_node *hello)
+{
+    return kho_id_is_zero(&hello->key_id) ? KHO_ENOTLS : 0;
+}
+
+/* --- What the nodes report -------------------------------------------------------------------- */
+
+/* A node's clock may have been corrected since an older report. */
+#define SIGNING_REPORT_AGE_MAX_NS (2000 * CLIENT_MS_NS)
+
+/* Inserts the times that the connected nodes have reported within `age_max_ns` among `count` sorted
+ * times, and returns the new count. */
+static uint32_t signing_add_node_times(const struct client *client, uint64_t *sorted,
+                                       uint32_t count, uint64_t age_max_ns, struct kho_now now)
+{
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        const struct session *session = epoch_view(client, i, now).session;
+        if (session == NULL || session->wall_ms == 0 ||
+            now.mono_ns - session->wall_received_ns > age_max_ns)
+            continue;
+        uint64_t time_ms =
+            session->wall_ms + (now.mono_ns - session->wall_received_ns) / CLIENT_MS_NS;
+        uint32_t at = count++;
+        for (; at > 0 && sorted[at - 1] > time_ms; at--)
+            sorted[at] = sorted[at - 1];
+        sorted[at] = time_ms;
+    }
+    return count;
+}
+
+/* Returns the lower median of this client's clock and the clocks of the connected nodes. */
+static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
+    return sorted[(signing_add_node_times(client, sorted, 1, UINT64_MAX, now) - 1) / 2];
+}
+
+/* Returns the latest time that the clocks of a majority of the nodes have reached, or 0 if too few
+ * have reported recently. A map that is dated too early does no harm, so this errs on that side. */
+static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t sorted[KHO_MAP_NODES_MAX];
+    uint32_t count = signing_add_node_times(client, sorted, 0, SIGNING_REPORT_AGE_MAX_NS, now);
+    uint32_t majority = client->map.node_count / 2u + 1;
+    if (KHO_MUTATION(map_own_clock))
+        return signing_time_ms(client, now);
+    return count >= majority ? sorted[count - majority] : 0;
+}
+
+/* Returns 0 if a node would accept the signature of the current map at `time_s`, else an error. */
+static int signing_check_current(const struct client *client, uint64_t time_s,
+                                 struct principal *ret_signer)
+{
+    return map_signer(client->crypto, &client->map, time_s, ret_signer);
+}
+
+bool signing_renewal_due(const struct client *client, struct kho_now now)
+{
+    const struct principal *self = &client->crypto->self;
+    uint64_t time_s = signing_time_ms(client, now) / 1000;
+    struct principal signer;
+    if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed)
+        return true;
+    /* The last third begins before the last fifth, in which `kho status` warns. */
+    bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
+    return self->not_after_s > signer.not_after_s &&
+           (ends_soon || strcmp(self->name, signer.name) == 0);
+}
+
+/* Probes the connected nodes that last reported an older epoch before `since_ns`, because an idle
+ * session does not learn that its node has stored a map. Returns the number of these nodes. */
+static uint32_t signing_probe_outdated(struct client *client, uint64_t since_ns, struct kho_now now)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < client->map.node_count; i++) {
+        struct epoch_view view = epoch_view(client, i, now);
+        if (view.session == NULL || view.session->incarnation_mismatch ||
+            view.epoch >= client->map.epoch || view.session->wall_received_ns >= since_ns)
+            continue;
+        session_query_epoch(client, view.session, now);
+        count++;
+    }
+    return count;
+}
+
+int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t since_ns,
+                    struct kho_now now)
+{
+    const struct map *map = &client->map;
+    uint32_t connected = 0, connecting = 0, holders = 0;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        if (routing_session(client, i, 0, now) == NULL)
+            return -ENOMEM;
+        struct epoch_view view = epoch_view(client, i, now);
+        connected += view.session != NULL;
+        connecting += view.session == NULL && view.connecting;
+        holders += view.epoch == map->epoch && view.hash == map->hash;
+    }
+    if (2 * connected + lost <= map->node_count && connecting > 0)
+        return -EAGAIN;
+    if (force || (holders > 0 && 2 * holders + lost > map->node_count) ||
+        KHO_MUTATION(map_base_unconfirmed))
+        return 0;
+    struct principal signer;
+    int status = signing_check_current(client, signing_time_ms(client, now) / 1000, &signer);
+    if (status == 0 || status == -ENOMEM)
+        return status;
+    uint32_t probed = signing_probe_outdated(client, since_ns, now);
+    return connecting + probed > 0 ? -EAGAIN : KHO_EUNSIGNED;
+}
+
+/* --- The next map ----------------------------------------------------------------------------- */
+
+int signing_unpack(struct client *client, struct map_parts *parts,
+                   struct signing_entries *ret_entries)
+{
+    struct map_security *s = &parts->security;
+    *s = client->map.security;
+    if (!signing_is_admin(client))
+        return 0; /* the map is not signed, or this is a preview */
+    size_t grants = (size_t)s->grant_count * MAP_GRANT, limits = (size_t)s->limit_count * MAP_LIMIT,
+           revocations = (size_t)s->revocation_count * MAP_REVOCATION,
+           auditors = (size_t)s->auditor_count * MAP_AUDITOR,
+           lost = (size_t)s->lost_count * MAP_LOST;
+    struct signing_entries entries;
+    entries.grants = client_allocate(client, grants + MAP_GRANT + limits + MAP_LIMIT + revocations +
+                                                 MAP_REVOCATION + auditors + MAP_AUDITOR + lost +
+                                                 (size_t)client->map.node_count * MAP_LOST);
+    if (entries.grants == NULL)
+        return -ENOMEM;
+    entries.limits = map_put_bytes(entries.grants, s->grants, grants) + MAP_GRANT;
+    entries.revocations = map_put_bytes(entries.limits, s->limits, limits) + MAP_LIMIT;
+    entries.auditors =
+        map_put_bytes(entries.revocations, s->revocations, revocations) + MAP_REVOCATION;
+    entries.lost = map_put_bytes(entries.auditors, s->auditors, auditors) + MAP_AUDITOR;
+    map_put_bytes(entries.lost, s->lost, lost);
+    s->grants = entries.grants;
+    s->limits = entries.limits;
+    s->revocations = entries.revocations;
+    s->auditors = entries.auditors;
+    s->lost = entries.lost;
+    map_parts_set_signer(parts, client->crypto);
+    *ret_entries = entries;
+    return 0;
+}
+
+static bool parts_have_collection(const struct map_parts *parts, uint32_t id)
+{
+    for (uint32_t i = 0; i < parts->collection_count; i++)
+        if (parts->collections[i].id == id)
+            return true;
+    return false;
+}
+
+/* Removes the grants of dropped collections and the revocations of expired certificates. */
+static void signing_prune(struct map_parts *parts, const struct signing_entries *entries)
+{
+    struct map_security *s = &parts->security;
+    uint16_t grants = 0, revocations = 0;
+    for (uint32_t i = 0; i < s->grant_count; i++) {
+        struct kho_grant grant;
+        map_grant(s, i, &grant);
+        if (parts_have_collection(parts, grant.collection))
+            map_grant_encode(&grant, entries->grants + (size_t)grants++ * MAP_GRANT);
+    }
+    for (uint32_t i = 0; i < s->revocation_count; i++) {
+        struct kho_revocation revocation;
+        map_revocation(s, i, &revocation);
+        if (!map_time_outlives(parts->changed_ms, revocation.until_s))
+            map_revocation_encode(&revocation,
+                                  entries->revocations + (size_t)revocations++ * MAP_REVOCATION);
+    }
+    s->grant_count = grants;
+    s->revocation_count = revocations;
+}
+
+static bool parts_have_directory(const struct map_parts *parts, const uint8_t incarnation[16])
+{
+    for (uint32_t i = 0; i < parts->node_count; i++)
+        if (memcmp(parts->nodes[i].incarnation.bytes, incarnation, 16) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if a node of the map is a replica of some partition, in either placement. */
+static bool map_node_is_replica(const struct map *map, uint32_t node)
+{
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        const uint8_t *previous = map_previous(map, p);
+        for (uint32_t k = 0; k < map->width; k++)
+            if (map_replica(map, p, k) == node ||
+                (previous != NULL && map_row_replica(previous, k) == node))
+                return true;
+    }
+    return false;
+}
+
+/* Lists the data directories that leave the map as lost (R14), and removes those that return to it.
+ * The map does not say whether a node has ever stored a record, so every node is assumed to have.
+ * An erasure does not count if the node is still a replica, because it may have stored records
+ * since. */
+static void signing_list_lost(const struct map *current, struct map_parts *parts, uint8_t *entries,
+                              const struct kho_id *erased)
+{
+    uint16_t count = 0;
+    struct kho_lost_directory lost;
+    for (uint32_t i = 0; i < parts->security.lost_count; i++) {
+        map_lost_directory(&parts->security, i, &lost);
+        if (!parts_have_directory(parts, lost.incarnation))
+            map_lost_directory_encode(&lost, entries + (size_t)count++ * MAP_LOST);
+    }
+    for (uint32_t i = 0; i < current->node_count && !KHO_MUTATION(lost_not_listed); i++) {
+        struct map_node node;
+        map_node(current, i, &node);
+        if (parts_have_directory(parts, node.incarnation.bytes) ||
+            (kho_id_equal(&node.incarnation, erased) && !map_node_is_replica(current, i)))
+            continue;
+        memcpy(lost.incarnation, node.incarnation.bytes, sizeof lost.incarnation);
+        memcpy(lost.node, node.name, sizeof lost.node);
+        lost.since_s = parts->changed_ms / 1000;
+        map_lost_directory_encode(&lost, entries + (size_t)count++ * MAP_LOST);
+    }
+    parts->security.lost_count = count;
+}
+
+/* Returns how many bytes of a map may lie in the reserve: its revocations and its signer. */
+static size_t signing_reserve_bytes(const struct map_security *s)
+{
+    return (size_t)s->revocation_count * MAP_REVOCATION + s->chain_len + s->signature_len;
+}
+
+static bool signing_fits(const struct map *current, const struct map_parts *parts)
+{
+    const struct map_security *s = &parts->security;
+    size_t size = map_size(parts);
+    size_t rules = (size_t)s->grant_count * MAP_GRANT + (size_t)s->limit_count * MAP_LIMIT;
+    bool grows = size - signing_reserve_bytes(s) >
+                 current->length - signing_reserve_bytes(&current->security);
+    /* A full map must not prevent the readmission of a node, so its lost directory may use half of
+     * the reserve. */
+    size_t extra = s->lost_count > current->security.lost_count ? SIGNING_RESERVE_BYTES / 2 : 0;
+    return !grows || (rules <= SIGNING_RULES_BYTES_MAX && size <= signing_size_max(parts) + extra);
+}
+
+int signing_complete(const struct client *client, struct map_parts *parts,
+                     const struct signing_entries *entries, const struct kho_id *erased,
+                     struct kho_now now)
+{
+    const struct map *current = &client->map;
+    const struct principal *self = &client->crypto->self;
+    uint64_t time_ms = signing_time_ms(client, now);
+    uint64_t earliest_ms = kho_max(self->not_before_s * 1000, current->changed_ms);
+    /* If all nodes' clocks were far ahead, they would refuse their own date after the correction.
+     * This client's clock therefore limits the date, unless that clock is evidently behind. */
+    uint64_t date_ms = signing_date_ms(client, now);
+    uint64_t latest_ms = now.wall_ms + MAP_TIME_AHEAD_S * UINT64_C(1000) / 2;
+    if (date_ms > latest_ms && earliest_ms <= latest_ms)
+        date_ms = now.wall_ms;
+    parts->changed_ms = kho_max(date_ms, earliest_ms);
+    if (time_ms / 1000 < self->not_before_s ||
+        kho_max(time_ms, parts->changed_ms) / 1000 > self->not_after_s)
+        return KHO_ECERTEXPIRED;
+    if (map_is_revoked(&current->security, self))
+        return KHO_ECERTREVOKED;
+    signing_prune(parts, entries);
+    signing_list_lost(current, parts, entries->lost, erased);
+    return signing_fits(current, parts) ? 0 : KHO_ETOOLARGE;
+}
+
+int signing_sign(const struct client *client, uint8_t *bytes, size_t length, struct kho_now now)
+{
+    struct map map;
+    struct map_judgement judgement;
+    int status = map_sign(client->crypto, bytes, length);
+    if (status == 0)
+        status = map_decode(bytes, length, &map);
+    if (status == 0)
+        status = map_may_follow(client->crypto, &client->map, &map,
+                                signing_time_ms(client, now) / 1000, &judgement);
+    return status;
+}

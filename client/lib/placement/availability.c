@@ -1,0 +1,286 @@
+/* availability.c: predicts the outcome of a get and of a put in every partition (availability.h).
+ *
+ * The unit of work is a replica set: the replicas of one partition for one number of replicas.
+ * can_read() and can_write() mirror client/lib/kv/chosen.c and client/lib/kv/ballot.c. If a rule
+ * changes there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
+ *
+ * The failures that a replica set tolerates are found by trying them. That is cheap, because a set
+ * is only checked against the lowest number found so far, which is 1 for three replicas. */
+#include "client/lib/placement/availability.h"
+
+#include "client/lib/base/quorum.h"
+
+struct replica_set {
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    uint32_t count;
+    struct placements placements;
+    uint32_t replicas, quorum;
+    /* The replicas that have each ability. */
+    replica_mask_t respond, vote, supply, copy, write, promise, intact;
+    replica_mask_t working; /* the replicas that have all abilities */
+    replica_mask_t stopping;
+};
+
+static bool bitmap_has(const uint8_t *bitmap, uint32_t partition)
+{
+    return bitmap != NULL && (bitmap[partition / 8] >> (partition % 8) & 1) != 0;
+}
+
+static unsigned abilities_in(const struct availability_node *node, uint32_t partition)
+{
+    const struct availability_shard *shard = &node->shards[partition % node->shard_count];
+    unsigned abilities = shard->abilities;
+    if (bitmap_has(shard->marked, partition))
+        abilities &= ~(unsigned)ABILITY_INTACT;
+    if (bitmap_has(shard->unknown, partition))
+        abilities &= ~(unsigned)ABILITY_RESPOND;
+    return abilities;
+}
+
+static bool has_all(unsigned abilities, unsigned wanted)
+{
+    return (abilities & wanted) == wanted;
+}
+
+static replica_mask_t bit_if(bool condition, uint32_t k)
+{
+    return condition ? replica_bit(k) : 0;
+}
+
+static void replica_set_init(struct replica_set *set, const struct map *map,
+                             const struct availability_node *nodes, uint32_t partition,
+                             uint32_t replicas)
+{
+    *set = (struct replica_set){.replicas = replicas, .quorum = quorum_of(replicas)};
+    set->count = placements_nodes(map, partition, replicas, set->nodes, &set->placements);
+    for (uint32_t k = 0; k < set->count; k++) {
+        unsigned abilities = abilities_in(&nodes[set->nodes[k]], partition);
+        set->respond |= bit_if(has_all(abilities, ABILITY_RESPOND), k);
+        set->vote |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE), k);
+        set->supply |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_SUPPLY), k);
+        set->copy |= bit_if(has_all(abilities, ABILITY_COPY), k);
+        set->write |= bit_if(has_all(abilities, ABILITY_WRITE), k);
+        set->promise |= bit_if(has_all(abilities, ABILITY_PROMISE), k);
+        set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
+        set->working |= bit_if(abilities == ABILITY_ALL, k);
+        set->stopping |= bit_if(nodes[set->nodes[k]].stopping, k);
+    }
+}
+
+/* Returns a mask in which bit R is set if the cluster or a collection has R replicas. */
+static uint32_t replica_counts_used(const struct map *map)
+{
+    uint32_t used = 1u << map->replicas;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        used |= 1u << collection.replicas;
+    }
+    return used;
+}
+
+/* --- The rules of gets and puts --------------------------------------------------------------- */
+
+/* In these functions, only the replicas in `up` are running. */
+
+static bool can_vote(const struct replica_set *set, replica_mask_t up)
+{
+    return placements_voted(set->placements, set->vote & up, set->respond & up, set->quorum);
+}
+
+/* A get needs votes, a source for the value, and Q replicas that have the record or accept its
+ * write-back. A joining replica may not have received the record yet. */
+static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
+{
+    replica_mask_t old = set->placements.previous;
+    replica_mask_t holders = (replica_mask_t)((set->respond & old) | set->copy);
+    return can_vote(set, up) && (set->supply & old & up) != 0 &&
+           placements_have_quorum(set->placements, holders & up, set->quorum);
+}
+
+/* Returns the replicas that are certain to have every value. */
+static replica_mask_t intact_sources(const struct replica_set *set, replica_mask_t up)
+{
+    return set->supply & set->intact & set->placements.previous & up;
+}
+
+/* Damaged replicas may all have lost the same value, so an intact one must remain. A suspect
+ * replica is trusted as in R3, that is, if all replicas respond. */
+static bool can_read(const struct replica_set *set, replica_mask_t up)
+{
+    replica_mask_t old = set->placements.previous;
+    bool trusted_suspect =
+        (set->respond & up & old) == old && (set->supply & old & ~set->vote) != 0;
+    return has_read_quorum(set, up) && (intact_sources(set, up) != 0 || trusted_suspect);
+}
+
+/* A put needs the promises of a quorum, and then Q acknowledgements. */
+static bool can_write(const struct replica_set *set, replica_mask_t up)
+{
+    return can_vote(set, set->promise & up) &&
+           placements_have_quorum(set->placements, set->write & up, set->quorum);
+}
+
+static bool available_without(const struct replica_set *set, replica_mask_t stopped)
+{
+    replica_mask_t up = (replica_mask_t)~stopped;
+    return can_read(set, up) && can_write(set, up);
+}
+
+bool availability_complete(const struct map *map, const struct availability_node *nodes)
+{
+    for (uint32_t rest = replica_counts_used(map); rest != 0; rest &= rest - 1) {
+        for (uint32_t partition = 0; partition < map->partitions; partition++) {
+            struct replica_set set;
+            replica_set_init(&set, map, nodes, partition, (uint32_t)__builtin_ctz(rest));
+            if (!available_without(&set, 0))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* --- Further failures ------------------------------------------------------------------------- */
+
+/* Returns true if the set is available without `stopped`, and stays so if any `failures` or fewer
+ * of the `groups` stop as well. A group is a set of replicas that fail together. */
+static bool survives(const struct replica_set *set, replica_mask_t stopped,
+                     const replica_mask_t *groups, uint32_t group_count, unsigned failures)
+{
+    if (!available_without(set, stopped))
+        return false;
+    for (uint32_t i = 0; failures > 0 && i < group_count; i++)
+        if (!survives(set, stopped | groups[i], groups + i + 1, group_count - i - 1, failures - 1))
+            return false;
+    return true;
+}
+
+/* Returns how many nodes, or zones if `by_zone` is set, can fail before the set is unavailable. The
+ * result is at most `limit`. */
+static unsigned failures_tolerated(const struct replica_set *set,
+                                   const struct availability_node *nodes, bool by_zone,
+                                   unsigned limit)
+{
+    replica_mask_t groups[REPLICA_INDEXES_MAX] = {0}, grouped = 0;
+    uint32_t group_count = 0;
+    for (uint32_t k = 0; limit > 0 && k < set->count; k++) {
+        if ((grouped & replica_bit(k)) != 0)
+            continue;
+        const char *zone = nodes[set->nodes[k]].zone;
+        replica_mask_t group = replica_bit(k);
+        for (uint32_t j = k + 1; by_zone && zone[0] != '\0' && j < set->count; j++)
+            group |= bit_if(strcmp(nodes[set->nodes[j]].zone, zone) == 0, j);
+        groups[group_count++] = group;
+        grouped |= group;
+    }
+    while (limit > 0 && !survives(set, 0, groups, group_count, limit))
+        limit--;
+    return limit;
+}
+
+/* --- The report ------------------------------------------------------------------------------- */
+
+/* What holds for at least one replica set of a partition. */
+struct findings {
+    bool unreadable, unwritable, no_read_quorum, lost_if_stopped, single_if_stopped;
+    /* The working and the wanted replicas of the worst set. `wanted` is 0 if no set is short. */
+    uint32_t copies, wanted;
+};
+
+static void note_copies(const struct replica_set *set, struct findings *findings)
+{
+    uint32_t copies =
+        (uint32_t)kho_min(replica_mask_count(set->working & set->placements.current),
+                          replica_mask_count(set->working & set->placements.previous));
+    if (findings->wanted == 0 || copies < findings->copies) {
+        findings->copies = copies;
+        findings->wanted = set->replicas;
+    }
+}
+
+static void count_short_partition(const struct findings *findings, struct kho_health_report *report)
+{
+    if (report->partitions_short++ == 0 || findings->copies < report->copies_min) {
+        report->copies_min = findings->copies;
+        report->copies_wanted = findings->wanted;
+        report->partitions_worst = 0;
+    }
+    report->partitions_worst +=
+        findings->copies == report->copies_min && findings->wanted == report->copies_wanted;
+}
+
+static void examine(const struct replica_set *set, const struct availability_node *nodes,
+                    struct findings *findings, struct kho_health_report *report,
+                    struct kho_node_health *node_health)
+{
+    replica_mask_t all = placements_all(set->placements);
+    bool readable = can_read(set, all), writable = can_write(set, all);
+    bool available = readable && writable;
+    findings->unreadable |= !readable;
+    findings->unwritable |= !writable;
+    findings->lost_if_stopped |=
+        set->stopping != 0 && !(available && available_without(set, set->stopping));
+    findings->no_read_quorum |= !has_read_quorum(set, all);
+    findings->single_if_stopped |=
+        intact_sources(set, set->stopping) != 0 &&
+        replica_mask_count(intact_sources(set, (replica_mask_t)~set->stopping)) == 1;
+    if (set->working != all)
+        note_copies(set, findings);
+    report->node_failures_tolerated =
+        failures_tolerated(set, nodes, false, report->node_failures_tolerated);
+    report->zone_failures_tolerated =
+        failures_tolerated(set, nodes, true, report->zone_failures_tolerated);
+    for (uint32_t k = 0; k < set->count; k++) {
+        struct kho_node_health *health = &node_health[set->nodes[k]];
+        health->safe_to_stop =
+            health->safe_to_stop && available && available_without(set, replica_bit(k));
+        health->can_read &= (set->respond & replica_bit(k)) != 0;
+    }
+}
+
+static struct kho_node_health node_health_from_shards(const struct availability_node *node)
+{
+    unsigned abilities = ABILITY_ALL;
+    for (uint32_t shard = 0; shard < node->shard_count; shard++)
+        abilities &= node->shards[shard].abilities;
+    return (struct kho_node_health){
+        .can_read = has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE | ABILITY_SUPPLY),
+        .can_write = has_all(abilities, ABILITY_WRITE | ABILITY_PROMISE),
+        .safe_to_stop = 1,
+    };
+}
+
+void availability_compute(const struct map *map, const struct availability_node *nodes,
+                          struct kho_health_report *ret_report, struct kho_node_health *ret_nodes)
+{
+    uint32_t used = replica_counts_used(map);
+    *ret_report = (struct kho_health_report){
+        .epoch = map->epoch,
+        .partitions = map->partitions,
+        .copies_min = map->replicas,
+        .copies_wanted = map->replicas,
+        .node_failures_tolerated = map->replicas,
+        .zone_failures_tolerated = map->replicas,
+    };
+    for (uint32_t i = 0; i < map->node_count; i++)
+        ret_nodes[i] = node_health_from_shards(&nodes[i]);
+    for (uint32_t partition = 0; partition < map->partitions; partition++) {
+        struct findings findings = {0};
+        struct replica_set set = {0};
+        for (uint32_t rest = used; rest != 0; rest &= rest - 1) {
+            replica_set_init(&set, map, nodes, partition, (uint32_t)__builtin_ctz(rest));
+            examine(&set, nodes, &findings, ret_report, ret_nodes);
+        }
+        /* The last set has the most replicas, so it includes the nodes of all others. */
+        for (uint32_t k = 0; k < set.count; k++)
+            ret_nodes[set.nodes[k]].partitions++;
+        ret_report->partitions_unreadable += findings.unreadable;
+        ret_report->partitions_unwritable += findings.unwritable;
+        ret_report->partitions_unavailable += findings.unreadable || findings.unwritable;
+        ret_report->partitions_damaged += findings.unreadable && !findings.no_read_quorum;
+        if (findings.wanted != 0)
+            count_short_partition(&findings, ret_report);
+        ret_report->partitions_single_if_stopped += findings.single_if_stopped;
+        ret_report->partitions_lost_if_stopped += findings.lost_if_stopped;
+    }
+}

@@ -1,0 +1,45 @@
+/* availability.h: determines which partitions can be read and written, from the map and from what
+ * each shard can do. It applies the rules of client/lib/kv/, does no I/O and allocates nothing. */
+#ifndef KHO_CLIENT_LIB_PLACEMENT_AVAILABILITY_H
+#define KHO_CLIENT_LIB_PLACEMENT_AVAILABILITY_H
+
+#include <internal/proto/map.h>
+#include <kho/admin.h>
+
+/* What a replica can do. An unreachable replica has none of these bits. */
+enum ability {
+    ABILITY_RESPOND = 1 << 0, /* it reports versions, instead of "unknown" (R2) */
+    ABILITY_VOTE = 1 << 1,    /* its reports are votes, because it is not suspect (R3) */
+    ABILITY_SUPPLY = 1 << 2,  /* it can read values from its disk */
+    ABILITY_COPY = 1 << 3,    /* it stores write-backs */
+    ABILITY_WRITE = 1 << 4,   /* it stores new keys from applications */
+    ABILITY_PROMISE = 1 << 5, /* it promises ballots, provided that it responds (R8) */
+    ABILITY_INTACT = 1 << 6,  /* it has no damage marker */
+    ABILITY_ALL = (1 << 7) - 1
+};
+
+struct availability_shard {
+    uint8_t abilities;
+    /* Bitmaps with one bit per partition of the cluster, or NULL if no bit is set. In a `marked`
+     * partition the shard lacks ABILITY_INTACT, and in an `unknown` one ABILITY_RESPOND. */
+    const uint8_t *marked, *unknown;
+};
+
+struct availability_node {
+    const struct availability_shard *shards;
+    uint32_t shard_count;
+    const char *zone; /* empty if the node is in a zone of its own */
+    bool stopping;    /* the node counts for `partitions_lost_if_stopped` */
+};
+
+/* In both functions, `nodes` has one entry per node of the map. The rules are applied for the
+ * cluster's number of replicas, and for that of every collection. */
+
+/* Returns true if every partition can be read and written. */
+bool availability_complete(const struct map *map, const struct availability_node *nodes);
+/* Sets the members of `ret_report` from `epoch` to `partitions_worst`, and zeroes the
+ * others. `ret_nodes` receives one entry per node. */
+void availability_compute(const struct map *map, const struct availability_node *nodes,
+                          struct kho_health_report *ret_report, struct kho_node_health *ret_nodes);
+
+#endif

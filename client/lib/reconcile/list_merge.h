@@ -1,0 +1,124 @@
+/* list_merge.h: lists one page (a limited batch of consecutive index entries) from several
+ * replicas, and merges the responses. For each fingerprint, the result gives the highest version
+ * and the replicas that have it. Listing and repair are both built on it. */
+#ifndef KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
+#define KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
+
+#include "client/lib/base/quorum.h"
+#include "client/lib/rpc/session.h"
+
+/* The client keeps at most this many bytes in total of the records that one LIST response includes.
+ * Further records must be fetched by fingerprint. */
+#define MERGE_RECORD_BYTES_MAX (4u << 20)
+#define MERGE_LIMIT_MAX        4096u
+
+/* A position in listing order: by partition, then by fingerprint. */
+struct position {
+    uint32_t partition;
+    struct key_fingerprint fingerprint;
+};
+
+static inline int position_compare(struct position a, struct position b)
+{
+    if (a.partition != b.partition)
+        return a.partition < b.partition ? -1 : 1;
+    return key_fingerprint_compare(a.fingerprint, b.fingerprint);
+}
+
+/* The merged state of one key. Each mask has one bit per replica index. */
+struct merge_entry {
+    struct position position;
+    struct version version; /* the highest version that any replica listed */
+    uint8_t state;          /* TOMBSTONE, PRESENT, or VALUE_UNKNOWN if no replica has the value */
+    replica_mask_t have;    /* replicas that have this version */
+    replica_mask_t have_value; /* replicas that have this version and its value */
+    /* Replicas that have lost the value of their version, which may be a lower one. */
+    replica_mask_t lost_value;
+    bool large;            /* the replica that sends records omitted this one because of its size */
+    const uint8_t *record; /* the encoded record, or NULL if it was not included */
+    uint32_t record_len;
+};
+
+struct merge_item {
+    struct wire_list_entry entry;
+    size_t record_offset;
+};
+
+struct merge_replica {
+    struct request request;
+    uint8_t body[WIRE_LIST_REQUEST];
+    struct merge *merge;
+    bool requested, ended; /* `status` is valid once `ended` is set */
+    int status;
+    bool suspect, damaged;
+    struct position next; /* where this replica's page ends */
+    struct merge_item *items;
+    uint32_t count, capacity;
+    uint8_t *records;
+    size_t records_len, records_size;
+    uint32_t next_item; /* index of the next item to merge */
+};
+
+struct merge;
+/* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
+ * `next` are valid. The status can also be -ENOMEM. If `votes_needed` is not 0, it can also be the
+ * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. */
+typedef void (*merge_end_fn)(struct client *client, struct merge *merge, int status,
+                             struct kho_now now);
+
+struct merge {
+    /* The owner zeroes the struct and sets these fields. */
+    uint32_t collection;
+    struct position from;  /* the first position to list */
+    uint32_t partition_to; /* end of the partition range, exclusive */
+    uint32_t limit;        /* number of entries requested from each replica */
+    uint8_t replicas;      /* number of replicas in `nodes`, over both placements */
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    replica_mask_t skip; /* replicas that are not queried */
+    /* The number of votes (R3) needed in each placement: Q for a listing, and 0 for a repair. The
+     * merge first queries this many replicas, or all of them during a rebalance, and queries
+     * another when one fails. If it is 0, the merge queries all replicas, waits for all, and fails
+     * only if memory runs out. */
+    uint8_t votes_needed;
+    /* If set, one replica sends its records along with its index entries. That is the first replica
+     * queried, or replica `source` if `votes_needed` is 0. */
+    bool with_records;
+    uint8_t source; /* the replica index for `with_records`; used only if `votes_needed` is 0 */
+    uint64_t deadline_ns;
+    /* How long a response may make no progress (struct request). If it is not 0, a response that
+     * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */
+    uint64_t stall_ns;
+    merge_end_fn end;
+    void *owner;
+
+    /* The result, valid until the next start or stop. */
+    struct merge_entry *entries;
+    uint32_t count;
+    uint32_t capacity;
+    /* Where the next page begins; its partition is partition_to if nothing is left. */
+    struct position next;
+    replica_mask_t responded; /* replicas whose responses were merged */
+    /* Merged replicas that are suspect: the end of their log is doubtful (R3). */
+    replica_mask_t suspects;
+    replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
+
+    /* Private state. */
+    bool active;
+    struct merge_replica per_replica[REPLICA_INDEXES_MAX];
+    uint8_t records_replica;
+};
+
+/* Frees the previous page and requests the next. Returns 0, or -ENOMEM with no request in
+ * flight. */
+int merge_start(struct client *client, struct merge *merge, struct kho_now now);
+/* Queries all remaining replicas. The owner calls this when a replica is slow. */
+void merge_hedge(struct client *client, struct merge *merge, struct kho_now now);
+/* Returns true if a replica with a request in flight has not sent any entry yet. */
+bool merge_has_silent_replica(const struct merge *merge);
+/* Returns true if a replica failed with a temporary error, so that a retry may succeed. */
+bool merge_failed_temporarily(const struct merge *merge);
+/* Cancels the requests in flight and frees all memory. A zeroed struct is allowed. */
+void merge_stop(struct client *client, struct merge *merge);
+
+#endif

@@ -1,0 +1,571 @@
+/* reconcile.c: determines the newest version of each key, and which replicas need it.
+ *
+ * The entries are processed in windows of up to FETCH_MAX keys. A key is finished once it has its
+ * final result. Each window goes through these phases:
+ *   PROBE  Every replica reports the version, purge watermark and purge generation of each key.
+ *          The purge generation must be known before the record is read (R7), so this phase
+ *          comes first even if a listing has supplied the versions.
+ *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
+ *          cannot supply the value, the next one is tried.
+ *   SETTLE Keys whose newest version is not chosen get a chosen one
+ *          (reconcile_cas.c). A restricted client also settles the keys that need a copy.
+ *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
+ *
+ * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
+ * read again. If the owner queried the purge generations first and then listed complete records,
+ * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
+ * they are copied.
+ *
+ * For a listing (`votes_needed` is not 0), a key is finished when two conditions hold. Q replicas
+ * that are not suspect, or else all replicas, have reported its version (R3). And Q replicas
+ * durably have the highest version. A get follows the same rule, so reads stay monotonic.
+ *
+ * For a repair, every responding replica gets the newest version. A tombstone is not copied to a
+ * replica that lacks the key and whose watermark is at or above the tombstone (R7). On such a
+ * replica, the absence of the key already means that it is deleted.
+ *
+ * A replica whose request fails is excluded from then on (`failed`). A newer map ends the
+ * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
+#include "client/lib/kv/proof.h"
+#include "client/lib/reconcile/reconcile_cas.h"
+#include "client/lib/reconcile/reconcile_copy.h"
+#include "client/lib/reconcile/reconcile_internal.h"
+
+/* For each phase, a bit mask of the phases that may follow it. */
+static const uint8_t reconcile_transitions[] = {
+    /* IDLE follows IDLE if a window needs no work. */
+    [RECONCILE_IDLE] = 1u << RECONCILE_PROBE | 1u << RECONCILE_READ | 1u << RECONCILE_IDLE,
+    [RECONCILE_PROBE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
+    [RECONCILE_READ] = 1u << RECONCILE_SETTLE | 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
+    [RECONCILE_SETTLE] = 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
+    [RECONCILE_WRITE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
+};
+
+void reconcile_set_phase(struct reconcile *reconcile, enum reconcile_phase to)
+{
+    KHO_ASSERT((reconcile_transitions[reconcile->phase] & (1u << to)) != 0);
+    reconcile->phase = to;
+}
+
+static void reconcile_cancel_request(struct client *client, struct reconcile_replica *replica)
+{
+    if (replica->requested)
+        request_drop(client, &replica->request);
+    replica->requested = false;
+    client_release(client, replica->body);
+    replica->body = NULL;
+}
+
+void reconcile_release_record(struct client *client, struct reconcile *reconcile,
+                              struct reconcile_slot *slot)
+{
+    reconcile->buffered_bytes -= slot->len;
+    client_release(client, slot->owned_bytes);
+    client_release(client, slot->key);
+    slot->bytes = slot->owned_bytes = slot->key = NULL;
+    slot->len = 0;
+}
+
+void reconcile_stop(struct client *client, struct reconcile *reconcile)
+{
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        reconcile_cancel_request(client, &reconcile->per_replica[k]);
+        fetch_stop(client, &reconcile->per_replica[k].fetch);
+    }
+    reconcile_cas_stop(client, reconcile);
+    if (reconcile->slots != NULL)
+        for (uint32_t i = 0; i < reconcile->window_size; i++)
+            reconcile_release_record(client, reconcile, &reconcile->slots[i]);
+    client_release(client, reconcile->slots);
+    reconcile->slots = NULL;
+    reconcile->phase = RECONCILE_IDLE;
+    reconcile->paused = false;
+}
+
+void reconcile_renew_deadline(struct reconcile *reconcile, struct kho_now now)
+{
+    if (reconcile->timeout_ns != 0)
+        reconcile->deadline_ns = now.mono_ns + reconcile->timeout_ns;
+}
+
+void reconcile_end(struct client *client, struct reconcile *reconcile, int status,
+                   struct kho_now now)
+{
+    reconcile_stop(client, reconcile);
+    reconcile->end(client, reconcile, status, now);
+}
+
+bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile, uint32_t k,
+                              int status, struct kho_now now)
+{
+    if (status == KHO_EEPOCHOLD || status == -ENOMEM) {
+        reconcile_end(client, reconcile, status, now);
+        return true;
+    }
+    KHO_ASSERT(k < reconcile->replicas);
+    reconcile->failed |= replica_bit(k);
+    reconcile->per_replica[k].status = status;
+    return false;
+}
+
+/* --- Deciding what each key needs ------------------------------------------------------------- */
+
+void reconcile_finish(struct client *client, struct reconcile *reconcile,
+                      struct reconcile_slot *slot, int status)
+{
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    reconcile_release_record(client, reconcile, slot);
+    slot->finished = true;
+    slot->sources = slot->targets = 0;
+    entry->status = status;
+}
+
+/* Returns the status of a key whose value no responding replica can supply. The value counts as
+ * lost (KHO_EDAMAGED) only if all replicas have responded. Otherwise a missing one may still have
+ * it. */
+static int reconcile_no_source_status(const struct reconcile *reconcile,
+                                      const struct reconcile_slot *slot)
+{
+    return (reconcile_all(reconcile) & (replica_mask_t)~slot->probed) != 0 || reconcile->failed != 0
+               ? KHO_EUNAVAILABLE
+               : KHO_EDAMAGED;
+}
+
+int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot,
+                          uint32_t quorum)
+{
+    replica_mask_t votes = 0, reported = 0;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        if ((slot->probed & replica_bit(k)) == 0 || slot->reported[k].state == WIRE_UNKNOWN)
+            continue;
+        reported |= replica_bit(k);
+        if (!reconcile->per_replica[k].suspect)
+            votes |= replica_bit(k);
+    }
+    if (placements_voted(reconcile->placements, votes, reported, quorum))
+        return 0;
+    return slot->probed == reconcile_all(reconcile) ? KHO_EUNKNOWN : KHO_EUNAVAILABLE;
+}
+
+/* Determines which replicas have the newest version, which can supply its value, and which need a
+ * copy. */
+static void reconcile_classify(const struct reconcile *reconcile, struct reconcile_slot *slot)
+{
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    entry->have = slot->sources = slot->targets = 0;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if ((slot->probed & replica_bit(k)) == 0 ||
+            (reconcile_active(reconcile) & replica_bit(k)) == 0)
+            continue;
+        bool same = reported->state != WIRE_ABSENT && reported->state != WIRE_UNKNOWN &&
+                    version_compare(reported->version, entry->version) == 0;
+        if (same && reported->state != WIRE_VALUE_UNKNOWN) {
+            entry->have |= replica_bit(k);
+            slot->sources |= replica_bit(k);
+        } else if (same && reconcile->votes_needed > 0) {
+            /* The replica has the version but has lost the value. It still votes with that version
+             * (R2), so it counts towards a listing's quorum. A later repair restores the value. */
+            entry->have |= replica_bit(k);
+        } else {
+            slot->targets |= replica_bit(k);
+        }
+    }
+}
+
+void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_slot *slot)
+{
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if ((slot->targets & replica_bit(k)) != 0 && reported->state == WIRE_ABSENT &&
+            entry->version.counter <= reported->watermark) {
+            slot->targets &= (replica_mask_t)~replica_bit(k);
+            entry->have |= replica_bit(k);
+        }
+    }
+}
+
+/* A damaged replica answers a probe with "unknown", but still lists the versions that it has. It
+ * may hold the only copy, so a repair uses the listed version instead. */
+static void reconcile_use_listed(const struct reconcile *reconcile, struct reconcile_slot *slot)
+{
+    for (uint32_t k = 0; reconcile->votes_needed == 0 && k < reconcile->replicas; k++)
+        if ((slot->probed & slot->listed & replica_bit(k)) != 0 &&
+            slot->reported[k].state == WIRE_UNKNOWN) {
+            slot->reported[k].version = slot->listed_version;
+            slot->reported[k].state = slot->listed_state;
+        }
+}
+
+/* Decides from the probe responses whether the key is finished, or must be read or copied. */
+static void reconcile_decide(struct client *client, struct reconcile *reconcile,
+                             struct reconcile_slot *slot)
+{
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    int votes_status = reconcile_check_votes(reconcile, slot, reconcile->chosen_quorum);
+    reconcile_use_listed(reconcile, slot);
+    slot->must_settle = false;
+    entry->version = (struct version){0};
+    entry->state = WIRE_ABSENT;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if (!reconcile_reported_version(slot, k))
+            continue;
+        int order = version_compare(reported->version, entry->version);
+        bool later = KHO_MUTATION(repair_takes_first) && !version_is_zero(entry->version);
+        if ((order > 0 && !later) || (order == 0 && entry->state == WIRE_VALUE_UNKNOWN)) {
+            entry->version = reported->version;
+            entry->state = reported->state;
+        }
+    }
+    if (reconcile->votes_needed > 0 && votes_status != 0) {
+        reconcile_finish(client, reconcile, slot, votes_status);
+        return;
+    }
+    if (reconcile->chosen_quorum > 0 && !KHO_MUTATION(repair_copies_unchosen) &&
+        reconcile_cas_decide(client, reconcile, slot, votes_status))
+        return;
+    if (version_is_zero(entry->version)) {
+        reconcile_finish(client, reconcile, slot, 0);
+        return;
+    }
+    reconcile_classify(reconcile, slot);
+    bool deleted = entry->state == WIRE_TOMBSTONE;
+    if (deleted)
+        reconcile_skip_purged(reconcile, slot);
+    bool enough =
+        reconcile->votes_needed > 0
+            ? placements_have_quorum(reconcile->placements, entry->have, reconcile->votes_needed)
+            : slot->targets == 0 || (deleted && KHO_MUTATION(repair_skips_deletes));
+    if (enough && (deleted || reconcile->votes_needed == 0))
+        reconcile_finish(client, reconcile, slot, 0);
+    else if (enough)
+        slot->targets = 0; /* the record must be read, but not copied */
+    reconcile_restrict(reconcile, slot);
+}
+
+/* --- Probe ------------------------------------------------------------------------------------ */
+
+static void reconcile_probe_done(struct client *client, struct reconcile *reconcile,
+                                 struct kho_now now)
+{
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        reconcile_cancel_request(client, &reconcile->per_replica[k]);
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
+        if (!slot->finished && slot->needs_probe) {
+            slot->needs_probe = false;
+            reconcile_decide(client, reconcile, slot);
+        }
+    }
+    reconcile_next(client, reconcile, now);
+}
+
+/* Returns true if a replica that responded to the probe has the value of the newest reported
+ * version, or if no replica reported a version. */
+static bool reconcile_has_source(const struct reconcile *reconcile,
+                                 const struct reconcile_slot *slot)
+{
+    struct version newest = {0};
+    bool has_source = true;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if (!reconcile_reported_version(slot, k))
+            continue;
+        int order = version_compare(reported->version, newest);
+        if (order > 0)
+            has_source = false;
+        newest = version_max(newest, reported->version);
+        has_source |= order >= 0 && reported->state != WIRE_VALUE_UNKNOWN;
+    }
+    return has_source;
+}
+
+/* Ends the probe phase if all replicas have responded or failed. A listing ends it as soon as
+ * enough have responded. */
+static void reconcile_end_probe_if_done(struct client *client, struct reconcile *reconcile,
+                                        struct kho_now now)
+{
+    bool waiting = false, enough = reconcile->votes_needed > 0 && !reconcile->await_all_probes;
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        waiting |= reconcile->per_replica[k].requested;
+    for (uint32_t i = 0; i < reconcile->window_size && enough; i++)
+        enough = reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
+                 (reconcile_check_votes(reconcile, &reconcile->slots[i],
+                                        reconcile->chosen_quorum) == 0 &&
+                  reconcile_has_source(reconcile, &reconcile->slots[i]));
+    if (!waiting || enough)
+        reconcile_probe_done(client, reconcile, now);
+}
+
+static void reconcile_probe_frame(struct client *client, struct request *request,
+                                  const struct wire_header *header, const uint8_t *body, size_t len,
+                                  struct kho_now now)
+{
+    struct reconcile_replica *replica = request->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
+    (void)client;
+    (void)now;
+    replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
+    /* The entries arrive in the order of the probed slots, in one or more frames. */
+    for (uint32_t i = 0; i < header->count && len >= WIRE_PROBE_RESPONSE; i++) {
+        while (replica->next < reconcile->window_size &&
+               (reconcile->slots[replica->next].finished ||
+                !reconcile->slots[replica->next].needs_probe))
+            replica->next++;
+        if (replica->next == reconcile->window_size)
+            return;
+        struct reconcile_slot *slot = &reconcile->slots[replica->next++];
+        wire_probe_response_decode(body, &slot->reported[k]);
+        if (slot->reported[k].state > WIRE_UNKNOWN ||
+            slot->reported[k].version.counter > KHO_COUNTER_MAX)
+            slot->reported[k].state = WIRE_UNKNOWN; /* an invalid entry does not count as a vote */
+        slot->probed |= replica_bit(k);
+        replica->count++;
+        body += WIRE_PROBE_RESPONSE;
+        len -= WIRE_PROBE_RESPONSE;
+    }
+}
+
+static void reconcile_probe_ended(struct client *client, struct request *request, int status,
+                                  struct kho_now now)
+{
+    struct reconcile_replica *replica = request->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
+    replica->requested = false;
+    if (status == 0 && replica->count != request->count)
+        status = KHO_EMALFORMED;
+    if (status != 0 && reconcile_replica_failed(client, reconcile, k, status, now))
+        return;
+    if (status != 0)
+        for (uint32_t i = 0; i < reconcile->window_size; i++)
+            if (reconcile->slots[i].needs_probe)
+                reconcile->slots[i].probed &= (replica_mask_t)~replica_bit(k);
+    reconcile_end_probe_if_done(client, reconcile, now);
+}
+
+static int reconcile_probe_send(struct client *client, struct reconcile *reconcile, uint32_t k,
+                                uint32_t count, struct kho_now now)
+{
+    struct reconcile_replica *replica = &reconcile->per_replica[k];
+    replica->body = client_allocate(client, (size_t)count * WIRE_PROBE_REQUEST);
+    if (replica->body == NULL)
+        return -ENOMEM;
+    uint8_t *to = replica->body;
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
+        if (!reconcile->slots[i].needs_probe || reconcile->slots[i].finished)
+            continue;
+        struct position position = reconcile->entries[reconcile->first + i].position;
+        struct wire_probe_request query = {
+            .collection = reconcile->collection,
+            .partition = position.partition,
+            .hash = {.low = (uint64_t)position.fingerprint.low << 56,
+                     .high = position.fingerprint.high},
+        };
+        wire_probe_request_encode(&query, to);
+        to += WIRE_PROBE_REQUEST;
+    }
+    replica->next = replica->count = 0;
+    replica->suspect = false;
+    replica->request = (struct request){
+        .type = WIRE_PROBE,
+        .count = (uint16_t)count,
+        .body = replica->body,
+        .body_len = count * WIRE_PROBE_REQUEST,
+        .deadline_ns = reconcile->deadline_ns,
+        .frame = reconcile_probe_frame,
+        .end = reconcile_probe_ended,
+        .owner = replica,
+    };
+    uint32_t shard = routing_shard(client, reconcile->nodes[k],
+                                   reconcile->entries[reconcile->first].position.partition);
+    int rc = request_send(client, &replica->request, reconcile->nodes[k], shard, now);
+    replica->requested = rc == 0;
+    return rc;
+}
+
+/* Probes the slots that have `needs_probe` set. Returns 0, or -ENOMEM, after which the caller must
+ * end the reconciliation. */
+static int reconcile_probe(struct client *client, struct reconcile *reconcile, struct kho_now now)
+{
+    uint32_t count = 0;
+    reconcile_set_phase(reconcile, RECONCILE_PROBE);
+    reconcile_renew_deadline(reconcile, now);
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
+        if (!slot->finished && slot->needs_probe) {
+            slot->probed = 0;
+            slot->refusal = 0;
+            slot->probe_count++;
+            count++;
+        }
+    }
+    KHO_ASSERT(count > 0);
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        if ((reconcile_active(reconcile) & replica_bit(k)) == 0)
+            continue;
+        int rc = reconcile_probe_send(client, reconcile, k, count, now);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* --- Windows ---------------------------------------------------------------------------------- */
+
+/* Handles a key whose value no source could supply. A listing may not have waited for every
+ * replica's probe, and another replica may have the value. In that case the key is probed again, on
+ * all replicas. Otherwise it fails. */
+static void reconcile_sources_exhausted(struct client *client, struct reconcile *reconcile,
+                                        struct reconcile_slot *slot)
+{
+    if ((reconcile_active(reconcile) & (replica_mask_t)~slot->probed) != 0 &&
+        slot->probe_count < RECONCILE_PROBES_MAX) {
+        reconcile->await_all_probes = true;
+        slot->needs_probe = true;
+        return;
+    }
+    reconcile_finish(client, reconcile, slot, reconcile_no_source_status(reconcile, slot));
+}
+
+/* Finishes the keys that cannot make progress. Returns true if the window has unfinished keys, and
+ * sets *ret_probe if some need a probe. */
+static bool reconcile_finish_stuck_keys(struct client *client, struct reconcile *reconcile,
+                                        bool *ret_probe)
+{
+    bool unfinished = false;
+    *ret_probe = false;
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
+        if (slot->finished)
+            continue;
+        if (reconcile_active(reconcile) == 0)
+            reconcile_finish(client, reconcile, slot, KHO_EUNAVAILABLE);
+        else if (!slot->needs_probe && (slot->sources & reconcile_active(reconcile)) == 0)
+            reconcile_sources_exhausted(client, reconcile, slot);
+        unfinished |= !slot->finished;
+        *ret_probe |= !slot->finished && slot->needs_probe;
+    }
+    return unfinished;
+}
+
+/* Fills in the key's probe results from what the owner has already listed, so that no PROBE is
+ * needed. If that listing included a valid record, no READ is needed either. Returns false if the
+ * key must be probed after all, for example because it is a tombstone or a purge generation is
+ * unknown. */
+static bool reconcile_from_listing(struct client *client, struct reconcile *reconcile,
+                                   struct reconcile_slot *slot)
+{
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    const struct watermarks *watermarks = reconcile->watermarks;
+    struct record record = {0};
+    if (watermarks == NULL || entry->state != WIRE_PRESENT || entry->have == 0 ||
+        !reconcile_is_chosen(reconcile, entry->have) ||
+        (reconcile_active(reconcile) & (replica_mask_t) ~(entry->have | watermarks->reported)) != 0)
+        return false;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        bool has = (entry->have & replica_bit(k)) != 0;
+        slot->reported[k] = (struct wire_probe_response){
+            .version = has ? entry->version : (struct version){0},
+            .state = has ? WIRE_PRESENT : WIRE_ABSENT,
+            .watermark = watermarks->per_replica[k].watermark,
+            .purge_generation = watermarks->per_replica[k].purge_generation,
+        };
+    }
+    slot->probed = reconcile_active(reconcile);
+    reconcile_decide(client, reconcile, slot);
+    if (!slot->finished && entry->record != NULL &&
+        record_decode(entry->record, entry->record_len, &record) == (int)entry->record_len &&
+        version_compare(record.version, entry->version) == 0 && !record_is_tombstone(&record) &&
+        fetch_check(client, reconcile->collection, entry->position.partition,
+                    entry->position.fingerprint, &record) == 0) {
+        slot->bytes = entry->record;
+        slot->len = entry->record_len;
+        reconcile->buffered_bytes += slot->len;
+    }
+    return true;
+}
+
+static int reconcile_start_window(struct client *client, struct reconcile *reconcile,
+                                  struct kho_now now)
+{
+    bool probe = false;
+    reconcile->window_size = (uint32_t)kho_min(reconcile->count - reconcile->first, FETCH_MAX);
+    KHO_ASSERT(reconcile->window_size > 0);
+    reconcile->slots =
+        client_allocate_zeroed(client, (size_t)reconcile->window_size * sizeof *reconcile->slots);
+    if (reconcile->slots == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
+        const struct reconcile_entry *entry = &reconcile->entries[reconcile->first + i];
+        reconcile->slots[i].listed = entry->have;
+        reconcile->slots[i].listed_version = entry->version;
+        reconcile->slots[i].listed_state = entry->state;
+        reconcile->slots[i].needs_probe =
+            !reconcile_from_listing(client, reconcile, &reconcile->slots[i]);
+        probe |= reconcile->slots[i].needs_probe;
+    }
+    if (probe)
+        return reconcile_probe(client, reconcile, now);
+    reconcile_next(client, reconcile, now);
+    return 0;
+}
+
+void reconcile_next(struct client *client, struct reconcile *reconcile, struct kho_now now)
+{
+    bool probe;
+    int rc = 0;
+    if (reconcile_finish_stuck_keys(client, reconcile, &probe)) {
+        if (!probe) {
+            reconcile_read(client, reconcile, now);
+            return;
+        }
+        rc = reconcile_probe(client, reconcile, now);
+    } else {
+        client_release(client, reconcile->slots);
+        reconcile->slots = NULL;
+        reconcile->first += reconcile->window_size;
+        reconcile->window_size = 0;
+        reconcile_set_phase(reconcile, RECONCILE_IDLE);
+        if (reconcile->first == reconcile->count || reconcile_active(reconcile) == 0) {
+            for (uint32_t i = reconcile->first; i < reconcile->count; i++)
+                reconcile->entries[i].status = KHO_EUNAVAILABLE;
+            reconcile_end(client, reconcile, 0, now);
+            return;
+        }
+        rc = reconcile_start_window(client, reconcile, now);
+    }
+    if (rc != 0)
+        reconcile_end(client, reconcile, rc, now);
+}
+
+int reconcile_start(struct client *client, struct reconcile *reconcile, struct kho_now now)
+{
+    KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
+               reconcile->skip != reconcile_all(reconcile));
+    reconcile->chosen_quorum = reconcile->loss_accepted
+                                   ? 0
+                                   : quorum_of(replica_mask_count(reconcile->placements.previous));
+    reconcile->restricted = reconcile->votes_needed > 0 && client_is_restricted(client);
+    reconcile->failed = 0;
+    reconcile->settle_error = 0;
+    reconcile->copied = reconcile->copied_bytes = 0;
+    reconcile->first = reconcile->window_size = 0;
+    /* The first run starts with 16 keys per read. Later runs keep the number that the previous run
+     * derived from the record sizes. */
+    if (reconcile->keys_per_read == 0)
+        reconcile->keys_per_read = 16;
+    reconcile->buffered_bytes = 0;
+    reconcile->await_all_probes = false;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        reconcile->per_replica[k].reconcile = reconcile;
+        reconcile->per_replica[k].status = reconcile->per_replica[k].refusal = 0;
+    }
+    int rc = reconcile_start_window(client, reconcile, now);
+    if (rc != 0)
+        reconcile_stop(client, reconcile);
+    return rc;
+}

@@ -1,0 +1,60 @@
+/* settle.c: a settle (settle.h), which is an internal call of kv/ that reads each key with its
+ * value as it is stored. The errors are those of a get. */
+#include "client/lib/reconcile/settle.h"
+
+#include "client/lib/kv/kv_call.h"
+#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/replica_op.h"
+
+static void settle_ended(struct client *client, struct kv_call *call, struct kho_now now)
+{
+    struct settle *settle = (struct settle *)call->call.done.context;
+    if (settle == NULL)
+        return;
+    for (uint32_t i = 0; i < settle->count; i++) {
+        int status = call->results[i].status;
+        struct settle_key *key = &settle->keys[i];
+        key->status = status == KHO_ENOTFOUND ? 0 : status;
+        key->record = key->status == 0 ? key_op_record(&call->key_ops[i]) : (struct record){0};
+    }
+    settle->call = NULL;
+    settle->end(client, settle, now);
+}
+
+int settle_start(struct client *client, struct settle *settle, struct kho_now now)
+{
+    uint64_t bytes = 0;
+    KHO_ASSERT(settle->call == NULL && settle->count > 0);
+    for (uint32_t i = 0; i < settle->count; i++)
+        bytes += settle->keys[i].key_len;
+    /* Unlike a get, a stat does not decompress the value that it reads. */
+    struct kv_call *call = kv_call_create(client, CLIENT_STAT, settle->count, bytes, false);
+    if (call == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < settle->count; i++) {
+        struct kho_item item = {.key = settle->keys[i].key, .key_len = settle->keys[i].key_len};
+        int status = kv_call_set_item(client, call, i, &item);
+        KHO_ASSERT(status == 0 && item.key_len > 0);
+    }
+    int status = kv_call_start_internal(client, call, settle->collection, settle->deadline_ns,
+                                        settle_ended, now);
+    if (status != 0)
+        return status;
+    for (uint32_t i = 0; i < settle->count; i++) {
+        call->key_ops[i].want_value = true;
+        proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
+    }
+    call->call.done.context = settle;
+    settle->call = &call->call;
+    return 0;
+}
+
+void settle_stop(struct client *client, struct settle *settle)
+{
+    struct call *call = settle->call;
+    if (call == NULL)
+        return;
+    settle->call = NULL;
+    call->done.context = NULL;
+    call_cancel(client, call->done.call, client->observed.now);
+}

@@ -1,0 +1,53 @@
+/* settle.h: reads keys for the client's own use, and makes sure that each has a chosen version
+ * (R8).
+ *
+ * Listing, repair and the feed find keys by fingerprint. If too few replicas have a key's highest
+ * version, they must not copy or return it. They read the key from one of its records, and settle
+ * it. That is a get which rewrites the highest record under a new ballot if necessary.
+ *
+ * The listing of a restricted client also settles the keys that it would otherwise copy, because
+ * only a get collects attestations (R11). */
+#ifndef KHO_CLIENT_LIB_RECONCILE_SETTLE_H
+#define KHO_CLIENT_LIB_RECONCILE_SETTLE_H
+
+#include <internal/proto/record.h>
+
+#include "client/lib/base/context.h"
+
+struct settle_key {
+    /* The owner sets these members. The key is copied. */
+    const uint8_t *key;
+    uint16_t key_len;
+    struct version at_least; /* the result's ballot must not be lower */
+
+    /* The result: 0, or an error of a get other than KHO_ENOTFOUND. */
+    int status;
+    /* The chosen record, which may be a tombstone, with its value as it is stored. The version is
+     * zero if the key has no record. It is borrowed for the duration of the `end` callback. */
+    struct record record;
+};
+
+struct settle;
+/* Called once, inside a step but never within settle_start(), unless the settle was stopped. */
+typedef void (*settle_end_fn)(struct client *client, struct settle *settle, struct kho_now now);
+
+struct settle {
+    /* The owner zeroes the struct and sets these members. */
+    uint32_t collection;     /* the id of a collection in the current map */
+    struct settle_key *keys; /* borrowed until the settle ends; any partitions */
+    uint32_t count;
+    uint64_t deadline_ns;
+    settle_end_fn end;
+    void *owner;
+
+    struct call *call; /* private; NULL unless the settle is running */
+};
+
+/* Starts to settle the keys. It continues if the map changes, works while the client is closing,
+ * and counts neither towards inflight_bytes_max nor in the counters of gets. Returns 0, or -ENOMEM
+ * with nothing in flight. */
+int settle_start(struct client *client, struct settle *settle, struct kho_now now);
+/* Abandons a settle without calling `end`. A zeroed or ended struct is allowed. */
+void settle_stop(struct client *client, struct settle *settle);
+
+#endif

@@ -1,0 +1,17 @@
+/* purge.h: purges the tombstones on which all replicas agree. */
+#ifndef KHO_CLIENT_LIB_REPAIR_PURGE_H
+#define KHO_CLIENT_LIB_REPAIR_PURGE_H
+
+#include "client/lib/repair/repair_internal.h"
+
+/* Makes the replicas purge the old tombstones on which they agree, and then ends the repair with
+ * status 0. */
+void repair_purge(struct client *client, struct repair *repair, struct kho_now now);
+void repair_purge_candidates_found(struct client *client, struct repair *repair,
+                                   struct kho_now now);
+void repair_purge_stop(struct client *client, struct repair *repair);
+/* Returns the highest counter that the collections' keep_deletes_s allow to be purged at this time.
+ */
+uint64_t purge_counter_limit(const struct map *map, uint64_t wall_ms);
+
+#endif

@@ -1,0 +1,628 @@
+/* repair.c: implements CLIENT_REPAIR, which makes replicas equal and clears damage markers (R2,
+ * R5).
+ *
+ * A replica is "proved complete" in a partition once the repair has shown that it has every
+ * acknowledged record there (repair_partition.c). A repair runs in passes, each with these phases:
+ *   PUSH      Push the current map to all nodes, including those with an older map or none.
+ *   MARKERS   Query every reachable shard for its damage markers (repair_diff.c).
+ *   DIGESTS   Query the same shards for their digests, and compare them.
+ *   RAISE     If a marker was set in the current epoch, or a node holds a conflicting map, commit
+ *             an unchanged map with the next epoch and repeat the two queries. A marker can only
+ *             be cleared in a later epoch than the one in which it was set. The same map
+ *             records an accepted loss (repair_loss.c).
+ *   WORK      Repair the partitions that differ or have a marker (repair_partition.c).
+ *   BACKFILL  Load nearly empty replicas in bulk (repair_backfill.c).
+ *   FENCE     Pass the promises on to the replicas that are proved complete (R8, repair_clear.c).
+ *   CLEAR     Clear the markers of replicas that are proved complete (repair_clear.c).
+ *   FINISH    If all rebalanced partitions are proved complete, commit a map without the previous
+ *             placement (R5).
+ *
+ * Each pass starts with a new comparison. The repair ends if that finds nothing to do, if the
+ * previous pass changed nothing, or after three passes, not counting those with a backfill. The
+ * limit of three is needed because writes in flight always cause some differences. If all replicas
+ * are equal, old tombstones are purged at the end (purge.c).
+ *
+ * Unreachable nodes are skipped and counted. A newer map from another admin restarts the pass,
+ * because listings from an older epoch prove nothing. The call has no deadline, except that the
+ * client's default deadline limits the wait for the first map. Cancelling it keeps the progress
+ * made, and every single copy is safe (R6). kho/admin.h lists the results. If several errors apply,
+ * lost records are reported first, then a refused request, then unreachable nodes. */
+#include "client/lib/repair/repair.h"
+
+#include "client/lib/repair/purge.h"
+#include "client/lib/repair/purge_find.h"
+#include "client/lib/repair/repair_backfill.h"
+#include "client/lib/repair/repair_clear.h"
+#include "client/lib/repair/repair_diff.h"
+#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_loss.h"
+#include "client/lib/repair/repair_partition.h"
+#include "client/lib/repair/repair_throttle.h"
+#include "client/lib/rpc/cause.h"
+
+#define REPAIR_PASSES_MAX   3u
+#define REPAIR_RATE_DEFAULT (64ull << 20)
+/* The maximum number of restarts because a node is busy storing a map. After that, busy nodes are
+ * skipped. */
+#define REPAIR_BUSY_RESTARTS_MAX 8
+#define REPAIR_RESTARTS_MAX      64u
+#define REPAIR_PROGRESS_NS       (500 * CLIENT_MS_NS)
+#define REPAIR_PUSH_TIMEOUT_NS   (5000 * CLIENT_MS_NS)
+#define REPAIR_UPDATE_TIMEOUT_NS (15000 * CLIENT_MS_NS)
+#define REPAIR_PAUSE_NS          (50 * CLIENT_MS_NS)
+
+/* For each phase, a bit mask of the phases that may follow it. Every phase may end the repair or
+ * restart the pass. */
+#define REPAIR_RESTART_OR_END (1u << REPAIR_WAIT | 1u << REPAIR_ENDED)
+static const uint16_t repair_transitions[] = {
+    [REPAIR_WAIT] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
+    [REPAIR_PUSH] = 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
+    [REPAIR_MARKERS] = 1u << REPAIR_DIGESTS | REPAIR_RESTART_OR_END,
+    [REPAIR_DIGESTS] =
+        1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
+    [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_RESTART_OR_END,
+    [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
+    [REPAIR_BACKFILL] = 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
+    [REPAIR_FENCE] = 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
+    [REPAIR_CLEAR] = 1u << REPAIR_PUSH | 1u << REPAIR_FINISH | REPAIR_RESTART_OR_END,
+    [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
+    [REPAIR_SURVEY] = 1u << REPAIR_WATERMARK | REPAIR_RESTART_OR_END,
+    [REPAIR_WATERMARK] = 1u << REPAIR_PURGE | REPAIR_RESTART_OR_END,
+    [REPAIR_PURGE] = REPAIR_RESTART_OR_END,
+    [REPAIR_ENDED] = 0,
+};
+
+static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now);
+
+static struct repair *repair_of(struct call *call)
+{
+    return KHO_CONTAINER_OF(call, struct repair, call);
+}
+
+void repair_set_phase(struct repair *repair, enum repair_phase to)
+{
+    KHO_ASSERT((repair_transitions[repair->phase] & (1u << to)) != 0);
+    repair->phase = to;
+}
+
+/* --- Life cycle ------------------------------------------------------------------------------- */
+
+static void repair_stop(struct client *client, struct repair *repair)
+{
+    map_push_stop(client, &repair->push);
+    map_update_stop(client, &repair->change);
+    repair_diff_stop(client, repair);
+    repair_work_stop(client, repair);
+    repair_backfill_stop(client, repair);
+    repair_clear_stop(client, repair);
+    purge_find_stop(client, repair);
+    repair_purge_stop(client, repair);
+    digest_set_stop(client, &repair->digest_set);
+    repair_throttle_stop(client, repair);
+}
+
+/* Frees the arrays that are sized by the map's node and partition counts. */
+static void repair_free_arrays(struct client *client, struct repair *repair)
+{
+    for (uint32_t i = 0; i < repair->node_count; i++) {
+        client_release(client, repair->nodes[i].markers);
+        client_release(client, repair->nodes[i].damaged);
+        client_release(client, repair->nodes[i].proved);
+        client_release(client, repair->nodes[i].loss_accepted);
+    }
+    client_release(client, repair->nodes);
+    client_release(client, repair->skip_reasons);
+    client_release(client, repair->needs_work);
+    client_release(client, repair->moved);
+    client_release(client, repair->unfenced);
+    client_release(client, repair->lost);
+    client_release(client, repair->copies);
+    client_release(client, repair->backfilling);
+    client_release(client, repair->backfilled);
+    repair->nodes = NULL;
+    repair->skip_reasons = NULL;
+    repair->needs_work = NULL;
+    repair->moved = repair->unfenced = NULL;
+    repair->placement_hash = 0;
+    repair->lost = NULL;
+    repair->copies = NULL;
+    repair->backfilling = NULL;
+    repair->backfilled = NULL;
+    repair->node_count = 0;
+}
+
+static int repair_allocate_arrays(struct client *client, struct repair *repair)
+{
+    const struct map *map = &client->map;
+    size_t bitmap_bytes = (map->partitions + 7) / 8;
+    if (repair->node_count == map->node_count && repair->partitions == map->partitions)
+        return 0;
+    repair_free_arrays(client, repair);
+    repair->nodes = client_allocate_zeroed(client, map->node_count * sizeof *repair->nodes);
+    if (repair->nodes == NULL)
+        return -ENOMEM;
+    repair->node_count = map->node_count;
+    repair->partitions = map->partitions;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        repair->nodes[i].damaged = client_allocate_zeroed(client, bitmap_bytes);
+        repair->nodes[i].proved = client_allocate_zeroed(client, bitmap_bytes);
+        repair->nodes[i].loss_accepted = client_allocate_zeroed(client, bitmap_bytes);
+        if (repair->nodes[i].damaged == NULL || repair->nodes[i].proved == NULL ||
+            repair->nodes[i].loss_accepted == NULL)
+            return -ENOMEM;
+    }
+    repair->skip_reasons =
+        client_allocate_zeroed(client, map->node_count * sizeof *repair->skip_reasons);
+    repair->needs_work = client_allocate_zeroed(client, bitmap_bytes);
+    repair->moved = client_allocate_zeroed(client, bitmap_bytes);
+    repair->unfenced = client_allocate_zeroed(client, bitmap_bytes);
+    repair->lost = client_allocate_zeroed(client, map->partitions * sizeof *repair->lost);
+    repair->copies = client_allocate_zeroed(client, map->partitions);
+    repair->backfilling = client_allocate_zeroed(client, bitmap_bytes);
+    repair->backfilled = client_allocate_zeroed(client, bitmap_bytes);
+    bool all = repair->backfilling != NULL && repair->backfilled != NULL &&
+               repair->skip_reasons != NULL && repair->needs_work != NULL &&
+               repair->moved != NULL && repair->unfenced != NULL && repair->lost != NULL &&
+               repair->copies != NULL;
+    return all ? 0 : -ENOMEM;
+}
+
+/* Recomputes the totals in the result from the per-node and per-partition state. */
+static void repair_update_totals(const struct client *client, struct repair *repair)
+{
+    struct kho_repair_result *result = &repair->result;
+    result->nodes_unreached = 0;
+    result->records_lost = 0;
+    result->epoch = client_has_map(client) ? client->map.epoch : 0;
+    result->partitions_rebalancing = client_has_map(client) ? client->map.previous_count : 0;
+    result->partitions_rebalanced = 0;
+    if (repair->skip_reasons == NULL || repair->lost == NULL || repair->moved == NULL ||
+        repair->unfenced == NULL)
+        return;
+    for (uint32_t i = 0; i < repair->node_count; i++)
+        result->nodes_unreached += repair->skip_reasons[i] != 0;
+    for (uint32_t p = 0; p < repair->partitions; p++) {
+        result->records_lost += repair->lost[p];
+        result->partitions_rebalanced +=
+            repair_bit(repair->moved, p) || repair_bit(repair->unfenced, p);
+    }
+}
+
+void repair_end(struct client *client, struct repair *repair, int status)
+{
+    if (repair->phase == REPAIR_ENDED)
+        return;
+    repair_stop(client, repair);
+    repair_set_phase(repair, REPAIR_ENDED);
+    repair_update_totals(client, repair);
+    repair->result.losses = repair->losses;
+    repair->result.loss_count = repair->loss_count;
+    repair->call.done.repair = repair->result;
+    call_end(client, &repair->call, status);
+}
+
+void repair_restart(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if (repair->phase == REPAIR_ENDED || repair->phase == REPAIR_WAIT)
+        return;
+    if ((repair->phase >= REPAIR_RAISE || repair->epoch_raised) && repair->pass > 0)
+        repair->pass--; /* only completed passes count towards the limit */
+    repair->epoch_raised = false;
+    repair->interrupted = true;
+    if (++repair->restarts > REPAIR_RESTARTS_MAX) {
+        repair_end(client, repair, KHO_EEPOCHOLD);
+        return;
+    }
+    repair_stop(client, repair);
+    repair_set_phase(repair, REPAIR_WAIT);
+    call_timer_set(client, &repair->call, now.mono_ns + REPAIR_PAUSE_NS);
+}
+
+void repair_exclude_node(struct repair *repair, uint32_t node, int status)
+{
+    KHO_ASSERT(status != 0);
+    if (repair->skip_reasons[node] == 0)
+        repair->skip_reasons[node] = status;
+    if (repair->phase == REPAIR_WORK)
+        repair->work_error = status;
+    /* A node with an outdated map is about to receive the current one, so another pass may reach
+     * it. */
+    repair->interrupted |= status == KHO_EBEHIND;
+}
+
+void repair_note_error(struct repair *repair, int status)
+{
+    bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
+    if (refused && repair->refusal == 0)
+        repair->refusal = status;
+    else if (status != KHO_EDAMAGED && status != KHO_EUNKNOWN) /* damage is reported as such */
+        repair->work_error = status;
+}
+
+bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
+                                struct kho_now now)
+{
+    if (status == -ENOMEM || status == KHO_EDENIED)
+        repair_end(client, repair, status);
+    else if (status == KHO_EEPOCHOLD)
+        repair_restart(client, repair, now);
+    else
+        return false;
+    return true;
+}
+
+/* Returns a hash of the nodes and both placements. A proof that a partition's new replicas have all
+ * its records (repair->moved) is valid only while this hash is unchanged. */
+static uint64_t repair_placement_hash(const struct client *client)
+{
+    const struct map *map = &client->map;
+    size_t nodes = (size_t)map->node_count * KHO_MAP_NODE;
+    return XXH3_64bits_withSeed(map->table, (size_t)(map->bytes + map->length - map->table),
+                                XXH3_64bits(map->nodes, nodes));
+}
+
+/* Returns true if the repair has a map update in flight. */
+static bool repair_is_updating_map(const struct repair *repair)
+{
+    return repair->phase == REPAIR_RAISE || repair->phase == REPAIR_FINISH ||
+           repair->phase == REPAIR_WATERMARK;
+}
+
+/* --- Phases ----------------------------------------------------------------------------------- */
+
+/* Determines the final status when no further pass is useful. Starts the purge if that status is 0
+ * and the repair covers all collections. Otherwise ends the repair. */
+static void repair_conclude(struct client *client, struct repair *repair, struct kho_now now)
+{
+    int status = 0;
+    repair_update_totals(client, repair);
+    if (repair->loss_unrecorded && repair->raise_error != 0)
+        status = repair->raise_error;
+    else if (repair->result.records_lost > 0)
+        status = KHO_EDAMAGED;
+    else if (repair->refusal != 0)
+        status = repair->refusal;
+    else if (repair->result.nodes_unreached > 0 ||
+             (repair->work_error != 0 && repair->work_count > 0))
+        status = KHO_EUNAVAILABLE;
+    else if (repair->damaged_partitions > 0 && repair->too_many_damaged)
+        status = KHO_EOVERLAP;
+    else if (repair->all_collections && client->map.previous_count > 0)
+        status = repair->finish_error != 0 ? repair->finish_error : KHO_EREBALANCING;
+    else if (repair->damaged_partitions > 0)
+        status = repair->raise_error != 0 ? repair->raise_error : KHO_EDAMAGEMARKER;
+    if (status == 0 && repair->all_collections)
+        repair_purge(client, repair, now);
+    else
+        repair_end(client, repair, status);
+}
+
+/* Reports the progress to the caller. */
+static void repair_report_progress(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_update_totals(client, repair);
+    repair->call.done.repair = repair->result;
+    call_progress(client, &repair->call);
+    repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
+}
+
+/* Returns the number of discarded versions: those that were never acknowledged, plus those whose
+ * loss an admin accepted. */
+static uint64_t repair_discarded_count(const struct repair *repair)
+{
+    return repair->result.records_discarded + repair->result.records_accepted;
+}
+
+static void repair_begin_work(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_WORK);
+    if (repair->units == NULL)
+        repair->units = client_allocate_zeroed(client, REPAIR_UNITS * sizeof *repair->units);
+    if (repair->units == NULL) {
+        repair_end(client, repair, -ENOMEM);
+        return;
+    }
+    repair->too_many_damaged = false;
+    repair->loss_count = 0;
+    repair->loss_unrecorded = false;
+    repair->refusal = repair->work_error = 0;
+    repair->next_partition = repair->next_copies = 0;
+    repair->result.partitions = repair->result.partitions_done + repair->work_count;
+    repair->copied_before = repair->result.records_copied;
+    repair->discarded_before = repair_discarded_count(repair);
+    repair->cleared_before = repair->result.markers_cleared;
+    if (repair->throttle.max_rate != 0)
+        call_timer_set(client, &repair->call, now.mono_ns + THROTTLE_PROBE_NS);
+    if (repair->work_count > 0)
+        repair_report_progress(client, repair, now);
+    repair_backfill_plan(client, repair);
+    repair_work(client, repair, now);
+}
+
+static void repair_epoch_raised(struct client *client, struct map_update *change, int status,
+                                struct kho_now now)
+{
+    struct repair *repair = change->owner;
+    repair->raise_error = status;
+    if (status == -ENOMEM)
+        repair_end(client, repair, status);
+    else if (repair->node_count != client->map.node_count ||
+             repair->partitions != client->map.partitions)
+        repair_restart(client, repair, now); /* another admin has also changed the map */
+    else if (status != 0)
+        /* Records can be copied even if markers cannot be cleared. */
+        repair_begin_work(client, repair, now);
+    else {
+        repair->epoch_raised = true;
+        repair_diff(client, repair, now);
+    }
+}
+
+static void repair_wake(struct client *client, struct map_update *change)
+{
+    struct repair *repair = change->owner;
+    call_timer_set(client, &repair->call, kho_min(change->wake_ns, repair->progress_ns));
+}
+
+void repair_update_map(struct client *client, struct repair *repair, map_update_edit_fn edit,
+                       map_update_end_fn end, struct kho_now now)
+{
+    repair->change.edit = edit;
+    repair->change.end = end;
+    repair->change.wake = repair_wake;
+    repair->change.owner = repair;
+    repair->change.deadline_ns = now.mono_ns + REPAIR_UPDATE_TIMEOUT_NS;
+    repair->change.lost_authority = -1;
+    int rc = map_update_start(client, &repair->change, now);
+    if (rc != 0)
+        end(client, &repair->change, rc, now);
+}
+
+static void repair_raise_epoch(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_RAISE);
+    repair_update_map(client, repair, repair_record_losses, repair_epoch_raised, now);
+}
+
+void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if (repair->epoch_raised) {
+        repair->epoch_raised = false;
+        repair_begin_work(client, repair, now);
+        return;
+    }
+    bool changed = repair->pass == 0 || repair->interrupted || repair->rebalance_finished ||
+                   repair->loss_unrecorded ||
+                   repair->result.records_copied > repair->copied_before ||
+                   repair_discarded_count(repair) > repair->discarded_before ||
+                   repair->result.markers_cleared > repair->cleared_before;
+    bool work = repair->work_count > 0 || repair->damaged_partitions > 0 || repair->map_conflict;
+    /* One pass only finds out which losses the map must record. */
+    uint32_t extra_passes = repair->backfill_count + repair->accept_loss;
+    if (!work || !changed || repair->pass >= REPAIR_PASSES_MAX + extra_passes) {
+        repair_conclude(client, repair, now);
+        return;
+    }
+    repair->pass++;
+    repair->interrupted = repair->rebalance_finished = false;
+    if (repair->map_conflict || repair->loss_unrecorded ||
+        (repair->damaged_partitions > 0 && repair->marker_epoch >= client->map.epoch))
+        repair_raise_epoch(client, repair, now);
+    else
+        repair_begin_work(client, repair, now);
+}
+
+void repair_work_done(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_work_stop(client, repair);
+    if (repair->backfill == NULL) {
+        repair_clear(client, repair, now);
+        return;
+    }
+    repair_set_phase(repair, REPAIR_BACKFILL);
+    repair_backfill(client, repair, now);
+}
+
+/* --- Finishing a rebalance -------------------------------------------------------------------- */
+
+/* Edits the map to finish the rebalance: removes the previous placement, and marks joining nodes as
+ * up. */
+static int repair_finish_edit(struct client *client, struct map_update *change,
+                              struct map_update_parts *parts)
+{
+    struct repair *repair = change->owner;
+    if (repair_placement_hash(client) != repair->placement_hash)
+        /* Another admin has changed the placement, so the proofs do not apply. */
+        return KHO_EEPOCHOLD;
+    parts->parts.previous = NULL;
+    parts->parts.previous_count = 0;
+    for (uint32_t i = 0; i < parts->parts.node_count; i++)
+        if (parts->nodes[i].state == MAP_NODE_JOINING)
+            parts->nodes[i].state = MAP_NODE_UP;
+    return 0;
+}
+
+static void repair_finish_ended(struct client *client, struct map_update *change, int status,
+                                struct kho_now now)
+{
+    struct repair *repair = change->owner;
+    repair->finish_error = status;
+    repair->rebalance_finished = status == 0;
+    repair->result.rebalances_finished += status == 0;
+    if (status == -ENOMEM)
+        repair_end(client, repair, status);
+    else if (status == KHO_EEPOCHOLD)
+        repair_restart(client, repair, now);
+    else
+        repair_start_pass(client, repair, now);
+}
+
+void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_update_totals(client, repair);
+    if (repair->all_collections && client->map.previous_count > 0 &&
+        repair->result.partitions_rebalanced == client->map.previous_count) {
+        repair_set_phase(repair, REPAIR_FINISH);
+        repair_update_map(client, repair, repair_finish_edit, repair_finish_ended, now);
+        return;
+    }
+    repair_start_pass(client, repair, now);
+}
+
+static void repair_pushed(struct client *client, struct map_push *push, struct kho_now now)
+{
+    struct repair *repair = push->owner;
+    if (push->waiting > 0)
+        return;
+    if (push->node_count != client->map.node_count) {
+        repair_restart(client, repair, now);
+        return;
+    }
+    for (uint32_t i = 0; i < push->node_count; i++) {
+        struct map_node node;
+        int status = push->nodes[i].status;
+        /* -ENOMEM here comes from the node, which lacks memory or file handles. Unlike a lack of
+         * memory in the client, it does not end the repair: the node is skipped. */
+        if (status != -ENOMEM && repair_handle_interruption(client, repair, status, now))
+            return;
+        /* The node is storing another admin's map, or its disk is stalled. */
+        if (status == KHO_EBUSY && repair->busy_count++ < REPAIR_BUSY_RESTARTS_MAX) {
+            repair_restart(client, repair, now);
+            return;
+        }
+        map_node(&client->map, i, &node);
+        /* A node that was skipped in the last pass and is back may lack records, so another pass is
+         * needed. */
+        if (repair->skip_reasons[i] != 0 && status == 0) {
+            repair->interrupted = true;
+            repair->work_error = repair->skip_reasons[i];
+        }
+        repair->skip_reasons[i] = 0;
+        if (status != 0 && node.state != MAP_NODE_OUT)
+            repair_exclude_node(repair, i, status);
+    }
+    repair->map_conflict = map_push_conflict(push);
+    map_push_stop(client, push);
+    repair_diff(client, repair, now);
+}
+
+static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now)
+{
+    int rc = repair_allocate_arrays(client, repair);
+    if (rc != 0) {
+        repair_end(client, repair, rc);
+        return;
+    }
+    if (!repair->all_collections &&
+        map_collection_by_name(&client->map, repair->collection_name) < 0) {
+        repair_end(client, repair, KHO_ENOCOLLECTION);
+        return;
+    }
+    repair_set_phase(repair, REPAIR_PUSH);
+    memset(repair->unfenced, 0, (repair->partitions + 7) / 8);
+    if (repair->placement_hash != repair_placement_hash(client)) {
+        repair->placement_hash = repair_placement_hash(client);
+        memset(repair->moved, 0, (repair->partitions + 7) / 8);
+    }
+    repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_TIMEOUT_NS;
+    repair->push.callback = repair_pushed;
+    repair->push.owner = repair;
+    if (map_push_start(client, &repair->push, &client->map, -1, -1, now) != 0)
+        repair_end(client, repair, -ENOMEM);
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void repair_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    struct repair *repair = repair_of(call);
+    if (repair_is_updating_map(repair))
+        map_update_tick(client, &repair->change, now);
+    if (repair->phase == REPAIR_WAIT && denial_certain(client, CLIENT_REPAIR))
+        repair_end(client, repair, KHO_EDENIED);
+    else if (repair->phase == REPAIR_WAIT && client_has_map(client))
+        repair_start_pass(client, repair, now);
+    else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_deadline_ns)
+        repair_end(client, repair, client->map_error != 0 ? client->map_error : KHO_EUNAVAILABLE);
+    repair_diff_repeat_if_due(client, repair, now);
+    uint64_t throttle_ns = repair_throttle(client, repair, now);
+    if (repair->phase == REPAIR_ENDED)
+        return;
+    if (now.mono_ns >= repair->progress_ns && client_has_map(client))
+        repair_report_progress(client, repair, now);
+    uint64_t next = kho_max(repair->progress_ns, now.mono_ns + REPAIR_PAUSE_NS);
+    if (repair_is_updating_map(repair))
+        next = kho_min(next, repair->change.wake_ns);
+    next = kho_min(next, kho_min(throttle_ns, repair->next_diff_ns));
+    call_timer_set(client, call, kho_min(next, now.mono_ns + REPAIR_PROGRESS_NS));
+}
+
+static void repair_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    (void)now;
+    repair_end(client, repair_of(call), KHO_ECANCELED);
+}
+
+static void repair_map_changed(struct client *client, struct call *call, struct kho_now now)
+{
+    struct repair *repair = repair_of(call);
+    if (repair->phase == REPAIR_WAIT)
+        call_timer_set(client, call, now.mono_ns);
+    else if (!repair_is_updating_map(
+                 repair)) /* during a map update, the new map is most likely our own */
+        repair_restart(client, repair, now);
+}
+
+static void repair_release(struct client *client, struct call *call)
+{
+    struct repair *repair = repair_of(call);
+    repair_stop(client, repair);
+    repair_free_arrays(client, repair);
+    client_release(client, repair->units);
+    client_release(client, repair->losses);
+    client_release(client, repair);
+}
+
+static const struct call_kind repair_kind = {
+    .timer = repair_timer,
+    .cancel = repair_cancel,
+    .map_changed = repair_map_changed,
+    .release = repair_release,
+};
+
+int client_repair(struct client *client, const struct kho_repair_options *options, void *context,
+                  struct kho_now now, kho_call_id *ret_call)
+{
+    const char *collection = options != NULL ? options->collection : NULL;
+    uint64_t throttle = options != NULL ? options->bytes_per_second : 0;
+    if (collection != NULL && !key_name_valid(collection, strlen(collection)))
+        return KHO_ECOLLECTIONNAME;
+    struct repair *repair = client_allocate_zeroed(client, sizeof *repair);
+    if (repair == NULL)
+        return -ENOMEM;
+    repair->phase = REPAIR_WAIT;
+    repair->all_collections = collection == NULL;
+    repair->accept_loss = options != NULL && options->accept_loss != 0;
+    throttle_init(&repair->throttle,
+                  throttle == 0                    ? REPAIR_RATE_DEFAULT
+                  : throttle == KHO_RATE_UNLIMITED ? 0
+                                                   : throttle,
+                  now);
+    repair->change.wake_ns = repair->next_diff_ns = CLIENT_NEVER;
+    repair->settle_ns = options != NULL ? options->settle_ms * CLIENT_MS_NS : 0;
+    repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
+    repair->map_deadline_ns = now.mono_ns + client->default_deadline_ms * CLIENT_MS_NS;
+    if (collection != NULL)
+        memcpy(repair->collection_name, collection, strlen(collection));
+    int rc = call_begin(client, &repair->call, &repair_kind, CLIENT_REPAIR, 0, context, now);
+    if (rc != 0) {
+        client_release(client, repair);
+        return rc;
+    }
+    if (ret_call != NULL)
+        *ret_call = repair->call.done.call;
+    repair->call.deadline_ns = CLIENT_NEVER;
+    call_timer_set(client, &repair->call,
+                   client_has_map(client) ? now.mono_ns : now.mono_ns + REPAIR_PROGRESS_NS);
+    return 0;
+}

@@ -1,0 +1,17 @@
+/* repair_backfill.h: loads a nearly empty replica from another replica's log. */
+#ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_BACKFILL_H
+#define KHO_CLIENT_LIB_REPAIR_REPAIR_BACKFILL_H
+
+#include "client/lib/repair/repair_internal.h"
+
+/* Finds the replicas that lack most of their records, and chooses a source for each. Their
+ * partitions are marked in repair->backfilling, and the WORK phase skips them. */
+void repair_backfill_plan(struct client *client, struct repair *repair);
+/* Starts or continues the backfill, as far as the throttle allows. Calls repair_clear() when it is
+ * complete. */
+void repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
+/* Returns true if the backfill has a request in flight. */
+bool repair_backfill_in_flight(const struct repair *repair);
+void repair_backfill_stop(struct client *client, struct repair *repair);
+
+#endif

@@ -1,0 +1,229 @@
+/* repair_clear.c: acts on the proofs of a pass. It passes on the promises, and then clears damage
+ * markers.
+ *
+ * A replica with all records is not complete yet. It must also refuse the ballots that the other
+ * replicas have promised to refuse (R8). That holds even for an empty partition, and whether a
+ * listing or the digests gave the proof. The proved replicas are therefore fenced with the highest
+ * promise of their partitions (fence.h). If a replica that the pass relied on has failed since, the
+ * proofs of its partitions are void, and the next pass repeats them.
+ *
+ * The requests that clear markers carry the epoch of the pass, go to all nodes in parallel, and
+ * cover up to 1,024 partitions each.
+ *
+ * The repair does not know exactly which partitions a marker covers, because a digest names only
+ * one of a partition's markers. The repair therefore requests the clearing of each marker in all
+ * partitions of its shard in which the node is proved complete (repair.c). If the marker is not set
+ * there, the node returns -ENOENT, which is not a failure. KHO_EDAMAGEMARKER means that the marker
+ * was set in the current epoch and cannot be cleared yet. The next pass raises the epoch and tries
+ * again. */
+#include "client/lib/repair/repair_clear.h"
+
+#define CLEAR_PARTITIONS_MAX 1024u
+
+void repair_clear_stop(struct client *client, struct repair *repair)
+{
+    fence_stop(client, &repair->fence);
+    for (uint32_t i = 0; i < repair->node_count; i++) {
+        struct repair_node *node = &repair->nodes[i];
+        if (node->requested)
+            request_drop(client, &node->request);
+        node->requested = false;
+        client_release(client, node->body);
+        node->body = NULL;
+    }
+}
+
+/* --- Clearing markers ------------------------------------------------------------------------- */
+
+static void clear_send(struct client *client, struct repair *repair, uint32_t index,
+                       struct kho_now now);
+
+static void clear_frame(struct client *client, struct request *request,
+                        const struct wire_header *header, const uint8_t *body, size_t len,
+                        struct kho_now now)
+{
+    struct repair_node *node = request->owner;
+    struct repair *repair = node->repair;
+    (void)client;
+    (void)now;
+    for (uint32_t i = 0; i < header->count && i < request->count && len >= WIRE_STATUS_RESPONSE;
+         i++) {
+        const uint8_t *query = node->body + (size_t)i * WIRE_MARKER_CLEAR_REQUEST;
+        int status = (int32_t)kho_load32(body);
+        if (status > 0)
+            status = KHO_EMALFORMED;
+        repair->result.markers_cleared += status == 0;
+        repair->result.markers_accepted += status == 0 && kho_load32(query + 12) != 0;
+        if (status != 0 && status != -ENOENT && status != KHO_EDAMAGEMARKER && repair->refusal == 0)
+            repair->refusal = status;
+        body += WIRE_STATUS_RESPONSE;
+        len -= WIRE_STATUS_RESPONSE;
+    }
+}
+
+static void clear_end_if_done(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if (repair->phase == REPAIR_CLEAR && repair->waiting == 0)
+        repair_clear_done(client, repair, now);
+}
+
+static void clear_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct repair_node *node = request->owner;
+    struct repair *repair = node->repair;
+    uint32_t index = (uint32_t)(node - repair->nodes);
+    node->requested = false;
+    repair->waiting--;
+    client_release(client, node->body);
+    node->body = NULL;
+    if (repair_handle_interruption(client, repair, status, now))
+        return;
+    if (status != 0)
+        repair_exclude_node(repair, index, status);
+    else
+        clear_send(client, repair, index, now);
+    clear_end_if_done(client, repair, now);
+}
+
+/* Encodes the node's next request, which goes to one shard. Returns the number of entries. */
+static uint32_t clear_encode(const struct client *client, const struct repair *repair,
+                             uint32_t index, struct repair_node *node, uint32_t *ret_shard)
+{
+    uint32_t count = 0;
+    for (; node->clear_marker < node->marker_count;
+         node->clear_marker++, node->clear_partition = 0) {
+        const struct repair_marker *marker = &node->markers[node->clear_marker];
+        if (count > 0)
+            return count; /* one marker per request, because the next may belong to another shard */
+        *ret_shard = marker->shard;
+        while (node->clear_partition < repair->partitions && count < CLEAR_PARTITIONS_MAX) {
+            uint32_t partition = node->clear_partition++;
+            if (!repair_bit(node->proved, partition) ||
+                routing_shard(client, index, partition) != marker->shard)
+                continue;
+            uint8_t *to = node->body + (size_t)count++ * WIRE_MARKER_CLEAR_REQUEST;
+            kho_store64(to, marker->reported.id);
+            kho_store32(to + 8, partition);
+            kho_store32(to + 12, repair_bit(node->loss_accepted, partition));
+        }
+        if (count == CLEAR_PARTITIONS_MAX)
+            return count;
+    }
+    return count;
+}
+
+static void clear_send(struct client *client, struct repair *repair, uint32_t index,
+                       struct kho_now now)
+{
+    struct repair_node *node = &repair->nodes[index];
+    KHO_ASSERT(index < repair->node_count);
+    uint32_t shard = 0;
+    node->repair = repair;
+    node->body = client_allocate(client, (size_t)CLEAR_PARTITIONS_MAX * WIRE_MARKER_CLEAR_REQUEST);
+    if (node->body == NULL) {
+        repair_end(client, repair, -ENOMEM);
+        return;
+    }
+    uint32_t count = clear_encode(client, repair, index, node, &shard);
+    if (count == 0) {
+        client_release(client, node->body);
+        node->body = NULL;
+        return;
+    }
+    node->request = (struct request){
+        .type = WIRE_MARKER_CLEAR,
+        .count = (uint16_t)count,
+        .body = node->body,
+        .body_len = count * WIRE_MARKER_CLEAR_REQUEST,
+        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
+        .frame = clear_frame,
+        .end = clear_ended,
+        .owner = node,
+    };
+    if (request_send(client, &node->request, index, shard, now) != 0) {
+        repair_end(client, repair, -ENOMEM);
+        return;
+    }
+    node->requested = true;
+    repair->waiting++;
+}
+
+static void clear_markers(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_CLEAR);
+    repair->waiting = 0;
+    for (uint32_t i = 0; i < repair->node_count && repair->phase == REPAIR_CLEAR; i++) {
+        repair->nodes[i].clear_marker = repair->nodes[i].clear_partition = 0;
+        if (repair->skip_reasons[i] == 0 && repair->nodes[i].marker_count > 0)
+            clear_send(client, repair, i, now);
+    }
+    clear_end_if_done(client, repair, now);
+}
+
+/* --- Passing on the promises ------------------------------------------------------------------ */
+
+/* Returns true if the pass may have relied on the node, which has failed since. */
+static bool node_failed_in_pass(const struct repair *repair, uint32_t node)
+{
+    return repair->digest_set.nodes[node].status == 0 && repair->skip_reasons[node] != 0;
+}
+
+/* Confirms the partition's proofs after the fence, or withdraws them if a replica has failed. */
+static void partition_fenced(const struct client *client, struct repair *repair, uint32_t partition)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count =
+        placements_nodes(&client->map, partition, client->map.width, nodes, &placements);
+    bool failed = false, moved = repair_bit(repair->unfenced, partition);
+    for (uint32_t k = 0; k < count; k++)
+        failed |= node_failed_in_pass(repair, nodes[k]);
+    for (uint32_t k = 0; k < count && failed; k++) {
+        repair->interrupted |= moved || repair_bit(repair->nodes[nodes[k]].proved, partition);
+        repair_bit_clear(repair->nodes[nodes[k]].proved, partition);
+    }
+    if (moved && !failed)
+        repair_bit_set(repair->moved, partition);
+    repair_bit_clear(repair->unfenced, partition);
+}
+
+static void fence_ended(struct client *client, struct fence *fence, int status, struct kho_now now)
+{
+    struct repair *repair = fence->owner;
+    if (repair_handle_interruption(client, repair, status, now))
+        return;
+    for (uint32_t i = 0; i < repair->node_count; i++)
+        if (node_failed_in_pass(repair, i))
+            repair_note_error(repair, repair->skip_reasons[i]);
+    for (uint32_t p = 0; p < repair->partitions; p++)
+        partition_fenced(client, repair, p);
+    clear_markers(client, repair, now);
+}
+
+/* The targets are the replicas whose marker is about to be cleared, and the whole new placement if
+ * the partition has moved. */
+static replica_mask_t fence_targets(const struct fence *fence, uint32_t partition,
+                                    const uint16_t *nodes, struct placements placements)
+{
+    const struct repair *repair = fence->owner;
+    replica_mask_t targets = repair_bit(repair->unfenced, partition) ? placements.current : 0;
+    for (uint32_t k = 0; k < replica_mask_count(placements_all(placements)); k++)
+        if (repair_bit(repair->nodes[nodes[k]].proved, partition) &&
+            !KHO_MUTATION(marker_cleared_without_fence))
+            targets |= replica_bit(k);
+    return targets;
+}
+
+void repair_clear(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_FENCE);
+    repair->fence = (struct fence){.targets = fence_targets,
+                                   .statuses = repair->skip_reasons,
+                                   .timeout_ns = REPAIR_TIMEOUT_NS,
+                                   .end = fence_ended,
+                                   .owner = repair};
+    int rc = fence_start(client, &repair->fence, now);
+    if (rc <= 0)
+        fence_ended(client, &repair->fence, rc, now);
+}

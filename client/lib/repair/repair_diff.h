@@ -1,0 +1,22 @@
+/* repair_diff.h: finds the damage markers, and the partitions whose replicas differ. */
+#ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_DIFF_H
+#define KHO_CLIENT_LIB_REPAIR_REPAIR_DIFF_H
+
+#include "client/lib/repair/repair_internal.h"
+
+/* Queries the damage markers and then the digests, marks the partitions that need work, and calls
+ * repair_diff_done(). */
+void repair_diff(struct client *client, struct repair *repair, struct kho_now now);
+void repair_diff_stop(struct client *client, struct repair *repair);
+/* Collects and compares the digests again, if a repeated comparison is due. */
+void repair_diff_repeat_if_due(struct client *client, struct repair *repair, struct kho_now now);
+/* Returns true if the digests are from the current epoch, and show that no reachable replica has
+ * records of the collection in the partition. `collection` is an index in the map. */
+bool repair_digests_empty(const struct client *client, const struct repair *repair,
+                          uint32_t collection, uint32_t partition);
+/* Returns true if the reachable replicas reported different digests for the collection in the
+ * partition. `collection` is an index in the map. */
+bool repair_digests_differ(const struct client *client, const struct repair *repair,
+                           uint32_t collection, uint32_t partition);
+
+#endif

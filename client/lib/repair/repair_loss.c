@@ -1,0 +1,85 @@
+/* repair_loss.c: records two kinds of data loss for the result of a repair.
+ *
+ * In the first, fewer than R - Q + 1 replicas of a partition are undamaged, so an acknowledged
+ * record may have existed only on the damaged ones. In the second, no replica has the newest value
+ * of a record.
+ *
+ * The repair then fails with KHO_EOVERLAP or KHO_EDAMAGED, because only an admin can decide that
+ * the missing data will not come back (accept_loss). With that option, repair_discard.c discards
+ * the lost versions, and repair_partition.c treats a replica as complete if it has everything that
+ * any replica has.
+ *
+ * A key can then go back to an older version, which a feed would never deliver (R9). Before
+ * anything is given up in a collection, the map must therefore record the loss in an epoch
+ * after the damage (loss_epoch), which invalidates the collection's cursors. The first pass finds
+ * the affected collections, and the second records and accepts their losses. Other cursors stay
+ * valid. */
+#include "client/lib/repair/repair_loss.h"
+
+bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged)
+{
+    struct repair *repair = unit->repair;
+    uint32_t lost = unit->lost - unit->lost_before;
+    if (!too_many_damaged && lost == 0)
+        return true;
+    if (repair->loss_count == repair->loss_capacity) {
+        uint32_t capacity = repair->loss_capacity == 0 ? 16 : repair->loss_capacity * 2;
+        struct kho_loss *losses = client_allocate(client, (size_t)capacity * sizeof *losses);
+        if (losses == NULL) {
+            repair_end(client, repair, -ENOMEM);
+            return false;
+        }
+        if (repair->loss_count > 0)
+            memcpy(losses, repair->losses, (size_t)repair->loss_count * sizeof *losses);
+        client_release(client, repair->losses);
+        repair->losses = losses;
+        repair->loss_capacity = capacity;
+    }
+    struct kho_loss *loss = &repair->losses[repair->loss_count++];
+    struct map_collection collection;
+    map_collection(&client->map, unit->collection, &collection);
+    *loss = (struct kho_loss){.partition = unit->partition,
+                              .replicas = unit->merge.replicas,
+                              .replicas_damaged = replica_mask_count(unit->marked),
+                              .records = unit->records - lost,
+                              .records_lost = lost,
+                              .lost_first = {unit->lost_first.counter, unit->lost_first.writer},
+                              .lost_last = {unit->lost_last.counter, unit->lost_last.writer}};
+    memcpy(loss->collection, collection.name, sizeof loss->collection);
+    return true;
+}
+
+bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection)
+{
+    return collection->loss_epoch > repair->marker_epoch || KHO_MUTATION(loss_not_recorded);
+}
+
+static bool collection_is_lossy(const struct repair *repair, uint32_t collection)
+{
+    for (uint32_t i = 0; i < repair->lossy_count; i++)
+        if (repair->lossy_collections[i] == collection)
+            return true;
+    return false;
+}
+
+bool repair_accepts_loss(const struct repair_unit *unit)
+{
+    struct repair *repair = unit->repair;
+    if (!repair->accept_loss || unit->loss_recorded)
+        return repair->accept_loss;
+    if (!collection_is_lossy(repair, unit->merge.collection) &&
+        repair->lossy_count < KHO_MAP_COLLECTIONS_MAX)
+        repair->lossy_collections[repair->lossy_count++] = unit->merge.collection;
+    repair->loss_unrecorded = true;
+    return false;
+}
+
+int repair_record_losses(struct client *client, struct map_update *update,
+                         struct map_update_parts *parts)
+{
+    (void)client;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (collection_is_lossy(update->owner, parts->collections[i].id))
+            parts->collections[i].loss_epoch = (uint32_t)parts->parts.epoch;
+    return 0;
+}

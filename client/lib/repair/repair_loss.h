@@ -1,0 +1,20 @@
+/* repair_loss.h: records the data that a repair finds to be lost, or possibly lost. */
+#ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_LOSS_H
+#define KHO_CLIENT_LIB_REPAIR_REPAIR_LOSS_H
+
+#include "client/lib/repair/repair_internal.h"
+
+/* Records any certain or possible loss in the collection that the unit has just finished.
+ * `too_many_damaged` means that too few replicas of the partition are undamaged to rule out a loss.
+ * If memory runs out, it ends the repair and returns false. */
+bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged);
+/* Returns true if the map need not change before a loss in the collection is accepted. */
+bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection);
+/* Returns true if the unit may give up data of its current collection. If only the record in the
+ * map is missing, it returns false, and makes the next pass begin with that record. */
+bool repair_accepts_loss(const struct repair_unit *unit);
+/* The edit of the map that raises the epoch, and records these losses if there are any. */
+int repair_record_losses(struct client *client, struct map_update *update,
+                         struct map_update_parts *parts);
+
+#endif

@@ -1,0 +1,639 @@
+/* repair_partition.c: makes the replicas of a partition equal, and proves that a damaged replica is
+ * complete again.
+ *
+ * A work unit (struct repair_unit) repairs one partition, one collection at a time. If the
+ * partition has a damage marker, it processes every collection with records. Otherwise it processes
+ * those whose digests differ. It lists the reachable replicas page by page (list_merge.c), and
+ * copies every missing record or value (reconcile.c).
+ *
+ * The proof (R2): an acknowledged write is on Q replicas, so any R - Q + 1 replicas include one
+ * that has it. A damaged replica is thus complete, and its marker may be cleared, if two conditions
+ * hold:
+ * - After the copying, it has everything that the other listed replicas had.
+ * - R - Q + 1 of those others reported no marker in the partition with their listing. Suspect
+ *   replicas (R3) count only if all R replicas were listed, and damaged ones never count
+ *   (tests/model/damage.c).
+ *
+ * All listings come from the epoch of this pass, because a node responds in no other epoch, and a
+ * new epoch restarts the pass. A write that is acknowledged after the listings is acknowledged in
+ * this epoch, which began after the damage.
+ *
+ * During a rebalance, the R - Q + 1 replicas must belong to the old placement. Earlier writes have
+ * their majority only there, and writes during the rebalance have one there too. The proof requires
+ * nothing of the new placement. If it did, a joining replica, which has no vote yet, and a damaged
+ * one would wait for each other (tests/model/mapchange.c).
+ *
+ * During a rebalance, the unit also proves, for every collection, that the new placement can serve
+ * alone. It uses either the listing (unit_prove_moved()) or the digests
+ * (unit_digests_prove_moved()). Digests are sufficient if all reachable replicas reported the same
+ * ones in the current epoch, and either none has a marker or none has records.
+ *
+ * A listed version that is not chosen is rewritten instead of copied, and a replica is complete
+ * once it has that version or a higher one (R8). The proofs take effect only after the replica has
+ * got the promises too (repair_clear.c).
+ *
+ * If an admin accepts data loss, the proof does not need the R - Q + 1 undamaged replicas
+ * (repair_loss.c). Once all replicas have been listed, a replica counts as complete if it has
+ * everything that any of them had. A collection with a single replica always needs the admin's
+ * decision, even if that replica is only suspect or is empty, because no other replica can show
+ * what was lost.
+ *
+ * If no reachable replica has the newest value of a record, the version is discarded if it was
+ * never acknowledged (repair_discard.c). Otherwise the record counts as lost if all replicas
+ * responded, and is left for a later repair if some did not. In both cases its replicas remain
+ * incomplete, so their markers stay set. */
+#include "client/lib/repair/repair_partition.h"
+
+#include "client/lib/repair/repair_diff.h"
+#include "client/lib/repair/repair_discard.h"
+#include "client/lib/repair/repair_loss.h"
+
+/* The throttle is charged this many bytes per replica for each listed page. If many partitions each
+ * lack a few records, the listings affect applications more than the copies do. */
+enum { LISTING_COST_BYTES = 4096 };
+
+static void unit_next_collection(struct client *client, struct repair_unit *unit,
+                                 struct kho_now now);
+static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now);
+
+/* Converts index `k` in merge.nodes to the bit of the same replica in unit->nodes. */
+static replica_mask_t unit_replica_bit(const struct repair_unit *unit, uint32_t k)
+{
+    uint32_t replica = 0;
+    while (unit->nodes[replica] != unit->merge.nodes[k])
+        replica++;
+    KHO_ASSERT(replica < unit->replica_count);
+    return replica_bit(replica);
+}
+
+static void unit_stop(struct client *client, struct repair_unit *unit)
+{
+    watermarks_stop(client, &unit->watermarks);
+    merge_stop(client, &unit->merge);
+    repair_discard_stop(client, unit);
+    reconcile_stop(client, &unit->reconcile);
+    client_release(client, unit->entries);
+    unit->entries = NULL;
+    unit->active = false;
+}
+
+void repair_work_stop(struct client *client, struct repair *repair)
+{
+    if (repair->units == NULL)
+        return;
+    for (uint32_t i = 0; i < REPAIR_UNITS; i++)
+        unit_stop(client, &repair->units[i]);
+    /* The array is not freed until the call is released, because a unit's callback may be on the
+     * stack. */
+}
+
+/* --- The proof -------------------------------------------------------------------------------- */
+
+/* Returns true if at least `needed` undamaged replicas of `placement` were listed completely.
+ * `excluded` is a mask of replicas to leave out: the damaged replica whose proof is being checked,
+ * which cannot vouch for itself, or 0. A suspect replica counts only if every replica of
+ * `placement` outside `excluded` was listed and is undamaged. */
+static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t placement,
+                               replica_mask_t excluded, uint32_t needed)
+{
+    replica_mask_t eligible = placement & (replica_mask_t)~excluded;
+    replica_mask_t others = eligible & unit->listed & (replica_mask_t)~unit->damaged;
+    return replica_mask_count(others & (replica_mask_t)~unit->suspects) >= needed ||
+           (replica_mask_count(others) >= needed && others == eligible);
+}
+
+/* Checks the two conditions at the top of this file for each damaged replica, after a collection
+ * has been listed. Removes the replicas that fail them from unit->proved, and records any possible
+ * loss. Returns false if memory ran out, which ends the repair. */
+static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
+{
+    bool too_many_damaged = false;
+    struct placements placements = unit->merge.placements;
+    replica_mask_t all = placements_all(placements);
+    uint32_t needed = unit->replicas - unit->quorum + 1u;
+    for (uint32_t k = 0; k < unit->merge.replicas; k++) {
+        replica_mask_t bit = replica_bit(k);
+        if ((unit->marked & unit_replica_bit(unit, k)) == 0)
+            continue;
+        bool enough = unit_enough_listed(unit, placements.previous, bit, needed);
+        bool complete = (unit->listed & bit) != 0 && (unit->incomplete & bit) == 0;
+        if (enough && complete)
+            continue;
+        /* All replicas responded, but too many of them are damaged. */
+        bool unprovable = !enough && unit->listed == all;
+        if (unprovable && complete && repair_accepts_loss(unit)) {
+            unit->loss_accepted |= unit_replica_bit(unit, k);
+            continue;
+        }
+        unit->proved &= (replica_mask_t)~unit_replica_bit(unit, k);
+        too_many_damaged |= unprovable;
+    }
+    unit->repair->too_many_damaged |= too_many_damaged;
+    return repair_note_loss(client, unit, too_many_damaged);
+}
+
+/* Clears unit->moved unless the listing proves that the collection has been moved completely (R5).
+ * Q old replicas must have been listed, and the following new replicas must have every record that
+ * was listed:
+ * - a majority of the new placement;
+ * - every reachable new replica, because the old ones are released afterwards;
+ * - every joining replica, because finishing the rebalance would otherwise lose one copy. */
+static void unit_prove_moved(struct repair_unit *unit)
+{
+    struct placements placements = unit->merge.placements;
+    replica_mask_t complete = unit->listed & (replica_mask_t) ~(unit->damaged | unit->incomplete);
+    if (!unit_enough_listed(unit, placements.previous, 0, unit->quorum) ||
+        replica_mask_count(complete & placements.current) < unit->quorum ||
+        (placements_joining(placements) & (replica_mask_t)~complete) != 0 ||
+        (unit->listed & placements.current & (replica_mask_t)~complete) != 0)
+        unit->moved = false;
+}
+
+/* --- Copying ---------------------------------------------------------------------------------- */
+
+static void unit_record_lost_version(struct repair_unit *unit, struct version version)
+{
+    bool first = unit->lost++ == unit->lost_before;
+    if (first || version_compare(version, unit->lost_first) < 0)
+        unit->lost_first = version;
+    if (first || version_compare(version, unit->lost_last) > 0)
+        unit->lost_last = version;
+}
+
+/* Returns the joining replicas that have no vote only because they began with an empty directory.
+ *
+ * Such a replica may be what keeps a key from being rewritten, so its marker must not wait for that
+ * key. It may vote without the key, like any joining replica, because every quorum still includes
+ * the old placement. The partition then does not count as moved, whatever an earlier pass proved.
+ */
+static replica_mask_t unit_new_directories(const struct repair_unit *unit)
+{
+    replica_mask_t found = placements_joining(unit->merge.placements) & unit->damaged;
+    for (uint32_t k = 0; k < unit->merge.replicas; k++) {
+        const struct repair_node *node = &unit->repair->nodes[unit->merge.nodes[k]];
+        for (uint32_t i = 0; (found & replica_bit(k)) != 0 && i < node->marker_count; i++)
+            if (node->markers[i].reported.kind != WIRE_MARKER_WIPED)
+                found &= (replica_mask_t)~replica_bit(k);
+    }
+    return found;
+}
+
+/* Records which replicas still lack the key after its reconciliation. */
+static void unit_note_result(struct repair_unit *unit, const struct reconcile_entry *entry)
+{
+    replica_mask_t lacking = unit->merge.responded & (replica_mask_t)~entry->have;
+    if (entry->status == KHO_EUNKNOWN) {
+        lacking &= (replica_mask_t)~unit_new_directories(unit);
+        unit->moved = false;
+        repair_bit_clear(unit->repair->moved, unit->partition);
+    }
+    if (entry->status != 0 || !version_is_zero(entry->version))
+        unit->incomplete |= lacking;
+    if (entry->status == KHO_EDAMAGED)
+        unit_record_lost_version(unit, entry->version);
+}
+
+static void unit_reconciled(struct client *client, struct reconcile *reconcile, int status,
+                            struct kho_now now)
+{
+    struct repair_unit *unit = reconcile->owner;
+    struct repair *repair = unit->repair;
+    repair->result.records_copied += reconcile->copied;
+    repair->result.bytes_copied += reconcile->copied_bytes;
+    repair->small_records = reconcile->keys_per_read >= FETCH_MAX / 4;
+    if (repair_handle_interruption(client, repair, status, now))
+        return;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        if ((reconcile->failed & replica_bit(k)) != 0)
+            repair_exclude_node(repair, reconcile->nodes[k], reconcile->per_replica[k].status);
+        if (reconcile->per_replica[k].refusal != 0 && repair->refusal == 0)
+            repair->refusal = reconcile->per_replica[k].refusal;
+    }
+    if (reconcile->settle_error != 0)
+        repair_note_error(repair, reconcile->settle_error);
+    for (uint32_t i = 0; i < reconcile->count; i++)
+        unit_note_result(unit, &unit->entries[i]);
+    client_release(client, unit->entries);
+    unit->entries = NULL;
+    unit_next_page(client, unit, now);
+}
+
+/* Returns true if all replicas were listed, and too few can vote to rewrite a key (R8). */
+static bool unit_lacks_votes(const struct repair_unit *unit)
+{
+    const struct merge *merge = &unit->merge;
+    replica_mask_t able =
+        (merge->responded & (replica_mask_t)~merge->damaged) | unit_new_directories(unit);
+    replica_mask_t trusted = (able & (replica_mask_t)~merge->suspects) | unit_new_directories(unit);
+    return merge->responded == placements_all(merge->placements) &&
+           !placements_voted(merge->placements, trusted, able, unit->quorum);
+}
+
+/* Starts to copy those records of the listed page that some responding replica lacks. Returns false
+ * if nothing is missing. If memory runs out, it ends the repair and returns true. */
+static bool unit_reconcile(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    const struct merge *merge = &unit->merge;
+    struct reconcile *reconcile = &unit->reconcile;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < merge->count; i++)
+        count += merge->entries[i].have_value != merge->responded;
+    if (count == 0)
+        return false;
+    unit->entries = client_allocate_zeroed(client, (size_t)count * sizeof *unit->entries);
+    if (unit->entries == NULL) {
+        repair_end(client, unit->repair, -ENOMEM);
+        return true;
+    }
+    count = 0;
+    for (uint32_t i = 0; i < merge->count; i++) {
+        const struct merge_entry *entry = &merge->entries[i];
+        if (entry->have_value != merge->responded)
+            unit->entries[count++] = (struct reconcile_entry){
+                .position = entry->position,
+                .version = entry->version,
+                .state = entry->state,
+                .have = entry->have_value,
+                .record = entry->record,
+                .record_len = entry->record_len,
+            };
+    }
+    reconcile->watermarks = unit->bulk ? &unit->watermarks : NULL;
+    reconcile->loss_accepted = unit_lacks_votes(unit) && repair_accepts_loss(unit);
+    reconcile->collection = merge->collection;
+    reconcile->replicas = merge->replicas;
+    reconcile->placements = merge->placements;
+    memcpy(reconcile->nodes, merge->nodes, sizeof reconcile->nodes);
+    reconcile->skip = placements_all(merge->placements) & (replica_mask_t)~merge->responded;
+    reconcile->entries = unit->entries;
+    reconcile->count = count;
+    reconcile->timeout_ns = reconcile->stall_ns = REPAIR_TIMEOUT_NS;
+    reconcile->throttle = &unit->repair->throttle;
+    reconcile->end = unit_reconciled;
+    reconcile->owner = unit;
+    if (reconcile_start(client, reconcile, now) != 0)
+        repair_end(client, unit->repair, -ENOMEM);
+    return true;
+}
+
+/* --- Pages ------------------------------------------------------------------------------------ */
+
+static void unit_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
+{
+    struct repair_unit *unit = merge->owner;
+    struct repair *repair = unit->repair;
+    if (repair_handle_interruption(client, repair, status, now))
+        return;
+    for (uint32_t k = 0; k < merge->replicas; k++) {
+        const struct merge_replica *replica = &merge->per_replica[k];
+        if (!replica->requested || replica->status == 0)
+            continue;
+        if (repair_handle_interruption(client, repair, replica->status, now))
+            return;
+        repair_exclude_node(repair, merge->nodes[k], replica->status);
+    }
+    repair->result.records_compared += merge->count;
+    throttle_charge(&repair->throttle,
+                    (uint64_t)replica_mask_count(merge->responded) * LISTING_COST_BYTES);
+    unit->records += merge->count;
+    unit->listed &= merge->responded;
+    unit->damaged |= merge->damaged;
+    unit->suspects |= merge->suspects;
+    merge->from = merge->next;
+    if (merge->responded == 0)
+        merge->from.partition = merge->partition_to; /* no replica is left, so end the listing */
+    if (!repair_discard(client, unit, now))
+        repair_page_continue(client, unit, now);
+}
+
+void repair_page_continue(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    if (!unit_reconcile(client, unit, now))
+        unit_next_page(client, unit, now);
+}
+
+static void unit_list(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    unit->merge.deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
+    if (merge_start(client, &unit->merge, now) != 0)
+        repair_end(client, unit->repair, -ENOMEM);
+}
+
+static void unit_watermarks_ready(struct client *client, struct watermarks *watermarks, int status,
+                                  struct kho_now now)
+{
+    struct repair_unit *unit = watermarks->owner;
+    if (!repair_handle_interruption(client, unit->repair, status, now))
+        unit_list(client, unit, now);
+}
+
+/* Queries the purge generations before a bulk listing, which is one that includes the records. The
+ * generations must be known before the records are read (R7). */
+static void unit_query_watermarks(struct client *client, struct repair_unit *unit,
+                                  struct kho_now now)
+{
+    const struct merge *merge = &unit->merge;
+    struct watermarks *watermarks = &unit->watermarks;
+    watermarks->collection = merge->collection;
+    watermarks->partition = unit->partition;
+    watermarks->replicas = merge->replicas;
+    memcpy(watermarks->nodes, merge->nodes, sizeof watermarks->nodes);
+    watermarks->query = placements_all(merge->placements) & (replica_mask_t)~merge->skip;
+    watermarks->deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
+    watermarks->end = unit_watermarks_ready;
+    watermarks->owner = unit;
+    if (watermarks_start(client, watermarks, now) != 0)
+        repair_end(client, unit->repair, -ENOMEM);
+}
+
+/* Returns true if a listing would be useless: no reachable replica has records of the collection,
+ * and too few are reachable for a proof. `reachable` is the mask of reachable replicas. A proof
+ * needs R - Q + 1 replicas, plus the damaged replica itself unless the partition is being
+ * rebalanced. Damage markers are ignored here, because only the responses to a listing show which
+ * replicas are damaged. If all replicas are reachable, the listing is still needed to report a
+ * loss. */
+static bool unit_listing_is_useless(const struct client *client, const struct repair_unit *unit,
+                                    replica_mask_t reachable)
+{
+    struct placements placements = unit->merge.placements;
+    bool not_rebalancing = !unit->rebalancing && !placements_joint(placements);
+    uint32_t needed = unit->replicas - unit->quorum + 1u + not_rebalancing;
+    return reachable != placements_all(placements) &&
+           !replica_mask_has_at_least(reachable & placements.previous, needed) &&
+           repair_digests_empty(client, unit->repair, unit->collection, unit->partition);
+}
+
+/* Requests the next page. Returns true if the collection is finished, so that the caller must start
+ * the next one. */
+static bool unit_page_request(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    struct merge *merge = &unit->merge;
+    replica_mask_t all = placements_all(merge->placements);
+    merge->skip = 0;
+    for (uint32_t k = 0; k < merge->replicas; k++)
+        if (unit->repair->skip_reasons[merge->nodes[k]] != 0)
+            merge->skip |= replica_bit(k);
+    unit->listed &= (replica_mask_t)~merge->skip;
+    replica_mask_t reachable = all & (replica_mask_t)~merge->skip;
+    /* If only one of several replicas is reachable, listing it proves nothing. A collection that
+     * has only one replica is still listed, to show which records remain. */
+    bool alone = replica_mask_count(reachable) < 2 && reachable != all;
+    bool skip_listing = alone || unit_listing_is_useless(client, unit, reachable);
+    if (skip_listing)
+        unit->listed = 0;
+    if (skip_listing || merge->from.partition >= merge->partition_to) {
+        if (!unit_prove_complete(client, unit))
+            return false;
+        unit_prove_moved(unit);
+        unit->collection++;
+        return true;
+    }
+    if (unit->bulk)
+        unit_query_watermarks(client, unit, now);
+    else
+        unit_list(client, unit, now);
+    return false;
+}
+
+static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    if (unit_page_request(client, unit, now))
+        unit_next_collection(client, unit, now);
+}
+
+#define PAGE_ENTRIES_MAX 2048u /* maximum entries per page, about 100 KiB per replica */
+/* Above this mean size, records are read by fingerprint, a few at a time. */
+#define BULK_MEAN_RECORD_BYTES_MAX 4096u
+#define BULK_BYTES                 (1u << 20)
+/* Bytes per page when throttled, so that other requests are not delayed for long. */
+#define BULK_THROTTLED_BYTES (64u << 10)
+
+/* Chooses how the unit's collection is listed, from the record counts in the digests.
+ *
+ * If the replicas differ in a few records, they list only their indexes, and the missing records
+ * are read by fingerprint. A replica may instead lack most records, because it is new, was
+ * reinitialised or was down for long. Another replica then includes its small records in the
+ * listing, and they are copied as they arrive. */
+static void unit_choose_listing_mode(struct repair_unit *unit)
+{
+    static const struct wire_digest_entry empty_digest;
+    const struct repair *repair = unit->repair;
+    struct merge *merge = &unit->merge;
+    const struct wire_digest_entry *fullest = &empty_digest;
+    uint64_t min_records = UINT64_MAX;
+    merge->limit = PAGE_ENTRIES_MAX;
+    for (uint32_t i = 0; i < merge->replicas; i++) {
+        /* Start at a different replica in each partition, to spread the load among equally complete
+         * sources. */
+        uint32_t k = (i + unit->partition) % merge->replicas;
+        uint32_t node = merge->nodes[k];
+        if (!repair_has_digests(repair, node))
+            continue;
+        const struct wire_digest_entry *entry =
+            digest_set_find(&repair->digest_set, node, merge->collection, unit->partition);
+        entry = entry != NULL ? entry : &empty_digest;
+        min_records = kho_min(min_records, entry->count);
+        if (entry->count > fullest->count) {
+            fullest = entry;
+            merge->source = (uint8_t)k;
+        }
+    }
+    uint64_t mean = fullest->count > 0 ? fullest->bytes / fullest->count : 0;
+    unit->bulk = fullest->count > 0 && min_records < fullest->count / 2 + fullest->count % 2 &&
+                 mean <= BULK_MEAN_RECORD_BYTES_MAX;
+    merge->with_records = unit->bulk;
+    if (!unit->bulk)
+        return;
+    uint64_t bytes = repair->throttle.max_rate != 0 ? BULK_THROTTLED_BYTES : BULK_BYTES;
+    merge->limit = (uint32_t)kho_min(kho_max(bytes / kho_max(mean, 1), 16), PAGE_ENTRIES_MAX);
+}
+
+static void unit_collection_begin(struct client *client, struct repair_unit *unit)
+{
+    struct merge *merge = &unit->merge;
+    struct map_collection collection;
+    map_collection(&client->map, unit->collection, &collection);
+    unit->replicas = collection.replicas;
+    unit->quorum = quorum_of(collection.replicas);
+    unit->loss_recorded = repair_loss_is_recorded(unit->repair, &collection);
+    merge->collection = collection.id;
+    merge->replicas = (uint8_t)placements_nodes(&client->map, unit->partition, collection.replicas,
+                                                merge->nodes, &merge->placements);
+    unit->listed = placements_all(merge->placements);
+    unit->damaged = unit->suspects = unit->incomplete = 0;
+    unit->lost_before = unit->lost;
+    unit->lost_first = unit->lost_last = (struct version){0};
+    unit->records = 0;
+    unit_choose_listing_mode(unit);
+    merge->from = (struct position){unit->partition, {0}};
+    merge->partition_to = unit->partition + 1;
+    merge->end = unit_merged;
+    merge->owner = unit;
+}
+
+/* --- Partitions ------------------------------------------------------------------------------- */
+
+static void unit_done(struct client *client, struct repair_unit *unit)
+{
+    struct repair *repair = unit->repair;
+    for (uint32_t k = 0; k < unit->replica_count; k++) {
+        struct repair_node *node = &repair->nodes[unit->nodes[k]];
+        if ((unit->proved & replica_bit(k)) != 0)
+            repair_bit_set(node->proved, unit->partition);
+        if ((unit->loss_accepted & replica_bit(k)) != 0)
+            repair_bit_set(node->loss_accepted, unit->partition);
+    }
+    if (unit->rebalancing && unit->moved)
+        repair_bit_set(KHO_MUTATION(moved_without_fence) ? repair->moved : repair->unfenced,
+                       unit->partition);
+    repair->lost[unit->partition] = unit->lost;
+    repair->result.partitions_done++;
+    unit_stop(client, unit);
+}
+
+/* Returns true if no reachable replica has records of the collection in this partition, and at
+ * least R - Q + 1 of them are undamaged. The damaged replicas then lack nothing. Equal digests that
+ * are not empty would not prove this, because a digest also counts versions whose value is lost. */
+static bool unit_proved_empty(const struct client *client, const struct repair_unit *unit,
+                              uint32_t collection)
+{
+    const struct repair *repair = unit->repair;
+    struct map_collection c;
+    struct placements placements;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    replica_mask_t undamaged = 0;
+    if (!repair_digests_empty(client, repair, collection, unit->partition))
+        return false;
+    map_collection(&client->map, collection, &c);
+    uint32_t replica_count =
+        placements_nodes(&client->map, unit->partition, c.replicas, nodes, &placements);
+    for (uint32_t k = 0; k < replica_count; k++)
+        if (repair_has_digests(repair, nodes[k]) &&
+            !repair_bit(repair->nodes[nodes[k]].damaged, unit->partition))
+            undamaged |= replica_bit(k);
+    return replica_mask_count(undamaged & placements.previous) >=
+           c.replicas - quorum_of(c.replicas) + 1u;
+}
+
+/* Returns true if the digests prove that the partition's new placement has all records of the
+ * collection. */
+static bool unit_digests_prove_moved(const struct client *client, const struct repair_unit *unit,
+                                     uint32_t collection)
+{
+    const struct repair *repair = unit->repair;
+    if (repair->digest_epoch != client->map.epoch)
+        return false;
+    struct map_collection c;
+    struct placements placements;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    replica_mask_t reported = 0;
+    map_collection(&client->map, collection, &c);
+    uint32_t replica_count =
+        placements_nodes(&client->map, unit->partition, c.replicas, nodes, &placements);
+    for (uint32_t k = 0; k < replica_count; k++)
+        if (repair_has_digests(repair, nodes[k]))
+            reported |= replica_bit(k);
+    return replica_mask_count(reported & placements.previous) >= quorum_of(c.replicas) &&
+           replica_mask_count(reported & placements.current) >= quorum_of(c.replicas) &&
+           (placements_joining(placements) & (replica_mask_t)~reported) == 0 &&
+           !repair_digests_differ(client, repair, collection, unit->partition);
+}
+
+/* Returns true if the current collection must be listed. */
+static bool unit_must_list(const struct client *client, const struct repair_unit *unit)
+{
+    const struct repair *repair = unit->repair;
+    if (unit->marked != 0 && !unit_proved_empty(client, unit, unit->collection))
+        return true;
+    if (unit->rebalancing)
+        return !unit_digests_prove_moved(client, unit, unit->collection);
+    bool wanted =
+        repair->all_collections ||
+        (int)unit->collection == map_collection_by_name(&client->map, repair->collection_name);
+    return wanted && repair_digests_differ(client, repair, unit->collection, unit->partition);
+}
+
+/* Starts the next collection that needs work, or finishes the partition if there is none. */
+static void unit_next_collection(struct client *client, struct repair_unit *unit,
+                                 struct kho_now now)
+{
+    struct repair *repair = unit->repair;
+    while (unit->collection < client->map.collection_count) {
+        if (!unit_must_list(client, unit)) {
+            unit->collection++;
+            continue;
+        }
+        unit_collection_begin(client, unit);
+        if (!unit_page_request(client, unit, now))
+            return;
+    }
+    unit_done(client, unit);
+    repair_work(client, repair, now);
+}
+
+static void unit_start(struct client *client, struct repair_unit *unit, uint32_t partition)
+{
+    struct repair *repair = unit->repair;
+    KHO_ASSERT(!unit->active && partition < repair->partitions);
+    unit->active = true;
+    unit->partition = partition;
+    unit->collection = 0;
+    unit->lost = 0;
+    unit->marked = 0;
+    struct placements placements;
+    unit->replica_count =
+        placements_nodes(&client->map, partition, client->map.width, unit->nodes, &placements);
+    for (uint32_t k = 0; k < unit->replica_count; k++)
+        if (repair_bit(repair->nodes[unit->nodes[k]].damaged, partition))
+            unit->marked |= replica_bit(k);
+    unit->proved = unit->marked;
+    unit->loss_accepted = 0;
+    unit->rebalancing = repair_is_rebalancing(client, repair, partition);
+    unit->moved = true;
+}
+
+bool repair_next_partition(struct repair *repair, uint32_t *ret_partition)
+{
+    uint32_t max_copies = repair->backfill != NULL ? repair->backfill_copies : REPLICA_INDEXES_MAX;
+    for (; repair->next_copies <= max_copies; repair->next_copies++, repair->next_partition = 0)
+        while (repair->next_partition < repair->partitions) {
+            uint32_t partition = repair->next_partition++;
+            if (!repair_bit(repair->needs_work, partition) ||
+                repair_bit(repair->backfilling, partition) ||
+                repair->copies[partition] != repair->next_copies)
+                continue;
+            *ret_partition = partition;
+            return true;
+        }
+    return false;
+}
+
+void repair_work(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if (repair->phase != REPAIR_WORK)
+        return;
+    if (repair->scheduling)
+        return; /* called by a unit that had nothing to do; the outer call continues its loop */
+    repair->scheduling = true;
+    bool busy = false;
+    uint32_t units = repair->throttle.max_rate != 0 ? REPAIR_UNITS_THROTTLED
+                     : repair->small_records        ? REPAIR_UNITS
+                                                    : REPAIR_UNITS_LARGE;
+    for (uint32_t i = 0; i < REPAIR_UNITS && repair->phase == REPAIR_WORK; i++) {
+        struct repair_unit *unit = &repair->units[i];
+        unit->repair = repair;
+        uint32_t partition;
+        while (!unit->active && i < units && repair->phase == REPAIR_WORK &&
+               repair_next_partition(repair, &partition)) {
+            unit_start(client, unit, partition);
+            unit_next_collection(client, unit, now);
+            if (repair->phase != REPAIR_WORK)
+                break;
+        }
+        if (repair->phase == REPAIR_WORK)
+            busy |= unit->active;
+    }
+    repair->scheduling = false;
+    if (repair->phase == REPAIR_WORK && !busy)
+        repair_work_done(client, repair, now);
+}

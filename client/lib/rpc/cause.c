@@ -1,0 +1,300 @@
+/* cause.c: explains the state of sessions (cause.h). It changes nothing and cannot fail. */
+#include "client/lib/rpc/cause.h"
+
+#include <stdarg.h>
+
+#include <internal/base/address.h>
+#include <internal/proto/map_signature.h>
+
+int session_down_cause(const struct session *session)
+{
+    if (session->error != 0)
+        return session->error;
+    return session->connect_op.attempt_ns == UINT64_MAX ? KHO_ERESOLVER : -ETIMEDOUT;
+}
+
+int session_cause(const struct client *client, const struct session *session)
+{
+    if (!session_serving(session))
+        return session_down_cause(session);
+    if (session->epoch_refused_since_ns == 0)
+        return 0;
+    return session->epoch > client->map.epoch ? KHO_EEPOCHOLD : KHO_EBEHIND;
+}
+
+int endpoint_unavailable_cause(const struct client *client, const struct endpoint *endpoint)
+{
+    int cause = 0;
+    for (uint32_t shard = 0; shard < endpoint->shards && cause == 0; shard++) {
+        const struct session *session = endpoint->sessions[shard];
+        if (session != NULL && session->unavailable)
+            cause = session_cause(client, session);
+    }
+    return cause;
+}
+
+bool endpoint_connected(const struct endpoint *endpoint)
+{
+    for (uint32_t shard = 0; shard < endpoint->shards; shard++)
+        if (endpoint->sessions[shard] != NULL && session_serving(endpoint->sessions[shard]))
+            return true;
+    return false;
+}
+
+const char *cause_sentence(int cause)
+{
+    if (cause == -ETIMEDOUT)
+        return "no response";
+    if (cause == KHO_EDAMAGED) /* the usual description speaks of all replicas */
+        return "a replica is damaged; run 'kho repair'";
+    const char *sentence =
+        cause < 0 && cause > -1000 ? strerrordesc_np(-cause) : kho_error_sentence(cause);
+    return sentence != NULL ? sentence : "unknown error";
+}
+
+const char *endpoint_format(const struct endpoint *endpoint, struct endpoint_text *ret)
+{
+    struct address_text address;
+    address_format(endpoint->address, endpoint->port, &address);
+    if (endpoint->seed)
+        snprintf(ret->text, sizeof ret->text, "seed %s", address.text);
+    else
+        snprintf(ret->text, sizeof ret->text, "node %s at %s", endpoint->name, address.text);
+    return ret->text;
+}
+
+/* --- Refusals --------------------------------------------------------------------------------- */
+
+bool cause_is_own_certificate(int cause)
+{
+    return cause == KHO_ECERTEXPIRED || cause == KHO_ECERTISSUER || cause == KHO_ECERTNAME ||
+           cause == KHO_ECERTREVOKED;
+}
+
+bool cause_is_refusal(int cause)
+{
+    return cause_is_own_certificate(cause) || cause == KHO_ENODEEXPIRED ||
+           cause == KHO_ENODEISSUER || cause == KHO_ENODENAME || cause == KHO_EPLAINTEXT ||
+           cause == KHO_ENOTLS || cause == KHO_EUNSIGNED;
+}
+
+int session_refusal(const struct session *session)
+{
+    return session->unreachable && cause_is_refusal(session->error) ? session->error : 0;
+}
+
+int seeds_refusal(const struct client *client)
+{
+    int refusal = 0;
+    for (uint32_t i = 0; i < client->seed_count && refusal == 0; i++)
+        refusal = session_refusal(client->seeds[i]->sessions[0]);
+    return routing_seeds_unusable(client) ? refusal : 0;
+}
+
+int nodes_refusal(const struct client *client)
+{
+    const struct map *map = &client->map;
+    uint32_t refused = 0;
+    int first = 0;
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        const struct endpoint *endpoint = client->endpoints[i];
+        int refusal = 0;
+        for (uint32_t shard = 0; shard < endpoint->shards && refusal == 0; shard++)
+            if (endpoint->sessions[shard] != NULL)
+                refusal = session_refusal(endpoint->sessions[shard]);
+        refused += refusal != 0;
+        first = first != 0 ? first : refusal;
+    }
+    return refused + quorum_of(map->replicas) > map->replicas ? first : 0;
+}
+
+/* --- Denials ---------------------------------------------------------------------------------- */
+
+bool denial_certain(const struct client *client, enum client_verb verb)
+{
+    if (client->crypto == NULL || client->map.security.level != KHO_SECURITY_ENFORCED)
+        return false;
+    uint8_t role = client->crypto->self.role;
+    if (verb == CLIENT_REPAIR || verb == CLIENT_VERIFY_DEEP)
+        return role != KHO_ROLE_ADMIN;
+    return role == KHO_ROLE_SERVICE && (verb == CLIENT_STATUS || verb == CLIENT_HEALTH);
+}
+
+/* Returns the latest time that a node has reported, because nodes decide when a grant ends. */
+static uint64_t latest_node_time_s(const struct client *client)
+{
+    uint64_t wall_ms = 0;
+    QUEUE_FOREACH (link, &client->sessions) {
+        wall_ms = kho_max(wall_ms, KHO_CONTAINER_OF(link, struct session, link)->wall_ms);
+    }
+    return wall_ms / 1000;
+}
+
+/* Writes the time in UTC. The core may not call gmtime(). Years are counted from March, so that a
+ * leap day is the last day of its year, and 400 years (an era) have 146097 days. */
+static const char *format_utc(uint64_t time_s, char ret_text[static 48])
+{
+    uint64_t days = time_s / 86400 + 719468; /* since 1 March of the year 0 */
+    unsigned second = (unsigned)(time_s % 86400), of_era = (unsigned)(days % 146097);
+    unsigned year = (of_era - of_era / 1460 + of_era / 36524 - of_era / 146096) / 365;
+    unsigned of_year = of_era - (365 * year + year / 4 - year / 100);
+    unsigned month = (5 * of_year + 2) / 153;
+    snprintf(ret_text, 48, "%u-%02u-%02u %02u:%02u:%02u UTC",
+             (unsigned)(days / 146097 * 400) + year + (month >= 10), (month + 2) % 12 + 1,
+             (of_year - (153 * month + 2) / 5) % 31 + 1, second / 3600, second / 60 % 60,
+             second % 60);
+    return ret_text;
+}
+
+/* Appends to the text of a denial. */
+__attribute__((format(printf, 2, 3))) static void denial_add(char text[CLIENT_DENIAL_SIZE],
+                                                             const char *format, ...)
+{
+    size_t len = strlen(text);
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text + len, CLIENT_DENIAL_SIZE - len, format, arguments);
+    va_end(arguments);
+}
+
+static void denial_add_rights(char text[CLIENT_DENIAL_SIZE], uint32_t rights)
+{
+    static const struct {
+        uint32_t right;
+        const char *name;
+    } names[] = {{KHO_RIGHT_READ, "read"},
+                 {KHO_RIGHT_LIST, "list"},
+                 {KHO_RIGHT_WRITE, "write"},
+                 {KHO_RIGHT_ERASE, "erase"}};
+    for (size_t i = 0, added = 0; i < KHO_COUNT_OF(names); i++)
+        if ((rights & names[i].right) != 0)
+            denial_add(text, "%s%s", added++ > 0 ? "," : "", names[i].name);
+}
+
+/* The right that a call needs, and all rights of which one would be enough. */
+struct need {
+    uint32_t right, sufficient;
+};
+
+/* Says if a sufficient grant has expired or has another purpose, and gives the command for a new
+ * one. That command replaces the grant with the same purpose, so it repeats that grant's rights. */
+static void denial_add_grant(const struct client *client, const struct map_collection *collection,
+                             struct need need, char text[CLIENT_DENIAL_SIZE])
+{
+    const struct map_security *security = &client->map.security;
+    const char *service = client->crypto->self.name, *purpose = client->purpose;
+    struct kho_grant expired = {0}, other = {0};
+    uint64_t time_s = latest_node_time_s(client);
+    uint32_t rights = need.right;
+    char end[48];
+    for (uint32_t i = 0; i < security->grant_count; i++) {
+        struct kho_grant grant;
+        map_grant(security, i, &grant);
+        if (grant.collection != collection->id || strcmp(grant.service, service) != 0)
+            continue;
+        bool stated = strcmp(grant.purpose, purpose) == 0, applies = stated || purpose[0] == '\0';
+        bool ended = grant.until_s <= time_s, sufficient = (grant.rights & need.sufficient) != 0;
+        if (stated && !ended)
+            rights |= grant.rights;
+        if (sufficient && applies && ended && grant.until_s >= expired.until_s)
+            expired = grant;
+        if (sufficient && !applies && !ended)
+            other = grant;
+    }
+    if (expired.rights != 0) {
+        denial_add(text, ": its grant for the purpose '%s' has expired (it ended at %s)",
+                   expired.purpose, format_utc(expired.until_s, end));
+        purpose = expired.purpose;
+        rights = expired.rights;
+    } else if (other.rights != 0) {
+        denial_add(text, ": its grant is for the purpose '%s'", other.purpose);
+    }
+    denial_add(text, "; an admin can run 'kho grant add %s %s ", service, collection->name);
+    denial_add_rights(text, rights);
+    denial_add(text, " --purpose %s --until DATE'", purpose[0] != '\0' ? purpose : "PURPOSE");
+}
+
+static bool has_role(const struct client *client, enum kho_role role)
+{
+    return client->crypto != NULL && client->crypto->self.role == role;
+}
+
+static void denial_add_right(const struct client *client, enum client_verb verb,
+                             uint32_t collection_id, char text[CLIENT_DENIAL_SIZE])
+{
+    static const struct need needs[] = {
+        [CLIENT_PUT] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
+        [CLIENT_DEL] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE},
+        [CLIENT_APPEND] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
+        [CLIENT_GET] = {KHO_RIGHT_READ, KHO_RIGHTS_ALL & ~KHO_RIGHT_ERASE},
+        [CLIENT_STAT] = {KHO_RIGHT_READ, KHO_RIGHTS_ALL},
+        [CLIENT_LIST] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+        [CLIENT_FEED] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+        [CLIENT_SCAN] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+        [CLIENT_ERASE] = {KHO_RIGHT_ERASE, KHO_RIGHT_ERASE},
+    };
+    struct map_collection collection = {.name = "?"};
+    int index = map_collection_by_id(&client->map, collection_id);
+    if (index >= 0)
+        map_collection(&client->map, (uint32_t)index, &collection);
+    denial_add(text, " lacks the right '");
+    denial_add_rights(text, needs[verb].right);
+    denial_add(text, "' on the collection '%s'", collection.name);
+    if (client->purpose[0] != '\0')
+        denial_add(text, " for the purpose '%s'", client->purpose);
+    if (has_role(client, KHO_ROLE_SERVICE))
+        denial_add_grant(client, &collection, needs[verb], text);
+    else
+        denial_add(text, "; use the certificate of an admin, or of a service that has a grant");
+}
+
+static void denial_add_role(const struct client *client, enum client_verb verb,
+                            char text[CLIENT_DENIAL_SIZE])
+{
+    bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
+                    verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS ||
+                    verb == CLIENT_PRINCIPALS;
+    /* The nodes deny nothing to an admin or in an insecure cluster, and anyone may get the map. */
+    if (client->map.security.level == KHO_SECURITY_OFF || has_role(client, KHO_ROLE_ADMIN) ||
+        verb == CLIENT_MAP_REFRESH)
+        denial_add(text, " was denied by the map authority; for etcd, check the user, the "
+                         "password, the user's permissions and the client certificate");
+    else if (observes && has_role(client, KHO_ROLE_SERVICE))
+        denial_add(text, " lacks the role admin, monitor or auditor; use a certificate with one "
+                         "of these roles");
+    else
+        denial_add(text, " lacks the role admin; use an admin's certificate");
+}
+
+void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
+                     char ret_text[CLIENT_DENIAL_SIZE])
+{
+    const struct principal *self = client->crypto != NULL ? &client->crypto->self : NULL;
+    ret_text[0] = '\0';
+    if (self != NULL)
+        denial_add(ret_text, "%s '%s'", kho_role_name(self->role), self->name);
+    else
+        denial_add(ret_text, "a client without a certificate");
+    if (verb == CLIENT_VERIFY_VALUES)
+        denial_add(ret_text, " lacks the right 'list' on a collection to verify; use an admin's "
+                             "certificate");
+    else if (verb == CLIENT_AUDIT)
+        denial_add(ret_text, " lacks the role auditor; use an auditor's certificate");
+    else if (verb > CLIENT_SCAN && (verb != CLIENT_ERASE || collection_id == KHO_ALL))
+        denial_add_role(client, verb, ret_text);
+    else
+        denial_add_right(client, verb, collection_id, ret_text);
+}
+
+/* --- Limits ----------------------------------------------------------------------------------- */
+
+bool own_limit(const struct client *client, struct kho_limit *ret_limit)
+{
+    const struct map_security *security = &client->map.security;
+    for (uint32_t i = 0; has_role(client, KHO_ROLE_SERVICE) && i < security->limit_count; i++) {
+        map_limit(security, i, ret_limit);
+        if (strcmp(ret_limit->service, client->crypto->self.name) == 0)
+            return true;
+    }
+    return false;
+}

@@ -1,0 +1,50 @@
+/* cause.h: why a node does not serve the client, as an error code and as text for people. */
+#ifndef KHO_CLIENT_LIB_RPC_CAUSE_H
+#define KHO_CLIENT_LIB_RPC_CAUSE_H
+
+#include "client/lib/rpc/session.h"
+
+/* Returns the error that explains why the session is not up. The result is never 0. */
+int session_down_cause(const struct session *session);
+/* Returns why the session cannot serve records now: it is not up, or the node refuses our epoch.
+ * Returns 0 if it can. */
+int session_cause(const struct client *client, const struct session *session);
+/* Returns why some session of the endpoint is unavailable (session_unavailable()), or 0. */
+int endpoint_unavailable_cause(const struct client *client, const struct endpoint *endpoint);
+/* Returns true if some session of the endpoint is up, and its peer is the node of the map. */
+bool endpoint_connected(const struct endpoint *endpoint);
+
+/* Returns a static description of an error at one peer. Any remedy follows a semicolon. */
+const char *cause_sentence(int cause);
+
+/* Returns true if a node has refused this client's certificate with this error. */
+bool cause_is_own_certificate(int cause);
+/* Returns true for a refusal: an error about a certificate, about the lack of one, or about the
+ * map's signature. Only an admin can fix it, so one attempt decides that the node is unusable. */
+bool cause_is_refusal(int cause);
+/* Returns the refusal that has made the session unusable, or 0. */
+int session_refusal(const struct session *session);
+/* Returns the refusal of a seed if no seed is usable, or 0. */
+int seeds_refusal(const struct client *client);
+/* Returns the refusal of a node if there are enough of them to prevent a quorum, or 0. */
+int nodes_refusal(const struct client *client);
+
+/* Returns true if such a call needs a request that every node denies to this client's role. The
+ * call then fails as a whole, because it would otherwise report the nodes as unreachable. */
+bool denial_certain(const struct client *client, enum client_verb verb);
+/* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The remedy
+ * follows a semicolon. The collection is ignored for admin calls. */
+void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
+                     char ret_text[CLIENT_DENIAL_SIZE]);
+
+/* Returns true if the map has a rate limit for this client's service. */
+bool own_limit(const struct client *client, struct kho_limit *ret_limit);
+
+struct endpoint_text {
+    char text[48 + KHO_ADDRESS_SIZE];
+};
+
+/* Writes "node NAME at HOST:PORT" or "seed HOST:PORT" to `ret` and returns its text. */
+const char *endpoint_format(const struct endpoint *endpoint, struct endpoint_text *ret);
+
+#endif

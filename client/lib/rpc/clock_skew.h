@@ -1,0 +1,44 @@
+/* clock_skew.h: compares the nodes' clocks, and tells a node if its clock is wrong. A node cannot
+ * detect that by itself, because nodes never talk to each other.
+ *
+ * Every HELLO and every response carries the node's wall time. The cluster's time is the clock of
+ * the node with which the most clocks agree, to within KHO_CLOCK_SKEW_MAX_MS. The client's own
+ * clock counts as one of them and breaks ties, but is never the reference itself. A client with a
+ * wrong clock therefore cannot make nodes that agree with each other look wrong. */
+#ifndef KHO_CLIENT_LIB_RPC_CLOCK_SKEW_H
+#define KHO_CLIENT_LIB_RPC_CLOCK_SKEW_H
+
+#include "client/lib/rpc/session.h"
+
+struct skew_reference {
+    uint32_t nodes;    /* nodes whose clocks were compared */
+    uint32_t agreeing; /* of those, how many agree with the cluster's time */
+    /* Whether the cluster's time is known. It is not if no node's clock is known, or only one and
+     * the client's clock disagrees with it. */
+    bool known;
+    uint64_t offset_ms; /* the cluster's time minus the client's, modulo 2^64 */
+};
+
+/* Determines the cluster's time from the nodes that responded recently. */
+struct skew_reference skew_reference(const struct client *client, struct kho_now now);
+/* Returns how far the session's node is ahead of the cluster's time (negative: behind), or
+ * KHO_CLOCK_SKEW_UNKNOWN. `session` may be NULL. */
+int64_t skew_of(const struct session *session, const struct skew_reference *reference,
+                struct kho_now now);
+/* Returns the latest time that a majority of the nodes have reported recently, or 0 if fewer have
+ * responded. */
+uint64_t skew_majority_time(const struct client *client, struct kho_now now);
+/* Returns an estimate of the current time that a minority of wrong clocks cannot move ahead, or 0
+ * if fewer than `nodes_min` nodes have responded recently. It is the time that a majority of the
+ * nodes have reached. If fewer have responded, it is the earliest of their clocks. */
+uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now);
+/* Sends a health report to one shard without waiting for the response. It does nothing if the
+ * session is NULL or not up, or if a report is already in
+ * flight. */
+void skew_report(struct client *client, struct session *session,
+                 const struct wire_health_report *report, struct kho_now now);
+/* Runs when a session comes up. If most nodes agree on the time, it tells each node that disagrees
+ * how far off its clock is. */
+void skew_session_up(struct client *client, struct session *session, struct kho_now now);
+
+#endif

@@ -1,0 +1,323 @@
+/* epoch.c: saves the newer map, counts the nodes that serve each epoch, and chooses one (epoch.h).
+ *
+ * Every response carries its node's epoch, so ordinary traffic provides most of the information.
+ * While a newer map is saved, nodes not known to have it occasionally get an empty PROBE. A refusal
+ * shows that the node is ahead too, and further nodes are then probed at once. The client also
+ * connects to nodes that no call has needed yet, because their HELLO reports their epoch. */
+#include "client/lib/rpc/epoch.h"
+
+#include "client/lib/rpc/hooks.h"
+
+/* The most nodes that are probed at a time. Each of them may respond with the whole map. */
+#define EPOCH_PROBES_MAX 5u
+#define EPOCH_WAIT_MIN   (2 * CLIENT_MS_NS)
+#define EPOCH_WAIT_MAX   (1000 * CLIENT_MS_NS)
+
+void epoch_clear_newer(struct client *client)
+{
+    client_release(client, client->newer_map.bytes);
+    client->newer_map = (struct newer_map){0};
+}
+
+struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
+{
+    KHO_ASSERT(node < client->endpoint_count);
+    const struct endpoint *endpoint = client->endpoints[node];
+    struct epoch_view view = {0};
+    bool down = false;
+    for (uint32_t i = 0; i < endpoint->shards; i++) {
+        struct session *session = endpoint->sessions[i];
+        if (session == NULL)
+            continue;
+        if (session->state == SESSION_UP)
+            view.session = session;
+        else if (session_unavailable(client, session, now))
+            down = true;
+        else
+            view.connecting |= !session->parked;
+        view.behind |= session->state == SESSION_UP &&
+                       (session->epoch_refused_since_ns != 0 || session->hello_behind);
+        if (session->epoch > view.epoch) {
+            view.epoch = session->epoch;
+            view.hash = session->map_hash;
+        }
+    }
+    /* If one shard is unavailable, a later attempt to reach another will probably fail too. */
+    view.connecting &= !down;
+    view.behind &= view.epoch != 0 && view.epoch < client->map.epoch;
+    return view;
+}
+
+/* Probes a few nodes for their epoch, starting at a random node. If `ahead` is set, it skips the
+ * nodes known to be ahead. Otherwise it skips those known to be behind, or to serve at least our
+ * epoch. */
+static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
+{
+    uint32_t count = client->endpoint_count, queried = 0;
+    uint32_t first = (uint32_t)kho_random_below(&client->random, count);
+    for (uint32_t i = 0; i < count && queried < EPOCH_PROBES_MAX; i++) {
+        struct epoch_view view = epoch_view(client, (first + i) % count, now);
+        bool known =
+            ahead ? view.epoch > client->map.epoch : view.behind || view.epoch >= client->map.epoch;
+        if (view.session == NULL || known)
+            continue;
+        session_query_epoch(client, view.session, now);
+        queried++;
+    }
+}
+
+/* --- Adopting a newer map --------------------------------------------------------------------- */
+
+static bool epoch_has_session(const struct endpoint *endpoint)
+{
+    for (uint32_t i = 0; i < endpoint->shards; i++)
+        if (endpoint->sessions[i] != NULL)
+            return true;
+    return false;
+}
+
+/* Connects to a few nodes of the current map that have no session yet. The replicas that the calls
+ * use may be too few to decide: a removed node and a lost one outnumber the third replica. Nodes
+ * that the saved map omits are skipped, because nobody relays that map to them. If memory runs out,
+ * the next round of probes tries again. */
+static void epoch_connect_more(struct client *client, struct kho_now now)
+{
+    struct map newer;
+    int status = map_decode(client->newer_map.bytes, client->newer_map.len, &newer);
+    KHO_ASSERT(status == 0);
+    uint32_t opened = 0;
+    for (uint32_t i = 0; i < client->endpoint_count && opened < EPOCH_PROBES_MAX; i++) {
+        const struct endpoint *endpoint = client->endpoints[i];
+        if (epoch_has_session(endpoint) ||
+            map_node_by_incarnation(&newer, &endpoint->incarnation) < 0)
+            continue;
+        (void)routing_session(client, i, 0, now);
+        opened++;
+    }
+}
+
+/* Examines `count` nodes, starting at `first`. Returns how many are connected and hold the map with
+ * this `epoch` and `hash`, or a later one. *ret_others counts those that hold another map or may
+ * still connect. */
+static uint32_t epoch_holders_of(const struct client *client, uint32_t first, uint32_t count,
+                                 uint64_t epoch, uint64_t hash, uint32_t *ret_others,
+                                 struct kho_now now)
+{
+    uint32_t holders = 0, others = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct epoch_view view = epoch_view(client, (first + i) % client->endpoint_count, now);
+        if (view.session == NULL)
+            others += view.connecting;
+        else if (view.epoch > epoch || (view.epoch == epoch && view.hash == hash))
+            holders++;
+        else if (view.epoch != 0) /* a node without a map serves no requests */
+            others++;
+    }
+    *ret_others = others;
+    return holders;
+}
+
+static uint32_t epoch_holders(const struct client *client, uint64_t epoch, uint64_t hash,
+                              uint32_t *ret_others, struct kho_now now)
+{
+    return epoch_holders_of(client, 0, client->endpoint_count, epoch, hash, ret_others, now);
+}
+
+/* Returns true if a map refresh is looking for an unknown collection, and most of the queried nodes
+ * hold the saved map. */
+static bool epoch_refresh_found_newer(const struct client *client, struct kho_now now)
+{
+    const struct newer_map *newer = &client->newer_map;
+    uint32_t others;
+    if (client->refreshes_pending == 0 || newer->reverted)
+        return false;
+    uint32_t queried = kho_min(ROUTING_REFRESH_NODES, client->endpoint_count);
+    return epoch_holders_of(client, client->map.authority, queried, newer->epoch, newer->hash,
+                            &others, now) > others;
+}
+
+/* Returns true if the saved map should become current. That is the case if a call needs the newest
+ * map, if the map has holders and they are at least as many as the other nodes, or if a map refresh
+ * has found it. */
+static bool epoch_should_adopt(const struct client *client, struct kho_now now)
+{
+    const struct newer_map *newer = &client->newer_map;
+    uint32_t others;
+    uint32_t holders = epoch_holders(client, newer->epoch, newer->hash, &others, now);
+    return client->newest_map_calls > 0 || (holders > 0 && holders >= others) ||
+           epoch_refresh_found_newer(client, now);
+}
+
+static int epoch_adopt_saved(struct client *client, struct kho_now now)
+{
+    struct newer_map newer = client->newer_map;
+    client->newer_map = (struct newer_map){0};
+    int status = routing_map_install(client, newer.bytes, newer.len, now);
+    if (status != -ENOMEM) {
+        client_release(client, newer.bytes);
+    } else {
+        newer.probe_ns = now.mono_ns + EPOCH_WAIT_MIN;
+        client->newer_map = newer;
+    }
+    return status;
+}
+
+/* Adopts the saved map if epoch_should_adopt() says so. Returns 1 if it did, 0, or an error. */
+static int epoch_maybe_adopt(struct client *client, struct kho_now now)
+{
+    bool adopt = client->newer_map.bytes != NULL && epoch_should_adopt(client, now);
+    return adopt ? epoch_adopt_saved(client, now) : 0;
+}
+
+static void epoch_probe_soon(struct client *client, struct kho_now now)
+{
+    client->newer_map.wait_ns = EPOCH_WAIT_MIN;
+    client->newer_map.probe_ns = now.mono_ns;
+}
+
+/* Saves a copy of a newer map, unless the one already saved has more holders, or as many and at
+ * least the same epoch. Returns 0 or -ENOMEM. */
+static int epoch_save_newer(struct client *client, const struct map *map, struct kho_now now)
+{
+    const struct newer_map *newer = &client->newer_map;
+    if (newer->bytes != NULL) {
+        uint32_t others;
+        uint32_t saved_holders = epoch_holders(client, newer->epoch, newer->hash, &others, now);
+        uint32_t offered_holders = epoch_holders(client, map->epoch, map->hash, &others, now);
+        if (offered_holders < saved_holders ||
+            (offered_holders == saved_holders && map->epoch <= newer->epoch))
+            return 0;
+    }
+    uint8_t *copy = client_allocate(client, map->length);
+    if (copy == NULL)
+        return -ENOMEM;
+    memcpy(copy, map->bytes, map->length);
+    epoch_clear_newer(client);
+    client->newer_map = (struct newer_map){
+        .bytes = copy, .len = map->length, .epoch = map->epoch, .hash = map->hash};
+    epoch_probe_soon(client, now);
+    client->hooks->epochs_differ(client, now);
+    return 0;
+}
+
+int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now)
+{
+    if (client->newer_map.bytes == NULL || client->newer_map.epoch < session->epoch) {
+        session_fetch_map(client, session, now);
+        return 0;
+    }
+    /* If the node has not refused our epoch before, its map is new, and others may have it
+     * too. */
+    if (session->epoch_refused_since_ns == 0)
+        epoch_probe_soon(client, now);
+    return epoch_maybe_adopt(client, now);
+}
+
+/* --- Returning to an older map ---------------------------------------------------------------- */
+
+/* Checks whether the client should return to an older map. If the nodes that are behind may
+ * outnumber the others, it returns the highest epoch among them, and *ret_from is a session that
+ * reported that epoch. Otherwise, or if a call needs the newest map, it returns 0.
+ *
+ * *ret_sure is true if the nodes that are behind outnumber the others even if all nodes that have
+ * not responded turn out to be among the others. A disconnected node that had reached our epoch
+ * counts among the others, because a node's epoch never decreases. */
+static uint64_t epoch_revert_target(const struct client *client, struct session **ret_from,
+                                    bool *ret_sure, struct kho_now now)
+{
+    uint32_t behind = 0, others = 0, unknown = 0;
+    uint64_t older = 0;
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        struct epoch_view view = epoch_view(client, i, now);
+        if (view.behind) {
+            behind++;
+            if (view.epoch > older) {
+                older = view.epoch;
+                *ret_from = view.session;
+            }
+        } else if (view.epoch >= client->map.epoch) {
+            others++;
+        } else {
+            unknown += view.connecting || (view.session != NULL && view.epoch != 0);
+        }
+    }
+    *ret_sure = behind > others + unknown;
+    return behind + unknown > others && client->newest_map_calls == 0 ? older : 0;
+}
+
+void epoch_on_node_behind(struct client *client, struct kho_now now)
+{
+    struct session *from;
+    bool sure;
+    client->hooks->epochs_differ(client, now);
+    if (epoch_revert_target(client, &from, &sure, now) == 0)
+        return;
+    if (sure)
+        session_fetch_map(client, from, now);
+    else
+        epoch_probe(client, false, now);
+}
+
+/* Handles an older map that a node has sent. If most nodes are certainly behind our epoch, and this
+ * is the newest of their maps, it becomes the current map again. Our present map is then saved as
+ * the newer map. */
+static int epoch_maybe_revert(struct client *client, const struct map *map, struct kho_now now)
+{
+    struct session *from;
+    bool sure;
+    if (epoch_revert_target(client, &from, &sure, now) != map->epoch || !sure ||
+        routing_map_verify(client, map) != 0)
+        return 0;
+    (void)epoch_save_newer(client, &client->map,
+                           now); /* if this fails, a node will send the map again */
+    client->newer_map.reverted = client->newer_map.epoch == client->map.epoch;
+    return routing_map_adopt(client, map->bytes, map->length, now);
+}
+
+/* --- Events ----------------------------------------------------------------------------------- */
+
+int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
+                 struct kho_now now)
+{
+    struct map map;
+    bool subject_to_majority = client_has_map(client) && !session->endpoint->seed &&
+                               client->newest_map_calls == 0 && map_decode(bytes, len, &map) == 0 &&
+                               map.epoch != client->map.epoch &&
+                               kho_id_equal(&map.cluster, &client->map.cluster);
+    if (!subject_to_majority)
+        return routing_map_install(client, bytes, len, now);
+    if (map.epoch < client->map.epoch)
+        return epoch_maybe_revert(client, &map, now);
+    int status = routing_map_verify(client, &map);
+    /* An honest node may still hold a map whose signer the saved map revokes. */
+    if (status == KHO_EUNSIGNED && map.epoch < client->newer_map.epoch)
+        return 0;
+    if (status == 0)
+        status = epoch_save_newer(client, &map, now);
+    if (status < 0)
+        return status;
+    /* The sender has another incarnation than our map lists, so our map does not let us use it.
+     * Calls would fail while the client waits for more nodes to get the newer map. Adopt that map
+     * at once, unless the client has already adopted it and gone back. */
+    if (session->incarnation_mismatch && !client->newer_map.reverted)
+        return epoch_adopt_saved(client, now);
+    if (session->epoch_refused_since_ns == 0)
+        epoch_probe_soon(client, now);
+    return epoch_maybe_adopt(client, now);
+}
+
+void epoch_tick(struct client *client, struct kho_now now)
+{
+    if (client->newer_map.bytes == NULL || epoch_maybe_adopt(client, now) != 0 ||
+        now.mono_ns < client->newer_map.probe_ns)
+        return;
+    epoch_probe(client, true, now);
+    epoch_connect_more(client, now);
+    client->newer_map.probe_ns = now.mono_ns + client->newer_map.wait_ns;
+    client->newer_map.wait_ns = kho_min(2 * client->newer_map.wait_ns, EPOCH_WAIT_MAX);
+}
+
+uint64_t epoch_deadline(const struct client *client)
+{
+    return client->newer_map.bytes != NULL ? client->newer_map.probe_ns : CLIENT_NEVER;
+}

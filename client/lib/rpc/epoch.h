@@ -1,0 +1,52 @@
+/* epoch.h: chooses the epoch that the client uses while the nodes serve two different ones.
+ *
+ * A committed map reaches the nodes one after the other. If its admin dies, some nodes lack it
+ * until a client relays it (relay.h). If a client adopted a new map as soon as one node had it, the
+ * other nodes would reject its requests. Reads and writes therefore use the epoch that most
+ * reachable nodes serve. A client saves a newer map without using it until enough nodes have it,
+ * and returns to the older map if it has adopted one too early. Nodes of another epoch count as
+ * unreachable meanwhile. Admin calls always use the newest map.
+ *
+ * Returning to the older map is safe, because the client is then like any client that has not seen
+ * the change. Each response counts only in its own epoch, and no partition has a quorum in both
+ * (R5). */
+#ifndef KHO_CLIENT_LIB_RPC_EPOCH_H
+#define KHO_CLIENT_LIB_RPC_EPOCH_H
+
+#include "client/lib/rpc/session.h"
+
+/* What the client knows about one node's epoch. */
+struct epoch_view {
+    struct session *session; /* a session that is up, or NULL */
+    /* The newest map that the node has reported, even if it is now disconnected; 0 if none. */
+    uint64_t epoch, hash;
+    bool connecting; /* a connection attempt is pending, and no shard is known to be down */
+    bool behind;     /* the node serves an older epoch than the client's current one */
+};
+
+/* Combines what all sessions to a node of the current map have received. */
+struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now);
+
+/* Returns true if the node last reported a newer epoch than ours. */
+static inline bool epoch_ahead(const struct client *client, const struct session *session)
+{
+    return session->epoch > client->map.epoch;
+}
+/* Handles a map that a node has sent. Returns 1 if this map or the saved newer map
+ * (client->newer_map) has become current, in which case the session may have been retired. Returns
+ * 0 if the client stays in its epoch, or an error of routing_map_install(). */
+int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
+                 struct kho_now now);
+/* Handles a node that has reported a newer epoch without sending its map. Returns the same values
+ * as epoch_on_map(). */
+int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now);
+/* Handles a refusal or a HELLO that shows that a node is behind. */
+void epoch_on_node_behind(struct client *client, struct kho_now now);
+/* Adopts the saved newer map, if there is one, once enough nodes have it. Until then, it probes the
+ * nodes for their epoch. */
+void epoch_tick(struct client *client, struct kho_now now);
+uint64_t epoch_deadline(const struct client *client);
+/* Frees the saved newer map, if there is one. */
+void epoch_clear_newer(struct client *client);
+
+#endif

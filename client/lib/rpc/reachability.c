@@ -1,0 +1,165 @@
+/* reachability.c: the timers of a session, and the verdict that its node is unreachable
+ * (reachability.h).
+ *
+ * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
+ * not count. A timeout or a break of an established connection only leads to a new attempt. The
+ * verdict needs an attempt that fails after `down_since_ns + unavailable_after`. */
+#include "client/lib/rpc/session.h"
+
+/* A timer that is handled this much too late shows that the process was paused. */
+#define REACHABILITY_PAUSE_NS (250 * CLIENT_MS_NS)
+/* A node that has been down for this long counts as failing. If most nodes are failing, routing.c
+ * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
+ * can arrive in time for the calls that wait. */
+#define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
+
+/* --- Verdicts --------------------------------------------------------------------------------- */
+
+bool session_serving(const struct session *session)
+{
+    return session->state == SESSION_UP && !session->incarnation_mismatch;
+}
+
+static bool attempting(const struct session *session)
+{
+    return session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
+}
+
+uint64_t session_not_serving_since(const struct session *session)
+{
+    if (!session_serving(session))
+        return session->down_since_ns;
+    uint64_t since = session->inflight_count > 0 ? session->waiting_since_ns : CLIENT_NEVER;
+    return session->epoch_refused_since_ns != 0 ? kho_min(since, session->epoch_refused_since_ns)
+                                                : since;
+}
+
+/* Returns true if the peer was refused for a reason that only an admin can fix: its cluster id,
+ * incarnation or shard count differs from the map's, it was rolled back (R2), or its protocol is
+ * incompatible. Returns false while the client is fetching a newer map from a peer with another
+ * incarnation, because that map may list the new incarnation. */
+static bool wrong_node(const struct session *session)
+{
+    int error = session->state == SESSION_UP ? 0 : session->error;
+    return error == KHO_EINCARNATION || error == KHO_EROLLEDBACK || error == KHO_ECLUSTER ||
+           error == KHO_EVERSION || error == KHO_ESHARD;
+}
+
+int session_unavailable_error(const struct session *session)
+{
+    return wrong_node(session) ? session->error : KHO_EUNAVAILABLE;
+}
+
+bool session_unusable(const struct session *session)
+{
+    return session->unreachable || wrong_node(session);
+}
+
+bool session_unavailable(const struct client *client, const struct session *session,
+                         struct kho_now now)
+{
+    return session_unusable(session) ||
+           (session->epoch_refused_since_ns != 0 &&
+            now.mono_ns >= session->epoch_refused_since_ns + client->unavailable_after_ns);
+}
+
+bool session_overloaded(const struct session *session)
+{
+    return !session_serving(session) &&
+           (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
+}
+
+/* --- Timers ----------------------------------------------------------------------------------- */
+
+static uint64_t silence_ns(const struct client *client)
+{
+    return kho_min(kho_max(client->unavailable_after_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
+}
+
+/* Returns when the current state times out, or CLIENT_NEVER. */
+static uint64_t timeout_at(const struct client *client, const struct session *session)
+{
+    if (session->state == SESSION_UP && session->inflight_count > 0)
+        return kho_max(session->waiting_since_ns, session->last_received_ns) + silence_ns(client);
+    if (session->state == SESSION_BACKOFF && !session->parked)
+        return session->retry_ns;
+    return attempting(session) ? session->state_since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
+}
+
+/* Returns the time at which the node becomes unreachable if the current connection attempt gets no
+ * response. Returns CLIENT_NEVER if no attempt is pending, or the node is already unreachable. */
+static uint64_t unreachable_at(const struct client *client, const struct session *session)
+{
+    if (!attempting(session) || session->unreachable)
+        return CLIENT_NEVER;
+    return kho_max(session->state_since_ns + REACHABILITY_ATTEMPT_NS,
+                   session->down_since_ns + client->unavailable_after_ns);
+}
+
+static uint64_t failing_at(const struct session *session)
+{
+    if (session_serving(session) || session->failing || session->parked ||
+        session_overloaded(session))
+        return CLIENT_NEVER;
+    return session->down_since_ns + REACHABILITY_FAILING_NS;
+}
+
+uint64_t reachability_deadline(const struct client *client, const struct session *session)
+{
+    return kho_min(kho_min(timeout_at(client, session), unreachable_at(client, session)),
+                   failing_at(session));
+}
+
+void reachability_reset(struct session *session, struct kho_now now)
+{
+    session->down_since_ns = now.mono_ns;
+    session->failing = session->unreachable = session->unavailable = false;
+}
+
+void reachability_broke(const struct client *client, struct session *session, struct kho_now now)
+{
+    if (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY) {
+        reachability_reset(session, now);
+    } else if (session_serving(session)) {
+        bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
+        session->down_since_ns = now.mono_ns - (silent ? silence_ns(client) : 0);
+    } else if (session->state_since_ns >= session->down_since_ns + client->unavailable_after_ns) {
+        session->unreachable = true;
+    }
+}
+
+/* Excludes `ns` from the time for which the node counts as down. */
+static void discount_downtime(struct session *session, uint64_t ns, struct kho_now now)
+{
+    session->down_since_ns = kho_min(session->down_since_ns + ns, now.mono_ns);
+}
+
+void reachability_discount(const struct client *client, struct session *session, struct kho_now now)
+{
+    uint64_t attempt_ns = kho_min(session->connect_op.attempt_ns, now.mono_ns);
+    if (session->state == SESSION_CONNECTING && attempt_ns > session->state_since_ns) {
+        discount_downtime(session, attempt_ns - session->state_since_ns, now);
+        session->state_since_ns = attempt_ns;
+    }
+    /* A timer that is handled far too late means that this process was paused, so restart the wait.
+     * Each wait is restarted only once. Otherwise a session on an event loop that is always late
+     * would never time out. */
+    uint64_t due = kho_min(timeout_at(client, session), unreachable_at(client, session));
+    if (session->timeout_extended || due == CLIENT_NEVER ||
+        now.mono_ns < due + REACHABILITY_PAUSE_NS)
+        return;
+    session->timeout_extended = true;
+    discount_downtime(session, now.mono_ns - session->state_since_ns, now);
+    if (session->state == SESSION_UP)
+        session->last_received_ns = now.mono_ns;
+    else
+        session->state_since_ns = now.mono_ns;
+}
+
+bool reachability_tick(const struct client *client, struct session *session, struct kho_now now)
+{
+    reachability_discount(client, session, now);
+    session->failing |= now.mono_ns >= failing_at(session);
+    session->unreachable |= now.mono_ns >= unreachable_at(client, session);
+    return now.mono_ns >= timeout_at(client, session);
+}

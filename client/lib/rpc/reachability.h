@@ -1,0 +1,59 @@
+/* reachability.h: determines whether a node is unreachable, or only slow.
+ *
+ * A node is unreachable if it has not responded for `unavailable_after` and a fresh connection
+ * attempt has then failed: it was refused, or got no response for REACHABILITY_ATTEMPT_NS. The node
+ * stays unreachable until it responds to a HELLO. Calls that need it fail at once in the meantime.
+ *
+ * One attempt is enough if it fails because of a certificate (cause_is_refusal()).
+ *
+ * A heartbeat counts as a response, and so does a HELLO that is refused because the node is
+ * overloaded. These periods do not count as time without a response:
+ *
+ * - resolving the host name;
+ * - trying the host's earlier addresses, if it has several;
+ * - a pause of this process. */
+#ifndef KHO_CLIENT_LIB_RPC_REACHABILITY_H
+#define KHO_CLIENT_LIB_RPC_REACHABILITY_H
+
+#include "client/lib/base/context.h"
+
+#define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
+
+/* Returns true if the session is up, and its peer is the node that the map names. */
+bool session_serving(const struct session *session);
+/* Returns the time since which the node has not served our requests, because it is not connected,
+ * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if none of these
+ * applies. A time is returned even for a healthy node that is still working on a request, so use
+ * the result only to choose among replicas. */
+uint64_t session_not_serving_since(const struct session *session);
+/* Returns true if no request can be served: the node is unreachable, or the peer is not the node
+ * that the map names. */
+bool session_unusable(const struct session *session);
+/* Returns true if the node cannot count towards a quorum: session_unusable() is true, or the node
+ * has refused our epoch for `unavailable_after`. */
+bool session_unavailable(const struct client *client, const struct session *session,
+                         struct kho_now now);
+/* Returns the error for an unavailable session: KHO_EUNAVAILABLE, or why the node at the address is
+ * not the node that the map names. */
+int session_unavailable_error(const struct session *session);
+/* Returns true if the node has closed or refused the last connection because it is overloaded.
+ * `session->error` is then KHO_ECONNLIMIT or KHO_ENODEBUSY. */
+bool session_overloaded(const struct session *session);
+
+/* --- For session.c ---------------------------------------------------------------------------- */
+
+/* Marks the node as reachable again, because it has responded or the session starts afresh. */
+void reachability_reset(struct session *session, struct kho_now now);
+/* Notes that the connection or the attempt is about to be closed because of `session->error`. */
+void reachability_broke(const struct client *client, struct session *session, struct kho_now now);
+/* Moves the session's timestamps forward by the periods that do not count (see the top of this
+ * file). */
+void reachability_discount(const struct client *client, struct session *session,
+                           struct kho_now now);
+/* Updates session->failing and session->unreachable. Returns true if the session's current state
+ * has timed out: the connection, the connection attempt or the backoff. */
+bool reachability_tick(const struct client *client, struct session *session, struct kho_now now);
+/* Returns when reachability_tick() or the next connection attempt is due, or CLIENT_NEVER. */
+uint64_t reachability_deadline(const struct client *client, const struct session *session);
+
+#endif

@@ -1,0 +1,431 @@
+/* routing.c: owns the current map, the endpoints and, through them, the sessions.
+ *
+ * All seeds are queried at once. The first map that arrives is installed, and the seeds are
+ * disconnected. Sessions to the map's nodes are created on demand. A HELLO or a response with a
+ * higher epoch makes the client fetch the next map, and a KHO_EEPOCHOLD refusal usually carries it.
+ * While most nodes of the map do not respond, the seeds are queried again, because the nodes may
+ * have been replaced or moved.
+ *
+ * A map is refused if it cannot be decoded, belongs to another cluster, has our epoch with another
+ * hash, or is not properly signed (R10). The session that delivered it records the reason. All
+ * memory is allocated before any state changes. */
+#include "client/lib/rpc/routing.h"
+
+#include <internal/base/address.h>
+#include <internal/proto/map_signature.h>
+
+#include "client/lib/rpc/epoch.h"
+#include "client/lib/rpc/hooks.h"
+#include "client/lib/rpc/relocation.h"
+#include "client/lib/rpc/trust.h"
+
+/* --- Endpoints -------------------------------------------------------------------------------- */
+
+static struct endpoint *endpoint_create(struct client *client, const char *address, uint16_t port,
+                                        uint32_t shards)
+{
+    size_t size = sizeof(struct endpoint) + (size_t)shards * sizeof(struct session *);
+    struct endpoint *endpoint = (struct endpoint *)client_allocate_zeroed(client, size);
+    if (endpoint == NULL)
+        return NULL;
+    snprintf(endpoint->address, sizeof endpoint->address, "%s", address);
+    endpoint->port = port;
+    endpoint->shards = shards;
+    return endpoint;
+}
+
+static void endpoint_retire(struct client *client, struct endpoint *endpoint, struct kho_now now)
+{
+    for (uint32_t i = 0; i < endpoint->shards; i++)
+        if (endpoint->sessions[i] != NULL)
+            session_retire(client, endpoint->sessions[i], now);
+    client_release(client, endpoint);
+}
+
+static void routing_retire_all(struct client *client, struct endpoint **endpoints, uint32_t count,
+                               struct kho_now now)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (endpoints[i] != NULL)
+            endpoint_retire(client, endpoints[i], now);
+    client_release(client, endpoints);
+}
+
+struct session *routing_session(struct client *client, uint32_t node, uint32_t shard,
+                                struct kho_now now)
+{
+    KHO_ASSERT(node < client->endpoint_count);
+    struct endpoint *endpoint = client->endpoints[node];
+    KHO_ASSERT(shard < endpoint->shards);
+    if (endpoint->sessions[shard] == NULL)
+        endpoint->sessions[shard] = session_create(client, endpoint, shard, now);
+    else
+        session_wake(endpoint->sessions[shard], now);
+    return endpoint->sessions[shard];
+}
+
+uint32_t routing_shard(const struct client *client, uint32_t node, uint32_t partition)
+{
+    return KHO_MUTATION(wrong_shard) ? 0 : partition % client->endpoints[node]->shards;
+}
+
+/* --- Seeds ------------------------------------------------------------------------------------ */
+
+static int routing_add_seed(struct client *client, const char *text, size_t len, struct kho_now now)
+{
+    struct address address;
+    if (address_parse(text, len, &address) != NULL)
+        return -EINVAL;
+    struct endpoint *endpoint = endpoint_create(client, address.host, address.port, 1);
+    if (endpoint == NULL)
+        return -ENOMEM;
+    endpoint->seed = true;
+    endpoint->node = client->seed_count;
+    client->seeds[client->seed_count++] = endpoint;
+    endpoint->sessions[0] = session_create(client, endpoint, 0, now);
+    return endpoint->sessions[0] == NULL ? -ENOMEM : 0;
+}
+
+static void routing_seeds_close(struct client *client, struct kho_now now)
+{
+    routing_retire_all(client, client->seeds, client->seed_count, now);
+    client->seeds = NULL;
+    client->seed_count = 0;
+}
+
+static int routing_seeds_open(struct client *client, struct kho_now now)
+{
+    const char *seeds = client->seed_list;
+    size_t count = address_list_count(seeds);
+    if (count == 0)
+        return -EINVAL;
+    client->seeds =
+        (struct endpoint **)client_allocate_zeroed(client, count * sizeof(struct endpoint *));
+    if (client->seeds == NULL)
+        return -ENOMEM;
+    int status = 0;
+    for (struct address_list list = {.rest = seeds}; status == 0 && address_list_next(&list);)
+        status = routing_add_seed(client, list.item, list.len, now);
+    return status;
+}
+
+int routing_open(struct client *client, const char *seeds, struct kho_now now)
+{
+    if (seeds == NULL)
+        return -EINVAL;
+    size_t size = strlen(seeds) + 1;
+    client->seed_list = (char *)client_allocate(client, size);
+    if (client->seed_list == NULL)
+        return -ENOMEM;
+    memcpy(client->seed_list, seeds, size);
+    return routing_seeds_open(client, now);
+}
+
+bool routing_seeds_unusable(const struct client *client)
+{
+    for (uint32_t i = 0; i < client->seed_count; i++)
+        if (!session_unusable(client->seeds[i]->sessions[0]))
+            return false;
+    return true;
+}
+
+/* Returns true if more nodes of the map are failing than are known to respond. A node is failing if
+ * one of its sessions has been down for a while (session->failing). */
+static bool routing_most_nodes_failing(const struct client *client)
+{
+    uint32_t failing = 0, responding = 0;
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        const struct endpoint *endpoint = client->endpoints[i];
+        bool fails = false, responds = false;
+        for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
+            const struct session *session = endpoint->sessions[shard];
+            if (session == NULL || session->parked)
+                continue;
+            fails |= session->failing;
+            responds |=
+                !session->failing && (session->state == SESSION_UP || session_overloaded(session));
+        }
+        failing += fails;
+        responding += responds && !fails;
+    }
+    return failing > responding;
+}
+
+void routing_tick(struct client *client, struct kho_now now)
+{
+    if (!client_has_map(client) || client->seed_list == NULL)
+        return;
+    bool lost = routing_most_nodes_failing(client);
+    if (lost == (client->seeds != NULL))
+        return;
+    /* If memory runs out, a later tick tries again. There will be one, because the failing sessions
+     * have reconnection timers. */
+    if (!lost || routing_seeds_open(client, now) != 0)
+        routing_seeds_close(client, now);
+}
+
+/* --- Ad hoc connections ----------------------------------------------------------------------- */
+
+struct endpoint *routing_adhoc_open(struct client *client, const char *address, uint16_t port,
+                                    struct kho_now now)
+{
+    struct endpoint *adhoc = endpoint_create(client, address, port, 1);
+    if (adhoc == NULL)
+        return NULL;
+    adhoc->seed = adhoc->adhoc = true;
+    adhoc->sessions[0] = session_create(client, adhoc, 0, now);
+    if (adhoc->sessions[0] == NULL) {
+        client_release(client, adhoc);
+        return NULL;
+    }
+    adhoc->next_adhoc = client->adhoc_endpoints;
+    client->adhoc_endpoints = adhoc;
+    return adhoc;
+}
+
+void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct kho_now now)
+{
+    struct endpoint **at = &client->adhoc_endpoints;
+    KHO_ASSERT(adhoc->adhoc);
+    while (*at != adhoc)
+        at = &(*at)->next_adhoc;
+    *at = adhoc->next_adhoc;
+    endpoint_retire(client, adhoc, now);
+}
+
+/* --- The map ---------------------------------------------------------------------------------- */
+
+static bool map_bytes_equal(const struct map *map, const uint8_t *bytes, size_t len)
+{
+    return bytes != NULL && crypto_bytes_equal((struct crypto_bytes){map->bytes, map->length},
+                                               (struct crypto_bytes){bytes, len});
+}
+
+int routing_map_verify(const struct client *client, const struct map *map)
+{
+    const struct newer_map *saved = &client->newer_map;
+    const struct map *held = client_has_map(client) ? &client->map : NULL;
+    struct map_judgement judgement;
+    struct map newer;
+    /* The bytes are compared, because a map's hash can be forged. */
+    if (client->crypto == NULL || map_bytes_equal(map, client->map.bytes, client->map.length) ||
+        map_bytes_equal(map, saved->bytes, saved->len))
+        return 0;
+    int status = map_may_follow(client->crypto, held, map, MAP_NO_CLOCK, &judgement);
+    if (status != 0)
+        return status == -ENOMEM ? status : KHO_EUNSIGNED;
+    if (saved->bytes == NULL || map_decode(saved->bytes, saved->len, &newer) != 0)
+        return 0;
+    return !map_is_revoked(&newer.security, &judgement.signer) ? 0 : KHO_EUNSIGNED;
+}
+
+/* Returns 1 if the map should be installed, 0 if it is not newer, or the reason to refuse it. */
+static int routing_map_check(const struct client *client, const struct map *map)
+{
+    if (!client_has_map(client))
+        return kho_id_is_zero(&client->cluster) || kho_id_equal(&map->cluster, &client->cluster)
+                   ? 1
+                   : KHO_ECLUSTER;
+    if (!kho_id_equal(&map->cluster, &client->map.cluster))
+        return KHO_ECLUSTER;
+    if (map->epoch == client->map.epoch && map->hash != client->map.hash)
+        return KHO_EMAP;
+    return map->epoch > client->map.epoch;
+}
+
+static bool endpoint_matches(const struct endpoint *endpoint, const struct map_node *node)
+{
+    return endpoint != NULL && kho_id_equal(&endpoint->incarnation, &node->incarnation) &&
+           endpoint->port == node->port && endpoint->shards == node->shards &&
+           strcmp(endpoint->address, node->address) == 0;
+}
+
+static int endpoint_index(const struct client *client, const struct map_node *node)
+{
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        if (endpoint_matches(client->endpoints[i], node))
+            return (int)i;
+    return -1;
+}
+
+/* Builds the endpoints for a map. Those of unchanged nodes are moved out of client->endpoints, and
+ * the others are created. Returns NULL, with nothing changed, if memory runs out. */
+static struct endpoint **routing_endpoints(struct client *client, const struct map *map)
+{
+    struct endpoint **endpoints = (struct endpoint **)client_allocate_zeroed(
+        client, map->node_count * sizeof(struct endpoint *));
+    if (endpoints == NULL)
+        return NULL;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        relocation_read_node(client, map, i, &node);
+        if (endpoint_index(client, &node) >= 0)
+            continue;
+        endpoints[i] = endpoint_create(client, node.address, node.port, node.shards);
+        if (endpoints[i] == NULL) {
+            for (uint32_t k = 0; k < i; k++)
+                client_release(client, endpoints[k]);
+            client_release(client, endpoints);
+            return NULL;
+        }
+        endpoints[i]->incarnation = node.incarnation;
+        for (uint32_t old = 0; old < client->endpoint_count; old++)
+            if (strcmp(client->endpoints[old]->name, node.name) == 0)
+                endpoints[i]->observed = client->endpoints[old]->observed;
+    }
+    /* Nothing can fail from here on, so move the endpoints that stay. */
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        relocation_read_node(client, map, i, &node);
+        int old = endpoints[i] == NULL ? endpoint_index(client, &node) : -1;
+        if (old >= 0) {
+            endpoints[i] = client->endpoints[old];
+            client->endpoints[old] = NULL;
+        }
+        KHO_ASSERT(endpoints[i] != NULL);
+        memcpy(endpoints[i]->name, node.name, sizeof node.name);
+        endpoints[i]->node = i;
+        endpoints[i]->other_zone = client->zone[0] != '\0' && strcmp(client->zone, node.zone) != 0;
+    }
+    return endpoints;
+}
+
+/* Replaces the current map. Key ops are detached first, and requests made under the old map end. */
+static void routing_map_swap(struct client *client, const struct map *map, uint8_t *bytes,
+                             struct endpoint **endpoints, struct kho_now now)
+{
+    struct endpoint **old = client->endpoints;
+    uint32_t old_count = client->endpoint_count;
+    uint8_t *old_bytes = client->map_bytes;
+    client->hooks->map_changing(client);
+    client->map = *map;
+    client->map_bytes = bytes;
+    client->endpoints = endpoints;
+    client->endpoint_count = map->node_count;
+    client->map_error = 0;
+    struct crypto_bytes signer = {map->security.chain, map->security.chain_len};
+    if (client->crypto != NULL && crypto_bytes_equal(signer, client->crypto->chain))
+        client->certificate_renewed = false;
+    /* From now on, seeds must belong to this cluster if they are queried again. */
+    client->cluster = map->cluster;
+    if (client->newer_map.epoch <= map->epoch)
+        epoch_clear_newer(client);
+    QUEUE_FOREACH (link, &client->sessions) {
+        session_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
+    }
+    routing_retire_all(client, old, old_count, now);
+    routing_seeds_close(client, now);
+    trust_map_changed(client, now);
+    client_release(client, old_bytes);
+}
+
+/* Every map becomes current through this function. */
+static int routing_map_replace(struct client *client, const struct map *next, struct kho_now now)
+{
+    int status = routing_map_verify(client, next);
+    if (status != 0)
+        return status;
+    struct map map;
+    size_t len = next->length;
+    uint8_t *copy = (uint8_t *)client_allocate(client, len);
+    if (copy == NULL)
+        return -ENOMEM;
+    memcpy(copy, next->bytes, len);
+    status = map_decode(copy, len, &map);
+    KHO_ASSERT(status == 0);
+    /* The number of partitions never changes, and calls in flight have tables indexed by
+     * partition. */
+    if (client_has_map(client) && map.partitions != client->map.partitions) {
+        client_release(client, copy);
+        return KHO_EMAP;
+    }
+    struct endpoint **endpoints = routing_endpoints(client, &map);
+    if (endpoints == NULL) {
+        client_release(client, copy);
+        return -ENOMEM;
+    }
+    routing_map_swap(client, &map, copy, endpoints, now);
+    client->hooks->map_changed(client, now);
+    QUEUE_FOREACH_SAFE (link, &client->calls) {
+        struct call *call = KHO_CONTAINER_OF(link, struct call, link);
+        if (call->kind->map_changed != NULL)
+            call->kind->map_changed(client, call, now);
+    }
+    return 1;
+}
+
+int routing_map_install(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now)
+{
+    struct map map;
+    int status = map_decode(bytes, len, &map);
+    if (status == 0)
+        status = routing_map_check(client, &map);
+    return status > 0 ? routing_map_replace(client, &map, now) : status;
+}
+
+int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now)
+{
+    struct map map;
+    int status = map_decode(bytes, len, &map);
+    if (status != 0)
+        return status;
+    KHO_ASSERT(map.epoch <= client->map.epoch && kho_id_equal(&map.cluster, &client->map.cluster));
+    return routing_map_replace(client, &map, now);
+}
+
+bool routing_refresh(struct client *client, struct kho_now now)
+{
+    if (client->refreshes_pending > 0)
+        return true;
+    if (client->refresh_ns != 0 && now.mono_ns - client->refresh_ns < ROUTING_REFRESH_NS)
+        return false;
+    client->refresh_ns = now.mono_ns;
+    for (uint32_t i = 0; i < ROUTING_REFRESH_NODES && i < client->endpoint_count; i++) {
+        uint32_t node = (client->map.authority + i) % client->endpoint_count;
+        struct session *session = routing_session(client, node, 0, now);
+        if (session == NULL)
+            continue;
+        session_fetch_map(client, session, now);
+        session->counted_in_refresh = true;
+        client->refreshes_pending++;
+    }
+    return client->refreshes_pending > 0;
+}
+
+/* --- Close ------------------------------------------------------------------------------------ */
+
+void routing_close(struct client *client, struct kho_now now)
+{
+    struct endpoint **endpoints = client->endpoints;
+    uint32_t count = client->endpoint_count;
+    client->endpoints = NULL;
+    client->endpoint_count = 0;
+    routing_retire_all(client, endpoints, count, now);
+    routing_seeds_close(client, now);
+    epoch_clear_newer(client);
+    while (client->adhoc_endpoints != NULL)
+        routing_adhoc_close(client, client->adhoc_endpoints, now);
+}
+
+void routing_destroy(struct client *client)
+{
+    epoch_clear_newer(client);
+    QUEUE_FOREACH_SAFE (link, &client->sessions) {
+        session_destroy(client, KHO_CONTAINER_OF(link, struct session, link));
+    }
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        client_release(client, client->endpoints[i]);
+    for (uint32_t i = 0; i < client->seed_count; i++)
+        client_release(client, client->seeds[i]);
+    while (client->adhoc_endpoints != NULL) {
+        struct endpoint *adhoc = client->adhoc_endpoints;
+        client->adhoc_endpoints = adhoc->next_adhoc;
+        client_release(client, adhoc);
+    }
+    client_release(client, client->endpoints);
+    client_release(client, client->seeds);
+    client_release(client, client->seed_list);
+    client_release(client, client->map_bytes);
+    relocation_forget_all(client);
+    client_release(client, client->conns);
+}

@@ -1,0 +1,75 @@
+/* routing.h: the current cluster map, the endpoints of its nodes, and the seeds. */
+#ifndef KHO_CLIENT_LIB_RPC_ROUTING_H
+#define KHO_CLIENT_LIB_RPC_ROUTING_H
+
+#include "client/lib/base/context.h"
+
+/* The address and the sessions of a node of the map, a seed, or an ad hoc connection. A node keeps
+ * its endpoint across maps while its incarnation, address, port and shard count stay the same.
+ * Otherwise the endpoint is retired and replaced. */
+struct endpoint {
+    char name[33]; /* empty for a seed */
+    char address[KHO_HOST_MAX + 1];
+    uint16_t port;
+    bool seed;
+    /* An ad hoc connection, which identifies the node at an address; `seed` is also set. */
+    bool adhoc;
+    struct endpoint *next_adhoc;
+    uint32_t node;             /* index in the current map, or for a seed in client->seeds */
+    struct kho_id incarnation; /* zero for a seed */
+    uint32_t shards;
+    bool other_zone;                   /* the client has a zone, and the node is in another */
+    struct node_observations observed; /* passed on to the endpoint that replaces this one */
+    struct session *sessions[];        /* one per shard; NULL until needed */
+};
+
+/* Checks the signature of a map against the current map and the saved newer one (R10). A client
+ * without a certificate checks nothing. Returns 0, KHO_EUNSIGNED or -ENOMEM. The two functions
+ * below do this themselves. Other code must call it before it keeps a received map or acts on it.
+ */
+int routing_map_verify(const struct client *client, const struct map *map);
+/* Decodes a map and makes a copy of it current, if it is the first map or a newer one of this
+ * cluster. The endpoints and sessions are updated. Outstanding requests end with KHO_EEPOCHOLD,
+ * except for MAP, MAP_PUSH and STATUS. Key ops restart, and calls get `map_changed`.
+ *
+ * Returns 1 if the map was installed, and 0 if it is the current map or an older one. The errors
+ * are KHO_ECLUSTER, KHO_EMAP (the same epoch with another hash, or another number of partitions),
+ * and those of map_decode() and routing_map_verify(). */
+int routing_map_install(struct client *client, const uint8_t *bytes, size_t len,
+                        struct kho_now now);
+/* Like routing_map_install(), but for a map that is not newer than ours. That is either an older
+ * map that most nodes still serve (epoch.c), or a different map with our epoch that the caller has
+ * found to take precedence (map_update.c, etcd_cas.c). */
+int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
+/* Returns the session to a shard of a node of the current map. If there is none, it creates one,
+ * which then connects. Returns NULL if memory runs out. `node` and `shard` must be in range. */
+struct session *routing_session(struct client *client, uint32_t node, uint32_t shard,
+                                struct kho_now now);
+/* Parses the seed addresses of options.cluster and starts to look for the map. Returns 0, -EINVAL
+ * or -ENOMEM. */
+int routing_open(struct client *client, const char *seeds, struct kho_now now);
+/* Returns true if every seed that is queried is unreachable or belongs to another cluster. */
+bool routing_seeds_unusable(const struct client *client);
+/* Queries the seeds again while most nodes of the map are failing, and stops when the nodes
+ * respond. */
+void routing_tick(struct client *client, struct kho_now now);
+/* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
+ * authority is unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true
+ * if one is in progress. */
+#define ROUTING_REFRESH_NS    (1000 * CLIENT_MS_NS)
+#define ROUTING_REFRESH_NODES 3u
+bool routing_refresh(struct client *client, struct kho_now now);
+/* Connects to an address outside the map, to learn from its HELLO which node is there. MAP requests
+ * may be sent on its session for shard 0. Returns NULL if memory runs out. */
+struct endpoint *routing_adhoc_open(struct client *client, const char *address, uint16_t port,
+                                    struct kho_now now);
+/* Closes an ad hoc connection. Requests on it that were not dropped end with KHO_EUNAVAILABLE. */
+void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct kho_now now);
+/* Retires every session (session_retire()). It runs when the client closes. */
+void routing_close(struct client *client, struct kho_now now);
+/* Frees all routing state. It is for client_destroy(). */
+void routing_destroy(struct client *client);
+/* Returns the shard that owns a partition on a node of the current map. */
+uint32_t routing_shard(const struct client *client, uint32_t node, uint32_t partition);
+
+#endif

@@ -1,0 +1,669 @@
+/* session.c: owns the state of a session, its connection handle, and the ops that connect, send
+ * HELLO and close.
+ *
+ * A session goes from BACKOFF, which has no delay the first time, through CONNECTING and HELLO to
+ * UP. request.c then handles the responses, and send.c fills the sends.
+ *
+ * Every failure goes through session_break(): a close by the peer, a timeout, malformed bytes or
+ * lack of memory. The owners of requests in flight are notified, queued work stays queued, and the
+ * session reconnects after the backoff. The session also breaks if the peer is not the map's node,
+ * because it has another incarnation or cluster, or its durable sequence has decreased (R2). It is
+ * retried too, because an operator may fix the problem. If either side refuses the other's
+ * certificate (trust.h), the session retries only at the longest backoff. */
+#include "client/lib/rpc/session.h"
+
+#include "client/lib/base/send_buffer.h"
+#include "client/lib/rpc/cause.h"
+#include "client/lib/rpc/clock_skew.h"
+#include "client/lib/rpc/epoch.h"
+#include "client/lib/rpc/hooks.h"
+#include "client/lib/rpc/trust.h"
+
+static void session_state_set(struct session *session, enum session_state state, struct kho_now now)
+{
+    session->state = (uint8_t)state;
+    session->state_since_ns = now.mono_ns;
+    session->timeout_extended = false;
+}
+
+/* --- Handles ---------------------------------------------------------------------------------- */
+
+/* Assigns the lowest free handle, so that the driver's table stays small. Returns 0 or -ENOMEM. */
+static int session_conn_open(struct client *client, struct session *session)
+{
+    uint32_t at = 0;
+    KHO_ASSERT(session->conn < 0);
+    while (at < client->conn_capacity && client->conns[at] != NULL)
+        at++;
+    if (at == client->conn_capacity) {
+        uint32_t capacity = client->conn_capacity == 0 ? 16 : client->conn_capacity * 2;
+        struct session **conns =
+            (struct session **)client_allocate_zeroed(client, capacity * sizeof *conns);
+        if (conns == NULL)
+            return -ENOMEM;
+        if (client->conn_capacity > 0)
+            memcpy(conns, client->conns, client->conn_capacity * sizeof *conns);
+        client_release(client, client->conns);
+        client->conns = conns;
+        client->conn_capacity = capacity;
+    }
+    client->conns[at] = session;
+    session->conn = (int32_t)at;
+    return 0;
+}
+
+static void session_conn_free(struct client *client, struct session *session)
+{
+    KHO_ASSERT(session->conn >= 0 && client->conns[session->conn] == session);
+    client->conns[session->conn] = NULL;
+    session->conn = -1;
+}
+
+static void session_submit_op(struct client *client, struct session *session, struct client_op *op,
+                              enum client_op_kind kind)
+{
+    op->kind = (uint8_t)kind;
+    op->conn = session->conn;
+    op->result = 0;
+    op->owner = session;
+    session->driver_ops++;
+    queue_push(&client->outbox, &op->link);
+}
+
+/* --- Lifecycle -------------------------------------------------------------------------------- */
+
+struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
+                               struct kho_now now)
+{
+    struct session *session = (struct session *)client_allocate_zeroed(client, sizeof *session);
+    if (session == NULL)
+        return NULL;
+    session->endpoint = endpoint;
+    session->shard = shard;
+    session->id_hash = (uint32_t)XXH3_64bits_withSeed(endpoint->address, strlen(endpoint->address),
+                                                      (uint64_t)endpoint->port << 32 | shard);
+    session->conn = -1;
+    session->down_since_ns = now.mono_ns;
+    session->backoff_ns = SESSION_BACKOFF_MIN;
+    session->retry_ns = now.mono_ns;
+    session->pending_deadline_ns = CLIENT_NEVER;
+    memcpy(session->host, endpoint->address, sizeof session->host);
+    queue_init(&session->pending);
+    queue_init(&session->large_writes);
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
+        queue_init(&session->waiting[kind]);
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
+        queue_init(&session->unhedged[kind]);
+    queue_push(&client->sessions, &session->link);
+    session_state_set(session, SESSION_BACKOFF, now);
+    return session;
+}
+
+static void session_free(struct client *client, struct session *session)
+{
+    queue_remove(&session->link);
+    client_release(client, session);
+}
+
+/* Frees a request that carries key ops. Other requests belong to their owners. */
+static void session_request_free(struct client *client, struct request *request)
+{
+    if (request->carries_key_ops)
+        client_release(client, request);
+}
+
+void session_destroy(struct client *client, struct session *session)
+{
+    for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++)
+        if (session->inflights[i].request != NULL)
+            session_request_free(client, session->inflights[i].request);
+    struct queue *link;
+    while ((link = queue_pop(&session->large_writes)) != NULL)
+        session_request_free(client, KHO_CONTAINER_OF(link, struct request, link));
+    for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
+        if (session->send_buffers[i] != NULL)
+            send_buffer_put(client, session->send_buffers[i]);
+    if (session->partial_input != NULL)
+        send_buffer_put(client, session->partial_input);
+    session_free(client, session);
+}
+
+void session_retire(struct client *client, struct session *session, struct kho_now now)
+{
+    session->endpoint = NULL;
+    session_break(client, session, KHO_EUNAVAILABLE, now);
+    request_end_pending(client, session, KHO_EUNAVAILABLE, now);
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
+        KHO_ASSERT(queue_empty(&session->waiting[kind]));
+}
+
+void session_free_retired(struct client *client)
+{
+    QUEUE_FOREACH_SAFE (link, &client->sessions) {
+        struct session *session = KHO_CONTAINER_OF(link, struct session, link);
+        if (session->endpoint != NULL || session->state != SESSION_BACKOFF)
+            continue;
+        KHO_ASSERT(session->driver_ops == 0);
+        session_free(client, session);
+    }
+}
+
+static void session_backoff(struct client *client, struct session *session, struct kho_now now)
+{
+    /* Retry often at first, so that the client reconnects to a node that has merely restarted
+     * before it declares that node unreachable. */
+    uint64_t early_backoff_max =
+        kho_max(client->unavailable_after_ns / SESSION_TRIES, SESSION_BACKOFF_MIN);
+    bool early = session->connect_attempts < 2 * SESSION_TRIES;
+    session->connect_attempts += early;
+    /* Half of the delay is random, so that clients do not all reconnect to a recovered node at
+     * once. */
+    uint64_t half =
+        (early ? kho_min(session->backoff_ns, early_backoff_max) : session->backoff_ns) / 2;
+    session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
+    /* The first attempt after `unavailable_after` decides whether the node is unreachable, so the
+     * backoff must not delay it. */
+    uint64_t decisive_ns =
+        kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
+    if (!session->unreachable && !session_overloaded(session))
+        session->retry_ns = kho_min(session->retry_ns, decisive_ns);
+    session->backoff_ns = kho_min(session->backoff_ns * 2, SESSION_BACKOFF_MAX);
+    session_state_set(session, SESSION_BACKOFF, now);
+}
+
+bool session_has_work(const struct session *session)
+{
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
+        if (session->waiting_count[kind] > 0)
+            return true;
+    return !queue_empty(&session->pending) || !queue_empty(&session->large_writes);
+}
+
+void session_wake(struct session *session, struct kho_now now)
+{
+    if (!session->parked)
+        return;
+    session->parked = false;
+    session->error = 0;
+    session->retry_ns = now.mono_ns;
+    session_state_set(session, SESSION_BACKOFF, now);
+    reachability_reset(session, now);
+}
+
+/* Returns true if an admin call is in progress. */
+static bool session_serves_admin(const struct client *client)
+{
+    QUEUE_FOREACH (link, &client->calls) {
+        enum client_verb verb = KHO_CONTAINER_OF(link, struct call, link)->done.verb;
+        if (verb >= CLIENT_STATUS && verb < CLIENT_CLOSED)
+            return true;
+    }
+    return false;
+}
+
+static void session_connect(struct client *client, struct session *session, struct kho_now now)
+{
+    session->parked = session_overloaded(session) && !session->endpoint->seed &&
+                      !session_has_work(session) && !session_serves_admin(client);
+    if (session->parked)
+        return;
+    if (session_overloaded(session))
+        /* The node was overloaded, not silent, so the backoff that has just ended does not count
+         * towards declaring it unreachable. */
+        reachability_reset(session, now);
+    session_state_set(session, SESSION_CONNECTING, now);
+    session->crypto_serial = client->crypto_serial;
+    if (session_conn_open(client, session) != 0) {
+        session->renewal = SESSION_RENEWAL_NONE;
+        session->error = -ENOMEM;
+        reachability_broke(client, session, now);
+        session_backoff(client, session, now);
+        return;
+    }
+    session->connect_op.host = session->host;
+    session->connect_op.port = session->endpoint->port;
+    session->connect_op.attempt_ns = now.mono_ns;
+    session_submit_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
+}
+
+/* Shortens the backoff of all sessions that wait to reconnect. It runs when a working session has
+ * broken. Quorums then depend more on the other disconnected nodes, which may have recovered in the
+ * meantime. */
+static void session_shorten_other_backoffs(struct client *client, struct kho_now now)
+{
+    QUEUE_FOREACH (link, &client->sessions) {
+        struct session *session = KHO_CONTAINER_OF(link, struct session, link);
+        if (session->state != SESSION_BACKOFF || session->backoff_ns == SESSION_BACKOFF_MIN)
+            continue;
+        session->backoff_ns = SESSION_BACKOFF_MIN;
+        session->retry_ns =
+            kho_min(session->retry_ns,
+                    now.mono_ns + kho_random_below(&client->random, SESSION_BACKOFF_MIN));
+    }
+}
+
+/* Marks the node as unreachable at once, and selects the longest backoff. */
+static void session_give_up(struct session *session)
+{
+    session->backoff_ns = SESSION_BACKOFF_MAX;
+    session->connect_attempts = 2 * SESSION_TRIES;
+    session->unreachable = true;
+}
+
+void session_break(struct client *client, struct session *session, int error, struct kho_now now)
+{
+    if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
+        return;
+    bool seed = session->endpoint != NULL && session->endpoint->seed && !session->endpoint->adhoc;
+    if (session->state == SESSION_UP && !session->incarnation_mismatch && !seed &&
+        error != KHO_ECONNLIMIT)
+        session_shorten_other_backoffs(client, now);
+    session->error = error;
+    session->renewal = SESSION_RENEWAL_NONE;
+    reachability_broke(client, session, now);
+    if (session->state != SESSION_UP && cause_is_refusal(error))
+        session_give_up(session);
+    if (seed && error != 0 && !client_has_map(client))
+        client->map_error = error;
+    session->incarnation_mismatch = false;
+    session->hello_behind = false;
+    session->epoch_refused_since_ns = 0;
+    session->paused_until_ns = 0;
+    if (session->partial_input != NULL)
+        send_buffer_put(client, session->partial_input);
+    session->partial_input = NULL;
+    session->streaming = false;
+    session_submit_op(client, session, &session->close_op, CLIENT_OP_CLOSE);
+    session_state_set(session, SESSION_CLOSING, now);
+    request_end_sent(client, session, KHO_EUNAVAILABLE, now);
+    client->hooks->session_broke(client, session, now);
+}
+
+static void session_closed(struct client *client, struct session *session, struct kho_now now)
+{
+    KHO_ASSERT(session->driver_ops == 0 && session->state == SESSION_CLOSING);
+    KHO_ASSERT(session->sends_in_flight == 0);
+    session_conn_free(client, session);
+    session_backoff(client, session, now);
+    if (session->renewal == SESSION_RENEWAL_CONNECTING)
+        session->retry_ns = now.mono_ns;
+}
+
+static void session_hello_send(struct client *client, struct session *session, struct kho_now now)
+{
+    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL, .shard = session->shard};
+    /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
+     * needs one to get the map before it can make any call. */
+    bool admin = session->endpoint->seed || session_serves_admin(client);
+    hello.flags = KHO_CLIENT_NOTICES | (admin ? KHO_CLIENT_ADMIN : 0);
+    hello.purpose = purpose_id(client->purpose, strlen(client->purpose));
+    if (!session->endpoint->adhoc)
+        hello.cluster = client->cluster;
+    if (client_has_map(client) && !session->endpoint->seed) {
+        hello.cluster = client->map.cluster;
+        hello.epoch = client->map.epoch;
+    }
+    wire_hello_client_encode(&hello, session->hello_bytes);
+    session->hello_op.data = session->hello_bytes;
+    session->hello_op.len = KHO_HELLO_CLIENT_SIZE;
+    session_submit_op(client, session, &session->hello_op, CLIENT_OP_SEND);
+    session_state_set(session, SESSION_HELLO, now);
+}
+
+static void session_sent(struct client *client, struct session *session, struct client_op *op,
+                         int result, struct kho_now now)
+{
+    struct send_buffer *block = KHO_CONTAINER_OF(op, struct send_buffer, op);
+    for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
+        if (session->send_buffers[i] == block)
+            session->send_buffers[i] = NULL;
+    /* The response timeout starts when the send with the first outstanding request completes, and
+     * not when it was queued, because the step that queued it may have been long. Later sends do
+     * not restart the timeout, unless they carry part of a large value. The node responds only to
+     * the complete value, and until then each completed send shows that it is alive. */
+    if (block->serial == session->first_send_serial || (block->has_large_value && result >= 0))
+        session->waiting_since_ns = kho_max(session->waiting_since_ns, now.mono_ns);
+    client->hooks->session_sent(session, block->serial, now);
+    send_buffer_put(client, block);
+    KHO_ASSERT(session->sends_in_flight > 0);
+    session->sends_in_flight--;
+    if (result < 0)
+        session_break(client, session, result, now);
+}
+
+void session_completed(struct client *client, struct session *session, struct client_op *op,
+                       struct kho_now now)
+{
+    int result = op->result;
+    KHO_ASSERT(session->driver_ops > 0);
+    session->driver_ops--;
+    if (op == &session->close_op) {
+        session_closed(client, session, now);
+    } else if (op == &session->connect_op) {
+        if (session->state != SESSION_CONNECTING)
+            return;
+        reachability_discount(client, session, now);
+        if (result >= 0)
+            result = trust_connected(client, session, now);
+        if (result < 0)
+            session_break(client, session, result, now);
+        else
+            session_hello_send(client, session, now);
+    } else if (op == &session->hello_op) {
+        if (result < 0)
+            session_break(client, session, result, now);
+    } else {
+        session_sent(client, session, op, result, now);
+    }
+}
+
+/* --- HELLO ------------------------------------------------------------------------------------ */
+
+/* Checks the peer's HELLO against the map. Returns 0, or why the peer cannot be used. */
+static int session_hello_check(const struct client *client, const struct session *session,
+                               const struct wire_hello_node *hello)
+{
+    const struct endpoint *endpoint = session->endpoint;
+    if (hello->status != 0)
+        return hello->status;
+    if (endpoint->adhoc)
+        return 0; /* any node is acceptable */
+    if (endpoint->seed && kho_id_is_zero(&hello->cluster))
+        return KHO_ENOMAP;
+    if (endpoint->seed)
+        return kho_id_is_zero(&client->cluster) || kho_id_equal(&hello->cluster, &client->cluster)
+                   ? 0
+                   : KHO_ECLUSTER;
+    /* A node without a map has no cluster id yet. It counts as behind, and may be sent the map. */
+    if (!kho_id_is_zero(&hello->cluster) && !kho_id_equal(&hello->cluster, &client->map.cluster))
+        return KHO_ECLUSTER;
+    if (!kho_id_equal(&hello->incarnation, &endpoint->incarnation))
+        return KHO_EINCARNATION;
+    if (hello->shard_count != endpoint->shards)
+        return KHO_ESHARD;
+    if (hello->durable < session->durable_sequence && (hello->flags & KHO_HELLO_DAMAGED) == 0)
+        return KHO_EROLLEDBACK;
+    return 0;
+}
+
+static void session_up(struct client *client, struct session *session, struct kho_now now)
+{
+    session_state_set(session, SESSION_UP, now);
+    session->waiting_since_ns = now.mono_ns;
+    session->renewal = SESSION_RENEWAL_NONE;
+    if (!session->incarnation_mismatch) {
+        reachability_reset(session, now);
+        session->error = 0;
+        session->endpoint->observed.reconnects += session->was_up;
+        session->was_up = true;
+    }
+    if (session->endpoint->adhoc)
+        return;
+    session->epoch = session->hello.epoch;
+    session->map_hash = session->hello.map_hash;
+    if (session->endpoint->seed && client_has_map(client) && session->epoch <= client->map.epoch) {
+        session_break(client, session, 0, now); /* the seed has no newer map */
+        return;
+    }
+    if (session->endpoint->seed || session->incarnation_mismatch) {
+        session_fetch_map(client, session, now);
+        return;
+    }
+    session->durable_sequence = session->hello.durable;
+    session->wall_ms = session->hello.wall_ms;
+    session->wall_received_ns = now.mono_ns;
+    skew_session_up(client, session, now);
+    if (epoch_ahead(client, session)) {
+        (void)epoch_on_node_ahead(client, session, now);
+    } else if (session->epoch < client->map.epoch) {
+        session->hello_behind = true;
+        epoch_on_node_behind(client, now);
+    }
+}
+
+static void session_hello_received(struct client *client, struct session *session,
+                                   const uint8_t *bytes, struct kho_now now)
+{
+    struct wire_hello_node hello;
+    int status = wire_hello_node_decode(bytes, &hello);
+    if (status == 0 && (hello.status > 0 || !wire_node_numbers_valid(hello.epoch, hello.durable)))
+        status = KHO_EMALFORMED;
+    if (status != 0) {
+        session_break(client, session, status, now);
+        return;
+    }
+    session->hello = hello;
+    session->hello_known = true;
+    status = session_hello_check(client, session, &hello);
+    /* A peer with another incarnation and a higher epoch may have been readmitted. Keep the
+     * connection to fetch its map, which would show that. */
+    session->incarnation_mismatch = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
+                                    kho_id_equal(&hello.cluster, &client->map.cluster);
+    if (status != 0)
+        session->error = status;
+    if (status == 0 || session->incarnation_mismatch)
+        session_up(client, session, now);
+    else
+        session_break(client, session, status, now);
+}
+
+/* --- The node's map --------------------------------------------------------------------------- */
+
+void session_distrust(struct client *client, struct session *session, struct kho_now now)
+{
+    session->epoch = session->map_hash = 0;
+    session_break(client, session, KHO_EUNSIGNED, now);
+    session_give_up(session);
+}
+
+static void session_map_frame(struct client *client, struct request *request,
+                              const struct wire_header *header, const uint8_t *body, size_t len,
+                              struct kho_now now)
+{
+    struct session *session = request->session;
+    int status = header->count == 0 ? KHO_ENOMAP : epoch_on_map(client, session, body, len, now);
+    if (status < 0 && !client_has_map(client))
+        client->map_error = status;
+    if (status < 0 && session->endpoint != NULL)
+        session->error = status;
+    if (status == KHO_EUNSIGNED)
+        session_distrust(client, session, now);
+}
+
+static void session_map_end(struct client *client, struct request *request, int status,
+                            struct kho_now now)
+{
+    struct session *session = KHO_CONTAINER_OF(request, struct session, map_request);
+    client->refreshes_pending -= session->counted_in_refresh;
+    session->counted_in_refresh = false;
+    if (session->endpoint == NULL)
+        return;
+    if (status != 0 && session->endpoint->seed && !client_has_map(client) &&
+        session->error != KHO_EUNSIGNED)
+        client->map_error = status;
+    /* The connection is no longer needed. Either a seed has sent its map, or the peer has an
+     * unexpected incarnation and its map did not resolve that. */
+    if (session->endpoint->seed || session->incarnation_mismatch)
+        session_break(client, session, session->error, now);
+}
+
+void session_fetch_map(struct client *client, struct session *session, struct kho_now now)
+{
+    struct request *request = &session->map_request;
+    if (request->session != NULL)
+        return;
+    memset(request, 0, sizeof *request);
+    request->type = WIRE_MAP;
+    request->deadline_ns = CLIENT_NEVER;
+    request->frame = session_map_frame;
+    request->end = session_map_end;
+    request_send_on(client, request, session, now);
+}
+
+static void session_epoch_probe_end(struct client *client, struct request *request, int status,
+                                    struct kho_now now)
+{
+    (void)client, (void)request, (void)status, (void)now;
+}
+
+void session_query_epoch(struct client *client, struct session *session, struct kho_now now)
+{
+    struct request *request = &session->epoch_probe;
+    if (request->session != NULL)
+        return;
+    memset(request, 0, sizeof *request);
+    request->type = WIRE_PROBE;
+    request->deadline_ns = CLIENT_NEVER;
+    request->end = session_epoch_probe_end;
+    request_send_on(client, request, session, now);
+}
+
+/* Sends an empty PROBE to a node that is unavailable because it refuses our epoch. Such a node gets
+ * no requests for records, so only this probe detects when it serves our epoch again. */
+static void session_probe_other_epoch(struct client *client, struct session *session,
+                                      struct kho_now now)
+{
+    if (session->state == SESSION_UP && !session->incarnation_mismatch &&
+        session->epoch_refused_since_ns != 0 && now.mono_ns >= session->paused_until_ns)
+        session_query_epoch(client, session, now);
+}
+
+void session_pause_key_ops(struct session *session, struct kho_now now)
+{
+    uint64_t wait = SESSION_BEHIND_NS;
+    if (session->epoch_refused_since_ns != 0)
+        wait = kho_max(
+            SESSION_BEHIND_MIN,
+            kho_min(SESSION_BEHIND_NS, (now.mono_ns - session->epoch_refused_since_ns) / 2));
+    session->paused_until_ns = now.mono_ns + wait;
+}
+
+/* --- Input ------------------------------------------------------------------------------------ */
+
+/* Returns the length of the first message in `bytes`, 0 if too few bytes have arrived to know, or
+ * an error. */
+static int session_message_length(const struct session *session, const uint8_t *bytes, size_t len)
+{
+    if (session->state == SESSION_HELLO)
+        return len >= 4 && kho_load32(bytes) != KHO_HELLO_MAGIC ? KHO_ENOTKHO
+                                                                : (int)KHO_HELLO_NODE_SIZE;
+    return wire_frame_length(bytes, len);
+}
+
+static void session_message(struct client *client, struct session *session, const uint8_t *bytes,
+                            struct kho_now now)
+{
+    if (session->state == SESSION_HELLO)
+        session_hello_received(client, session, bytes, now);
+    else
+        request_on_response(client, session, bytes, now);
+}
+
+/* Appends input to the partial buffer, and advances `*bytes` and `*len`. Returns true if the buffer
+ * holds a complete message, and false if the input is used up or *ret_error was set. */
+static bool session_buffer_input(struct session *session, const uint8_t **bytes, size_t *len,
+                                 int *ret_error)
+{
+    struct send_buffer *block = session->partial_input;
+    for (;;) {
+        int need = session_message_length(session, block->bytes, block->len);
+        if (need < 0) {
+            *ret_error = need;
+            return false;
+        }
+        size_t target = need == 0 ? 4 : (size_t)need;
+        if (need > 0 && block->len == target)
+            return true;
+        size_t take = (size_t)kho_min(target - block->len, *len);
+        if (take == 0)
+            return false;
+        memcpy(block->bytes + block->len, *bytes, take);
+        block->len += (uint32_t)take;
+        *bytes += take;
+        *len -= take;
+    }
+}
+
+static bool session_accepts_input(const struct session *session)
+{
+    return session->state == SESSION_HELLO || session->state == SESSION_UP;
+}
+
+void session_received(struct client *client, struct session *session, const uint8_t *bytes,
+                      size_t len, struct kho_now now)
+{
+    session->last_received_ns = now.mono_ns;
+    session->timeout_extended = false;
+    while (len > 0 && session_accepts_input(session)) {
+        int error = 0;
+        if (session->partial_input == NULL) {
+            int need = session_message_length(session, bytes, len);
+            if (need > 0 && (size_t)need <= len) {
+                session_message(client, session, bytes, now);
+                bytes += need;
+                len -= (size_t)need;
+                continue;
+            }
+            session->partial_input = need < 0 ? NULL : send_buffer_get(client);
+            if (session->partial_input == NULL) {
+                session_break(client, session, need < 0 ? need : -ENOMEM, now);
+                return;
+            }
+        }
+        if (session_buffer_input(session, &bytes, &len, &error)) {
+            struct send_buffer *block = session->partial_input;
+            session->partial_input = NULL;
+            session_message(client, session, block->bytes, now);
+            send_buffer_put(client, block);
+        } else if (error != 0) {
+            session_break(client, session, error, now);
+        }
+    }
+    if (session->partial_input != NULL) /* a response is arriving */
+        session->waiting_since_ns = now.mono_ns;
+}
+
+/* --- Time ------------------------------------------------------------------------------------- */
+
+void session_tick(struct client *client, struct session *session, struct kho_now now)
+{
+    if (session->endpoint == NULL || client->drained)
+        return;
+    bool due = reachability_tick(client, session, now);
+    if (due && session->state == SESSION_BACKOFF)
+        session_connect(client, session, now);
+    else if (due)
+        session_break(client, session, -ETIMEDOUT, now);
+    if (session->endpoint == NULL || (session->endpoint->seed && !session->endpoint->adhoc))
+        return;
+    if (now.mono_ns >= session->pending_deadline_ns)
+        request_expire(client, session, now);
+    bool unavailable = session_unavailable(client, session, now);
+    if (unavailable && !session->unavailable) {
+        session->unavailable = true;
+        client->hooks->session_became_unavailable(client, session, now);
+    }
+    session->unavailable = unavailable;
+    if (session_unusable(session) && !session->incarnation_mismatch)
+        request_end_pending(client, session, session_unavailable_error(session), now);
+    if (unavailable)
+        session_probe_other_epoch(client, session, now);
+    client->hooks->session_tick(client, session, now);
+}
+
+uint64_t session_deadline(const struct client *client, const struct session *session)
+{
+    if (session->endpoint == NULL || client->drained)
+        return CLIENT_NEVER;
+    uint64_t at = reachability_deadline(client, session);
+    if (session->endpoint->seed && !session->endpoint->adhoc)
+        return at;
+    at = kho_min(at, session->pending_deadline_ns);
+    if (session->paused_until_ns != 0)
+        at = kho_min(at, session->paused_until_ns);
+    if (!session->unavailable && session->unreachable)
+        at = kho_min(at, session->state_since_ns);
+    if (!session->unavailable && session->epoch_refused_since_ns != 0)
+        at = kho_min(at, session->epoch_refused_since_ns + client->unavailable_after_ns);
+    return kho_min(at, client->hooks->session_deadline(client, session));
+}

@@ -1,0 +1,225 @@
+/* session.h: one connection to one shard of a node, and the requests on it.
+ *
+ * A session connects, exchanges HELLO messages and checks the peer: its cluster, its incarnation,
+ * and that its durable sequence has not decreased (R2). The session is then up.
+ *
+ * The connection is closed if it breaks, delivers malformed bytes, or is silent for
+ * unavailable_after (clamped to between 2 s and 5 s) while a request is in flight. A busy node
+ * sends heartbeats, so it is never silent. The owners of the requests in flight are notified, and
+ * the session reconnects after a backoff of 50 ms to 2 s, with jitter. reachability.h defines when
+ * a node counts as unreachable.
+ *
+ * An overloaded node may close (evict) or refuse a connection. The session is then parked: it
+ * reconnects only when it has something to send. A session is retired, and closes permanently, when
+ * its endpoint is removed (routing.h).
+ *
+ * Two kinds of traffic share a session, and are packed into sends at the end of a step:
+ *
+ * - Requests, which are whole frames. Listing, verification, repair, admin calls and large writes
+ *   use them.
+ * - Replica ops (kv/types.h), which wait in one queue per kind and are packed many to a frame. */
+#ifndef KHO_CLIENT_LIB_RPC_SESSION_H
+#define KHO_CLIENT_LIB_RPC_SESSION_H
+
+#include "client/lib/base/context.h"
+#include "client/lib/rpc/reachability.h"
+#include "client/lib/rpc/request.h"
+#include "client/lib/rpc/routing.h"
+
+enum session_state {
+    SESSION_BACKOFF = 1, /* waiting for `retry_ns` */
+    SESSION_CONNECTING,
+    SESSION_HELLO, /* connected, and waiting for the node's HELLO */
+    SESSION_UP,
+    /* The connection is being closed. BACKOFF follows, and a retired session is freed in that
+     * state. */
+    SESSION_CLOSING
+};
+
+/* How far the renewal of a connection has come (trust.h). */
+enum session_renewal {
+    SESSION_RENEWAL_NONE,
+    SESSION_RENEWAL_DRAINING,  /* the session is up, but starts no request */
+    SESSION_RENEWAL_CONNECTING /* until the next attempt has succeeded or failed */
+};
+
+#define SESSION_INFLIGHT_MAX      128u /* requests in flight */
+#define SESSION_KEY_OP_FRAMES_MAX 64u  /* how many of those may be frames of key ops */
+#define SESSION_BYTES_MAX         (8u << 20)
+#define SESSION_SENDS_MAX         2u
+#define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
+#define SESSION_SILENCE_MAX       (5000 * CLIENT_MS_NS)
+#define SESSION_HELLO_NS          (3000 * CLIENT_MS_NS) /* timeout to connect, then for HELLO */
+#define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
+#define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
+/* For the first attempts, the backoff is at most unavailable_after / SESSION_TRIES. A node
+ * therefore gets at least this many connection attempts before it is declared unreachable, if each
+ * fails at once. */
+#define SESSION_TRIES 8u
+/* After a node refuses our epoch, key ops pause before they try it again. The pause is half of the
+ * time since its first refusal, within these limits. It starts short, because usually a new map is
+ * about to reach all nodes. */
+#define SESSION_BEHIND_MIN (2 * CLIENT_MS_NS)
+#define SESSION_BEHIND_NS  (200 * CLIENT_MS_NS)
+/* The pause before key ops retry a node that is ahead of our epoch. It is long because the node
+ * will never serve our epoch again, and each refusal carries its whole map. */
+#define SESSION_AHEAD_NS (10000 * CLIENT_MS_NS)
+
+/* One request in flight. If `used` is set and `request` is NULL, the owner has dropped the request,
+ * and the response will be ignored. */
+struct inflight {
+    struct request *request;
+    uint64_t id;
+    uint64_t sent_ns;
+    uint32_t bytes;
+    uint8_t type;
+    bool used;
+    bool is_key_op_frame;
+};
+
+struct session {
+    struct queue link;         /* in client->sessions */
+    struct endpoint *endpoint; /* NULL once retired */
+    uint32_t shard;
+    uint32_t id_hash; /* a hash of the node's address and the shard */
+    uint8_t state;
+    /* The session is up, but the peer has another incarnation than our map lists, and a newer
+     * epoch. The node may have been readmitted, so the client requests its map and sends nothing
+     * else. */
+    bool incarnation_mismatch;
+    bool was_up;      /* a connection has been accepted before, so the next one is a reconnect */
+    bool unavailable; /* the last result of session_unavailable() */
+    /* The overloaded node closed or refused the connection; the session reconnects only when it has
+     * work. */
+    bool parked;
+    int32_t conn; /* connection handle, or -1 */
+    int error;    /* why the session is not up, or why it last broke; 0 if there is no error */
+    uint32_t driver_ops; /* connect, send and close ops that the driver has not completed */
+
+    /* `hello` is the peer's last HELLO, even a refused one, and is valid if `hello_known` is set.
+     * `durable_sequence` is the highest durable sequence number seen from this incarnation (R2). */
+    struct wire_hello_node hello;
+    bool hello_known;
+    bool hello_behind; /* the HELLO had an older epoch, and no request has succeeded since */
+    uint64_t durable_sequence;
+    uint64_t epoch, map_hash; /* the map that the node last reported; 0 if none */
+    /* The node's wall time, as received at `wall_received_ns`, or 0 if it is unknown. */
+    uint64_t wall_ms;
+    uint64_t wall_received_ns;
+
+    /* Reachability. `down_since_ns` is when the node stopped responding, and is kept until the next
+     * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
+     * it is behind or ahead (epoch.h), or 0. */
+    uint64_t down_since_ns;
+    /* Down for at least 500 ms; if most nodes are failing, the seeds are queried again. */
+    bool failing;
+    bool unreachable;      /* the node is unreachable, as reachability.h defines it */
+    bool timeout_extended; /* the current wait was restarted because this process had been paused */
+    uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
+    /* Since when requests have been in flight without a byte of a response. */
+    uint64_t waiting_since_ns;
+    /* The value of `waiting_since_ns` when hedge.c last moved the queued reads to other replicas.
+     * While the two are equal, the node has not responded since, and the reads are not moved
+     * again. */
+    uint64_t reads_moved_ns;
+    uint64_t epoch_refused_since_ns;
+    uint64_t paused_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
+    uint64_t retry_ns;
+    uint64_t backoff_ns;
+    uint32_t connect_attempts; /* connection attempts since the last successful response, capped */
+    uint64_t state_since_ns;   /* when the current state began */
+
+    /* Renewal. `crypto_serial` is the value that the client had when the latest attempt began. */
+    uint8_t renewal; /* enum session_renewal */
+    uint32_t crypto_serial;
+    uint64_t renew_s; /* when to renew because of the node's certificate, in seconds since 1970 */
+
+    /* Traffic. */
+    struct queue pending;                   /* of struct request */
+    struct queue large_writes;              /* WRITE_LARGE requests, streamed one at a time */
+    struct queue waiting[REPLICA_OP_KINDS]; /* of struct replica_op */
+    uint32_t waiting_count[REPLICA_OP_KINDS];
+    struct inflight inflights[SESSION_INFLIGHT_MAX];
+    uint32_t inflight_count;
+    uint32_t key_op_frame_count;
+    uint32_t inflight_bytes;
+    uint64_t request_serial;
+    /* For hedge.c. `unhedged` has the READ and PROBE frames that have not been hedged, in order of
+     * sending. `latency` has the response times of each kind. `hedge_wait_ns` is when to try again
+     * after the hedge budget ran out. */
+    struct queue unhedged[REPLICA_OP_KINDS];
+    struct latency latency[REPLICA_OP_KINDS];
+    uint64_t hedge_wait_ns;
+    /* Until then, reads prefer other replicas because this one is slow. */
+    uint64_t slow_until_ns;
+    /* A lower bound on the deadlines of the queued and sent requests. */
+    uint64_t pending_deadline_ns;
+    bool streaming; /* DATA frames of inflights[stream_inflight] are being sent */
+    uint32_t stream_inflight;
+    bool stream_goes_last; /* in the next buffer, the large value goes after the waiting ops */
+    uint32_t stream_sent;
+    uint32_t stream_len;
+    uint32_t sends_in_flight;
+    uint64_t send_serial; /* serial number of the latest send */
+    /* Serial of the send that started the current wait for a response. */
+    uint64_t first_send_serial;
+    struct send_buffer *send_buffers[SESSION_SENDS_MAX]; /* the buffers of the sends in flight */
+    struct send_buffer *partial_input;                   /* a partly received frame or HELLO */
+    struct request map_request;
+    bool counted_in_refresh; /* `map_request` is counted in client->refreshes_pending */
+    struct request epoch_probe;
+    struct request report_request; /* a health report (clock_skew.h) */
+    uint8_t report_body[WIRE_HEALTH_REPORT];
+    bool skew_reported;           /* a report was sent on this connection */
+    bool clock_answered;          /* `clock_request` has succeeded */
+    struct request clock_request; /* see clock_relay.h */
+
+    struct client_op connect_op;
+    struct client_op close_op;
+    struct client_op hello_op;
+    char host[KHO_HOST_MAX + 1];
+    uint8_t hello_bytes[KHO_HELLO_CLIENT_SIZE];
+};
+
+/* Pauses the sending of key ops to this node for up to SESSION_BEHIND_NS, after a temporary
+ * refusal. */
+void session_pause_key_ops(struct session *session, struct kho_now now);
+/* Makes a parked session connect at the next tick. It does nothing to other sessions. */
+void session_wake(struct session *session, struct kho_now now);
+/* Returns true if a request or a key op waits to be sent. */
+bool session_has_work(const struct session *session);
+/* Probes the node for its epoch, unless such a probe is outstanding. */
+void session_query_epoch(struct client *client, struct session *session, struct kho_now now);
+/* Requests the node's map, unless such a request is outstanding. */
+void session_fetch_map(struct client *client, struct session *session, struct kho_now now);
+/* Closes the connection to a node that has sent a map without a valid signature, and forgets the
+ * epoch that it has claimed. The node counts as unreachable, and is retried after the longest
+ * backoff. */
+void session_distrust(struct client *client, struct session *session, struct kho_now now);
+/* Closes the connection, if there is one, because of `error`, and reconnects after the backoff.
+ * Requests in flight end with KHO_EUNAVAILABLE, unless they can safely be sent again
+ * (request_end_sent()). Replica ops are queued again. */
+void session_break(struct client *client, struct session *session, int error, struct kho_now now);
+
+/* --- For client.c and routing.c --------------------------------------------------------------- */
+
+struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
+                               struct kho_now now);
+/* Closes the connection and detaches the session from its endpoint. Its requests end with
+ * KHO_EUNAVAILABLE. No replica op may be waiting on it. session_free_retired() frees it when its
+ * driver ops have ended. */
+void session_retire(struct client *client, struct session *session, struct kho_now now);
+/* Frees the retired sessions whose driver ops have ended. It must not be called while iterating
+ * over client->sessions. */
+void session_free_retired(struct client *client);
+/* Frees the session at once, without running callbacks. It is for client_destroy(), when the driver
+ * no longer uses its ops. */
+void session_destroy(struct client *client, struct session *session);
+void session_completed(struct client *client, struct session *session, struct client_op *op,
+                       struct kho_now now);
+void session_received(struct client *client, struct session *session, const uint8_t *bytes,
+                      size_t len, struct kho_now now);
+void session_tick(struct client *client, struct session *session, struct kho_now now);
+uint64_t session_deadline(const struct client *client, const struct session *session);
+
+#endif

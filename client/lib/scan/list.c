@@ -1,0 +1,848 @@
+/* list.c: implements CLIENT_LIST, which returns one page of a collection in (partition,
+ * fingerprint) order.
+ *
+ * Starting at the cursor, consecutive partitions with the same replicas form a range. Q replicas
+ * list their index for the range, and one of them includes the records (list_merge.c). An entry
+ * becomes a result at once if Q replicas have its newest version and its record was included. Other
+ * entries are too large, newer on another replica, or on too few replicas. They are settled as in a
+ * get: read by fingerprint, and written back until Q replicas have them (reconcile.c). Tombstones
+ * are skipped once Q replicas have them. Ranges are listed until the page is full or the collection
+ * ends.
+ *
+ * A listing of one group covers only that group's range, and omits other keys (list_group.c).
+ *
+ * A result shows the record's origin. A version that too few replicas have is not written back, but
+ * rewritten (R8).
+ *
+ * The cursor has this format:
+ *   4 bytes  partition
+ *   8 bytes  high part of the fingerprint
+ *   1 byte   low part of the fingerprint
+ *   1 byte   the format, 2. A zeroed cursor means the start
+ *   2 bytes  tag of the collection, to detect that another one has taken its name
+ *
+ * If damage markers leave a range with too few votes, the listing retries with one partition, and
+ * then doubles the range after each success. It also retries if the map changes or a node
+ * disconnects or reconnects, until the deadline passes or too few replicas are reachable. The
+ * results completed by then form a short page, and an error is reported only if there are none. A
+ * record whose newest value is lost is never skipped silently: it becomes a result with no key and
+ * the status KHO_EDAMAGED. */
+#include "client/lib/scan/list.h"
+
+#include "client/lib/scan/list_internal.h"
+
+#include "client/lib/base/quorum.h"
+#include "client/lib/reconcile/reconcile.h"
+#include "client/lib/scan/list_group.h"
+
+#include <internal/proto/value_codec.h>
+
+#define LIST_LIMIT_MAX   65536u
+#define LIST_BATCH_MAX   64u         /* maximum number of entries reconciled at once */
+#define LIST_PAGE_BYTES  (4u << 20)  /* a page ends after the record that reaches this size */
+#define LIST_RANGE_BYTES (1u << 20)  /* approximate record bytes requested per range */
+#define LIST_CHUNK_BYTES (64u << 10) /* allocation unit for the keys and values of results */
+/* Limits the memory for large values. If the page's results reach this many bytes while several
+ * entries are being reconciled together (a batch), the range is retried with one entry per batch.
+ */
+#define LIST_BUFFERED_BYTES_MAX    (8u << 20)
+#define LIST_SKIPPED_MAX           65536u /* a page ends after this many skipped entries */
+#define LIST_PART_LIMIT            4096u  /* maximum number of results in a page for a scan */
+#define LIST_GROUP_ENTRIES         16u    /* the entries of a group that are requested first */
+#define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
+#define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
+#define LIST_TIMEOUT_DOUBLINGS_MAX 10u
+#define LIST_TIMEOUT_NS            (3000 * CLIENT_MS_NS)
+
+enum list_phase { LIST_WAIT, LIST_MERGE, LIST_RECONCILE, LIST_ENDED };
+
+/* For each phase, a bit mask of the phases that may follow it. */
+static const uint8_t list_transitions[] = {
+    [LIST_WAIT] = 1u << LIST_MERGE | 1u << LIST_WAIT | 1u << LIST_ENDED,
+    [LIST_MERGE] = 1u << LIST_MERGE | 1u << LIST_RECONCILE | 1u << LIST_WAIT | 1u << LIST_ENDED,
+    [LIST_RECONCILE] = 1u << LIST_RECONCILE | 1u << LIST_MERGE | 1u << LIST_WAIT | 1u << LIST_ENDED,
+    [LIST_ENDED] = 0,
+};
+
+struct list_chunk {
+    struct list_chunk *next;
+    size_t used, size;
+    uint8_t bytes[];
+};
+
+struct list {
+    struct call call;
+    enum list_phase phase;
+    char name[KHO_NAME_MAX + 1];
+    bool with_values;
+    uint32_t limit;
+    /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
+    uint32_t timeouts;
+    struct list_part *part; /* the partitions that a scan wants, or NULL for the whole collection */
+    struct list_group group;
+
+    struct position from; /* where the page began */
+    /* All entries before this position are complete: each has its final result or was skipped. A
+     * retry resumes here. */
+    struct position cursor;
+    uint32_t complete_count; /* number of results before `cursor` */
+    struct kho_result *results;
+    uint32_t count, capacity;
+    uint32_t skipped; /* number of entries that produced no result */
+    struct list_chunk *chunks;
+    uint64_t bytes, complete_bytes; /* bytes used in the chunks, in total and by complete results */
+    int refusal;                    /* why the write-back of the last attempt was refused, or 0 */
+
+    /* The current range. */
+    uint32_t collection;
+    uint16_t collection_tag; /* list_collection_tag() of the collection; 0 until a range has been
+                                listed */
+    uint8_t replicas, quorum;
+    /* `range_partitions` is the maximum number of partitions in the next range. It is set to 1
+     * after damage, and then doubled. `range_entries` is the number of entries to request per
+     * replica. */
+    uint32_t range_partitions;
+    uint32_t range_entries;
+    /* The time at which the remaining replicas are queried too, even if the first ones are still
+     * sending entries. */
+    uint64_t hedge_ns;
+    struct merge merge;
+    uint32_t next_entry; /* index of the next merged entry to process */
+    struct reconcile reconcile;
+    struct reconcile_entry batch[LIST_BATCH_MAX];
+    uint32_t batch_results[LIST_BATCH_MAX]; /* the index in `results` of each batch entry */
+    uint32_t batch_count, batch_max;
+    bool batch_too_large; /* the values of the batch are too large to buffer together */
+    bool out_of_memory;
+};
+
+static void list_start_range(struct client *client, struct list *list, struct kho_now now);
+
+static struct list *list_of(struct call *call)
+{
+    return KHO_CONTAINER_OF(call, struct list, call);
+}
+
+static void list_set_phase(struct list *list, enum list_phase to)
+{
+    KHO_ASSERT((list_transitions[list->phase] & (1u << to)) != 0);
+    list->phase = to;
+}
+
+/* --- Cursor ----------------------------------------------------------------------------------- */
+
+/* Returns a 16-bit tag for cursors, which distinguishes the collection from almost all others. It
+ * is never 0. */
+static uint16_t list_collection_tag(uint32_t collection)
+{
+    return (uint16_t)(1 + collection % UINT16_MAX);
+}
+
+enum { LIST_CURSOR_FORMAT = 2 };
+
+static void list_cursor_encode(struct position position, uint16_t tag, struct kho_cursor *ret)
+{
+    memset(ret, 0, sizeof *ret);
+    kho_store32(ret->bytes, position.partition);
+    kho_store64(ret->bytes + 4, position.fingerprint.high);
+    ret->bytes[12] = position.fingerprint.low;
+    ret->bytes[13] = LIST_CURSOR_FORMAT;
+    kho_store16(ret->bytes + 14, tag);
+}
+
+static int list_cursor_decode(const struct kho_cursor *cursor, struct position *ret,
+                              uint16_t *ret_tag)
+{
+    static const struct kho_cursor zero;
+    struct position position = {0};
+    if (cursor != NULL && memcmp(cursor, &zero, sizeof zero) != 0) {
+        position.partition = kho_load32(cursor->bytes);
+        position.fingerprint.high = kho_load64(cursor->bytes + 4);
+        position.fingerprint.low = cursor->bytes[12];
+        if (cursor->bytes[13] != LIST_CURSOR_FORMAT || position.partition > KHO_PARTITIONS_MAX)
+            return -EINVAL;
+    }
+    *ret = position;
+    *ret_tag = cursor != NULL ? kho_load16(cursor->bytes + 14) : 0;
+    return 0;
+}
+
+/* --- Results ---------------------------------------------------------------------------------- */
+
+static uint8_t *list_allocate_bytes(struct client *client, struct list *list, size_t len)
+{
+    struct list_chunk *chunk = list->chunks;
+    if (chunk == NULL || len > chunk->size - chunk->used) {
+        size_t size = kho_max(len, LIST_CHUNK_BYTES);
+        chunk = client_allocate(client, sizeof *chunk + size);
+        if (chunk == NULL)
+            return NULL;
+        chunk->next = list->chunks;
+        chunk->used = 0;
+        chunk->size = size;
+        list->chunks = chunk;
+    }
+    uint8_t *bytes = chunk->bytes + chunk->used;
+    chunk->used += len;
+    list->bytes += len;
+    return bytes;
+}
+
+/* Removes the results of a failed attempt. Otherwise the bytes of repeated attempts would fill the
+ * page. */
+static void list_rewind(struct client *client, struct list *list)
+{
+    list->count = list->complete_count;
+    while (list->bytes > list->complete_bytes) {
+        struct list_chunk *chunk = list->chunks;
+        size_t removed = (size_t)kho_min(chunk->used, list->bytes - list->complete_bytes);
+        chunk->used -= removed;
+        list->bytes -= removed;
+        if (chunk->used == 0) {
+            list->chunks = chunk->next;
+            client_release(client, chunk);
+        }
+    }
+}
+
+/* Appends a zeroed result, and stores its index. Returns false if memory runs out. */
+static bool list_append_result(struct client *client, struct list *list, uint32_t *ret_index)
+{
+    if (list->count == list->capacity) {
+        uint32_t capacity = list->capacity == 0 ? 64 : list->capacity * 2;
+        struct kho_result *results = client_allocate(client, (size_t)capacity * sizeof *results);
+        if (results == NULL)
+            return false;
+        if (list->count > 0)
+            memcpy(results, list->results, (size_t)list->count * sizeof *results);
+        client_release(client, list->results);
+        list->results = results;
+        list->capacity = capacity;
+    }
+    *ret_index = list->count++;
+    memset(&list->results[*ret_index], 0, sizeof *list->results);
+    return true;
+}
+
+static bool list_fill_result(struct client *client, struct list *list, uint32_t index,
+                             const struct record *record)
+{
+    struct kho_result *result = &list->results[index];
+    KHO_ASSERT(record->key != NULL);
+    if (list_group_excludes(&list->group, record)) {
+        result->status = KHO_ENOTFOUND; /* list_end() removes this result */
+        return true;
+    }
+    size_t value_len = list->with_values ? record->raw_len : 0;
+    uint8_t *bytes = list_allocate_bytes(client, list, record->key_len + value_len);
+    if (bytes == NULL)
+        return false;
+    memcpy(bytes, record->key, record->key_len);
+    /* The value has been verified, so decompression is expected to succeed. */
+    if (value_len > 0 && value_unpack(record, bytes + record->key_len) != 0)
+        return false;
+    struct version origin = record_origin(record);
+    *result = (struct kho_result){
+        .version = {origin.counter, origin.writer},
+        .expires_s = record->expires_s,
+        .key = bytes,
+        .key_len = record->key_len,
+        .value = list->with_values ? bytes + record->key_len : NULL,
+        .value_len = record->raw_len,
+    };
+    memcpy(result->hash, record->hash.bytes, sizeof result->hash);
+    return true;
+}
+
+/* --- Ending a page ---------------------------------------------------------------------------- */
+
+static void list_stop(struct client *client, struct list *list)
+{
+    merge_stop(client, &list->merge);
+    reconcile_stop(client, &list->reconcile);
+}
+
+static void list_part_end(struct list *list, int status)
+{
+    if (status == 0)
+        list->part->cursor = list->cursor;
+    else
+        list->call.done.records.count = 0; /* the next page returns these records again */
+    list->part->ended(list->part);
+}
+
+static void list_end(struct client *client, struct list *list, int status)
+{
+    list_stop(client, list);
+    list_set_phase(list, LIST_ENDED);
+    /* Remove the results that were reserved for records that turned out not to exist. */
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < list->complete_count; i++)
+        if (list->results[i].status != KHO_ENOTFOUND)
+            list->results[kept++] = list->results[i];
+    list->call.done.collection = list->collection;
+    list->call.done.records.results = list->results;
+    list->call.done.records.count = kept;
+    list_cursor_encode(list->cursor, list->collection_tag, &list->call.done.records.next);
+    if (list->part == NULL)
+        list->call.done.records.done =
+            client_has_map(client) && list->cursor.partition >= client->map.partitions;
+    else
+        list_part_end(list, status);
+    call_end(client, &list->call, status);
+}
+
+/* Ends the page early with the complete results. The error is reported only if there are none. A
+ * timeout is not an error if the cursor has advanced over skipped entries. */
+static void list_give_up(struct client *client, struct list *list, int status)
+{
+    bool cursor_advanced = status == KHO_EDEADLINE && list->skipped > 0 &&
+                           position_compare(list->cursor, list->from) > 0;
+    list_end(client, list, list->complete_count > 0 || cursor_advanced ? 0 : status);
+}
+
+/* Returns true if at least Q replicas of the current partition are reachable, or are not yet known
+ * to be unreachable. */
+static bool list_quorum_reachable(struct client *client, const struct list *list,
+                                  struct kho_now now)
+{
+    replica_mask_t reachable = 0;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count =
+        placements_nodes(&client->map, list->cursor.partition, list->replicas, nodes, &placements);
+    for (uint32_t k = 0; k < count; k++) {
+        uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
+        struct session *session = routing_session(client, nodes[k], shard, now);
+        if (session != NULL && !session_unavailable(client, session, now))
+            reachable |= replica_bit(k);
+    }
+    return placements_have_quorum(placements, reachable, list->quorum);
+}
+
+/* Returns true if a replica of the current partition is disconnected or has an outdated map, but
+ * not yet for long enough to count as unavailable. It may be able to vote soon. */
+static bool list_replica_may_return(struct client *client, const struct list *list,
+                                    struct kho_now now)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count =
+        placements_nodes(&client->map, list->cursor.partition, list->replicas, nodes, &placements);
+    for (uint32_t k = 0; k < count; k++) {
+        uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
+        struct session *session = routing_session(client, nodes[k], shard, now);
+        bool not_ready = session != NULL &&
+                         (session->state != SESSION_UP || session->epoch_refused_since_ns != 0);
+        if (not_ready && !session_unavailable(client, session, now))
+            return true;
+    }
+    return false;
+}
+
+/* Handles a failed range. Schedules a retry if that can help, and otherwise ends the page. */
+static void list_retry(struct client *client, struct list *list, int status, struct kho_now now)
+{
+    bool late = merge_failed_temporarily(&list->merge);
+    list->timeouts +=
+        (late || status == KHO_EDEADLINE) && list->timeouts < LIST_TIMEOUT_DOUBLINGS_MAX;
+    list_stop(client, list);
+    list_rewind(client, list);
+    bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
+    list->refusal = refused ? status : 0;
+    bool fresh_map = status == KHO_EEPOCHOLD;
+    if (status == -ENOMEM) {
+        list_end(client, list, status);
+    } else if (status == KHO_EDENIED || (!fresh_map && !list_quorum_reachable(client, list, now))) {
+        list_give_up(client, list, status == KHO_EDENIED ? status : KHO_EUNAVAILABLE);
+    } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late &&
+               !list_replica_may_return(client, list, now)) {
+        list_give_up(client, list, status);
+    } else {
+        bool narrower = status == KHO_EUNKNOWN && list->range_partitions > 1;
+        list->range_partitions = narrower ? 1 : list->range_partitions;
+        list_set_phase(list, LIST_WAIT);
+        uint64_t pause = fresh_map || narrower ? 0 : LIST_PAUSE_NS;
+        call_timer_set(client, &list->call, kho_min(now.mono_ns + pause, list->call.deadline_ns));
+    }
+}
+
+/* --- Entries ---------------------------------------------------------------------------------- */
+
+static void list_process_entries(struct client *client, struct list *list, struct kho_now now);
+
+static void list_reconciled_record(struct client *client, struct reconcile *reconcile,
+                                   uint32_t index, const struct record *record, struct kho_now now)
+{
+    struct list *list = reconcile->owner;
+    if (list->batch_count > 1 && list->bytes >= LIST_BUFFERED_BYTES_MAX) {
+        list->batch_too_large = true;
+        if (list->part != NULL)
+            list->part->modes[list->batch[index].position.partition] = LIST_MODE_RECORDS;
+        /* The reconciliation must not be stopped from within its own callback, so the timer stops
+         * it. */
+        call_timer_set(client, &list->call, now.mono_ns);
+    } else if (!record_is_tombstone(record) &&
+               !list_fill_result(client, list, list->batch_results[index], record)) {
+        list->out_of_memory = true;
+    }
+}
+
+/* Retries the range, reconciling one entry at a time, after the values of a batch were too large to
+ * buffer together. That can happen if the listing included no records, because only a read then
+ * shows which values are large. */
+static void list_retry_one_by_one(struct client *client, struct list *list, struct kho_now now)
+{
+    list_stop(client, list);
+    list_rewind(client, list);
+    list->batch_too_large = false;
+    list->batch_max = 1;
+    list_start_range(client, list, now);
+}
+
+static void list_reconciled(struct client *client, struct reconcile *reconcile, int status,
+                            struct kho_now now)
+{
+    struct list *list = reconcile->owner;
+    if (list->batch_too_large)
+        return; /* the timer has been set, and will retry */
+    if (list->out_of_memory)
+        status = -ENOMEM;
+    for (uint32_t i = 0; i < list->batch_count && status == 0; i++) {
+        const struct reconcile_entry *entry = &list->batch[i];
+        struct kho_result *result = &list->results[list->batch_results[i]];
+        if (entry->status == KHO_EDAMAGED)
+            *result = (struct kho_result){
+                .status = KHO_EDAMAGED, .version = {entry->version.counter, entry->version.writer}};
+        else if (entry->status != 0)
+            status = entry->status;
+        else if (entry->state != WIRE_PRESENT)
+            result->status = KHO_ENOTFOUND; /* list_end() removes this result */
+        else
+            KHO_ASSERT(result->key != NULL || result->status == KHO_ENOTFOUND);
+    }
+    if (status != 0)
+        list_retry(client, list, status, now);
+    else
+        list_process_entries(client, list, now);
+}
+
+static void list_reconcile(struct client *client, struct list *list, struct kho_now now)
+{
+    struct reconcile *reconcile = &list->reconcile;
+    list_set_phase(list, LIST_RECONCILE);
+    reconcile->collection = list->collection;
+    reconcile->replicas = list->merge.replicas;
+    reconcile->placements = list->merge.placements;
+    memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
+    reconcile->votes_needed = list->quorum;
+    reconcile->headers_only = !list->with_values;
+    reconcile->entries = list->batch;
+    reconcile->count = list->batch_count;
+    reconcile->deadline_ns =
+        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));
+    reconcile->stall_ns = LIST_TIMEOUT_NS << list->timeouts;
+    reconcile->record = list_reconciled_record;
+    reconcile->end = list_reconciled;
+    reconcile->owner = list;
+    if (reconcile_start(client, reconcile, now) != 0)
+        list_retry(client, list, -ENOMEM, now);
+}
+
+/* Decodes and verifies the record that the listing included. Returns false if it is missing or
+ * invalid, so that it must be read from the replicas. */
+static bool list_decode_record(const struct client *client, const struct list *list,
+                               const struct merge_entry *entry, struct record *ret)
+{
+    return entry->record != NULL &&
+           record_decode(entry->record, entry->record_len, ret) == (int)entry->record_len &&
+           version_compare(ret->version, entry->version) == 0 &&
+           fetch_check(client, list->collection, entry->position.partition,
+                       entry->position.fingerprint, ret) == 0;
+}
+
+enum list_verdict { LIST_RETURNED, LIST_SKIPPED, LIST_UNSETTLED, LIST_NO_MEMORY };
+
+static enum list_verdict list_process_entry(struct client *client, struct list *list,
+                                            const struct merge_entry *entry)
+{
+    struct record record = {0};
+    uint32_t index;
+    bool enough = placements_have_quorum(list->merge.placements, entry->have, list->quorum) ||
+                  KHO_MUTATION(list_returns_unchosen);
+    bool settled = enough && entry->state == WIRE_PRESENT;
+    if ((enough && entry->state == WIRE_TOMBSTONE) ||
+        (list->part != NULL && list->part->should_skip(client, list->part, entry, settled))) {
+        list->skipped++;
+        return LIST_SKIPPED;
+    }
+    bool decoded = settled && list_decode_record(client, list, entry, &record);
+    if (decoded && list_group_excludes(&list->group, &record)) {
+        list->skipped++;
+        return LIST_SKIPPED;
+    }
+    if (!list_append_result(client, list, &index))
+        return LIST_NO_MEMORY;
+    if (decoded)
+        return list_fill_result(client, list, index, &record) ? LIST_RETURNED : LIST_NO_MEMORY;
+    list->batch[list->batch_count] = (struct reconcile_entry){.position = entry->position};
+    list->batch_results[list->batch_count++] = index;
+    return LIST_UNSETTLED;
+}
+
+/* Returns true if the page has reached its record limit or its byte limit. */
+static bool list_full(const struct list *list)
+{
+    return list->count >= list->limit || list->bytes >= LIST_PAGE_BYTES;
+}
+
+/* Marks all entries before next_entry as complete, so that a retry starts after them. */
+static void list_mark_complete(struct list *list)
+{
+    const struct merge *merge = &list->merge;
+    KHO_ASSERT(list->next_entry <= merge->count);
+    list->complete_count = list->count;
+    list->complete_bytes = list->bytes;
+    list->cursor =
+        list->next_entry == merge->count ? merge->next : merge->entries[list->next_entry].position;
+}
+
+/* Turns the merged entries into results, in order. Stops to reconcile a batch, or when the page is
+ * full. */
+static void list_process_entries(struct client *client, struct list *list, struct kho_now now)
+{
+    struct merge *merge = &list->merge;
+    list->batch_count = 0;
+    list_mark_complete(list);
+    while (list->next_entry < merge->count && list->batch_count < list->batch_max) {
+        const struct merge_entry *entry = &merge->entries[list->next_entry];
+        if (list_full(list))
+            break;
+        if (entry->large && list->batch_count > 0)
+            break; /* a large value is reconciled on its own, to limit memory use */
+        if (list_process_entry(client, list, entry) == LIST_NO_MEMORY) {
+            list_end(client, list, -ENOMEM);
+            return;
+        }
+        list->next_entry++;
+        if (entry->large && list->batch_count > 0)
+            break;
+    }
+    if (list->batch_count > 0) {
+        list_reconcile(client, list, now);
+        return;
+    }
+    list_mark_complete(list);
+    list->refusal = 0;
+    if (list->next_entry == merge->count)
+        list->range_partitions =
+            (uint32_t)kho_min((uint64_t)list->range_partitions * 2, KHO_PARTITIONS_MAX);
+    if (list_full(list) || list->skipped >= LIST_SKIPPED_MAX)
+        list_end(client, list, 0);
+    else
+        list_start_range(client, list, now);
+}
+
+static void list_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
+{
+    struct list *list = merge->owner;
+    call_timer_set(client, &list->call, list->call.deadline_ns);
+    if (status != 0) {
+        list_retry(client, list, status, now);
+        return;
+    }
+    /* The listing is bound to this collection only now that a quorum has responded. Until then, the
+     * name may have been looked up in an outdated map, in which it meant another collection. */
+    list->collection_tag = list_collection_tag(list->collection);
+    if (list->part != NULL) {
+        list->part->collection = list->collection;
+        list->part->collection_fixed = true;
+    }
+    /* Derive the entry limit of the next range from the mean record size of this one. */
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < merge->count; i++)
+        bytes += merge->entries[i].record_len;
+    if (merge->count > 0) {
+        uint64_t mean = kho_max(bytes / merge->count, 64);
+        list->range_entries =
+            (uint32_t)kho_max(kho_min(LIST_RANGE_BYTES / mean, MERGE_LIMIT_MAX), 16);
+    }
+    if (list->group.key_len > 0) {
+        /* The nodes cannot stop at the end of the group, and read every record that they list. The
+         * requests therefore start small, and double. */
+        list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
+        list_group_trim(&list->group, merge);
+    }
+    list->next_entry = 0;
+    list_process_entries(client, list, now);
+}
+
+/* --- Ranges ----------------------------------------------------------------------------------- */
+
+static uint8_t list_mode(const struct list *list, uint32_t partition)
+{
+    return list->part != NULL ? list->part->modes[partition] : LIST_MODE_RECORDS;
+}
+
+/* Returns true if the partition has the same replicas as the first partition of the range. */
+static bool list_same_replicas(const struct list *list, const struct map *map, uint32_t partition)
+{
+    const struct merge *merge = &list->merge;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count = placements_nodes(map, partition, list->replicas, nodes, &placements);
+    /* A partition that is being rebalanced always forms a range of its own. */
+    if (placements_joint(placements) || placements_joint(merge->placements))
+        return false;
+    for (uint32_t k = 0; k < count; k++) {
+        bool found = false;
+        for (uint32_t j = 0; j < count; j++)
+            found |= merge->nodes[j] == nodes[k];
+        if (!found)
+            return false;
+    }
+    return true;
+}
+
+/* Sets the replicas and the end of the range that begins at list->cursor. */
+static void list_choose_range(struct list *list, const struct map *map)
+{
+    struct merge *merge = &list->merge;
+    bool single_shard = true;
+    merge->replicas = (uint8_t)placements_nodes(map, list->cursor.partition, list->replicas,
+                                                merge->nodes, &merge->placements);
+    for (uint32_t k = 0; k < merge->replicas; k++) {
+        struct map_node node;
+        map_node(map, merge->nodes[k], &node);
+        /* On a node with several shards, adjacent partitions belong to different shards, so one
+         * request cannot list them together. */
+        single_shard &= node.shards == 1;
+    }
+    merge->partition_to = list->cursor.partition + 1;
+    while (single_shard && merge->partition_to < map->partitions &&
+           merge->partition_to - list->cursor.partition < list->range_partitions &&
+           list_mode(list, merge->partition_to) == list_mode(list, list->cursor.partition) &&
+           list_same_replicas(list, map, merge->partition_to))
+        merge->partition_to++;
+}
+
+/* Moves the cursor into the group's range. Until the listing is bound to a collection, the cursor
+ * may stem from another collection of the same name in an outdated map. */
+static void list_enter_group(struct list *list, const struct map *map, uint32_t collection)
+{
+    struct key_scheme scheme = map_key_scheme(map, collection);
+    list_group_locate(&list->group, &scheme);
+    if (list->collection_tag == 0 || position_compare(list->cursor, list->group.first) < 0)
+        list->cursor = list->group.first;
+    list->range_partitions = 1;
+}
+
+static void list_start_range(struct client *client, struct list *list, struct kho_now now)
+{
+    const struct map *map = &client->map;
+    KHO_ASSERT(client_has_map(client));
+    int index = map_collection_by_name(map, list->name);
+    if (index < 0) {
+        list_give_up(client, list, KHO_ENOCOLLECTION);
+        return;
+    }
+    while (list->cursor.partition < map->partitions &&
+           list_mode(list, list->cursor.partition) == LIST_MODE_SKIP)
+        list->cursor = (struct position){list->cursor.partition + 1, {0}};
+    if (list->cursor.partition >= map->partitions) {
+        list->cursor = (struct position){map->partitions, {0}};
+        list_end(client, list, 0);
+        return;
+    }
+    struct map_collection collection;
+    map_collection(map, (uint32_t)index, &collection);
+    if (list->collection_tag != 0 && list->collection_tag != list_collection_tag(collection.id)) {
+        list_give_up(client, list, KHO_ECOLLECTIONGONE);
+        return;
+    }
+    if (list->group.key_len > 0)
+        list_enter_group(list, map, collection.id);
+    list->collection = collection.id;
+    list->replicas = collection.replicas;
+    list->quorum = quorum_of(collection.replicas);
+    list_set_phase(list, LIST_MERGE);
+    struct merge *merge = &list->merge;
+    merge_stop(client, merge);
+    list_choose_range(list, map);
+    merge->collection = collection.id;
+    merge->from = list->cursor;
+    merge->limit = list->group.key_len > 0
+                       ? list->range_entries
+                       : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
+    merge->votes_needed = list->quorum;
+    merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
+    merge->deadline_ns =
+        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));
+    merge->stall_ns = LIST_TIMEOUT_NS << list->timeouts;
+    merge->end = list_merged;
+    merge->owner = list;
+    if (merge_start(client, merge, now) != 0) {
+        list_retry(client, list, -ENOMEM, now);
+        return;
+    }
+    list->hedge_ns = kho_min(now.mono_ns + LIST_HEDGE_NS, list->call.deadline_ns);
+    uint64_t silence_ns = kho_min(client->hedge_ns, LIST_HEDGE_NS);
+    call_timer_set(client, &list->call, kho_min(now.mono_ns + silence_ns, list->hedge_ns));
+}
+
+/* Queries the remaining replicas if a range is slow. If a queried replica has sent nothing, this
+ * happens after the same delay as in a get. If all are already sending entries, it happens at
+ * `hedge_ns`, which is later. */
+static void list_hedge(struct client *client, struct list *list, struct kho_now now)
+{
+    bool late = now.mono_ns >= list->hedge_ns;
+    if (late || merge_has_silent_replica(&list->merge))
+        merge_hedge(client, &list->merge, now);
+    call_timer_set(client, &list->call, late ? list->call.deadline_ns : list->hedge_ns);
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void list_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    struct list *list = list_of(call);
+    if (now.mono_ns >= call->deadline_ns) {
+        int cause =
+            !client_has_map(client) && client->map_error != 0 ? client->map_error : KHO_EDEADLINE;
+        list_give_up(client, list, list->refusal != 0 ? list->refusal : cause);
+    } else if (list->batch_too_large) {
+        list_retry_one_by_one(client, list, now);
+    } else if (list->phase == LIST_WAIT) {
+        list_start_range(client, list, now);
+    } else {
+        list_hedge(client, list, now);
+    }
+}
+
+static void list_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    struct list *list = list_of(call);
+    (void)now;
+    /* No results are returned, so the cursor goes back to the start of the page. */
+    list->complete_count = 0;
+    list->cursor = list->from;
+    list_end(client, list, KHO_ECANCELED);
+}
+
+static void list_map_changed(struct client *client, struct call *call, struct kho_now now)
+{
+    struct list *list = list_of(call);
+    if (list->phase == LIST_WAIT)
+        call_timer_set(client, call, now.mono_ns);
+}
+
+static void list_release(struct client *client, struct call *call)
+{
+    struct list *list = list_of(call);
+    list_stop(client, list);
+    while (list->chunks != NULL) {
+        struct list_chunk *next = list->chunks->next;
+        client_release(client, list->chunks);
+        list->chunks = next;
+    }
+    client_release(client, list->results);
+    client_release(client, list);
+}
+
+static const struct call_kind list_kind = {
+    .timer = list_timer,
+    .cancel = list_cancel,
+    .map_changed = list_map_changed,
+    .accepts_older_map = true,
+    .release = list_release,
+};
+
+static int list_begin(struct client *client, enum client_verb verb, const char *collection,
+                      struct position at, uint32_t deadline_ms, void *context, struct kho_now now,
+                      struct list **ret_list)
+{
+    struct list *list = client_allocate_zeroed(client, sizeof *list);
+    if (list == NULL)
+        return -ENOMEM;
+    list->phase = LIST_WAIT;
+    memcpy(list->name, collection, strlen(collection) + 1);
+    list->from = list->cursor = at;
+    list->range_entries = 256;
+    list->range_partitions = KHO_PARTITIONS_MAX;
+    list->batch_max = LIST_BATCH_MAX;
+    int rc = call_begin(client, &list->call, &list_kind, verb, deadline_ms, context, now);
+    if (rc != 0) {
+        client_release(client, list);
+        return rc;
+    }
+    if (client_has_map(client))
+        call_timer_set(client, &list->call, now.mono_ns);
+    *ret_list = list;
+    return 0;
+}
+
+/* Submits a listing of the group of `key`, or of the whole collection if `key_len` is 0. */
+static int list_submit(struct client *client, const char *collection, const void *key,
+                       size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
+                       uint32_t deadline_ms, void *context, struct kho_now now,
+                       kho_call_id *ret_call)
+{
+    struct position at;
+    uint16_t tag;
+    int rc = list_cursor_decode(from, &at, &tag);
+    if (rc != 0 || limit < 1 || limit > LIST_LIMIT_MAX ||
+        (flags & ~(unsigned)KHO_LIST_WITH_VALUES) != 0)
+        return -EINVAL;
+    if (collection == NULL || !key_name_valid(collection, strlen(collection)))
+        return KHO_ECOLLECTIONNAME;
+    struct list *list;
+    rc = list_begin(client, CLIENT_LIST, collection, at, deadline_ms, context, now, &list);
+    if (rc != 0)
+        return rc;
+    list->with_values = (flags & KHO_LIST_WITH_VALUES) != 0;
+    list->limit = (uint32_t)limit;
+    list->collection_tag = tag;
+    if (key_len > 0) {
+        memcpy(list->group.key, key, key_len);
+        list->group.key_len = (uint16_t)key_len;
+        list->range_entries = LIST_GROUP_ENTRIES;
+    }
+    if (ret_call != NULL)
+        *ret_call = list->call.done.call;
+    return 0;
+}
+
+int client_list(struct client *client, const char *collection, const struct kho_cursor *from,
+                size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
+                struct kho_now now, kho_call_id *ret_call)
+{
+    return list_submit(client, collection, NULL, 0, from, limit, flags, deadline_ms, context, now,
+                       ret_call);
+}
+
+int client_list_group(struct client *client, const char *collection, const void *key,
+                      size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
+                      uint32_t deadline_ms, void *context, struct kho_now now,
+                      kho_call_id *ret_call)
+{
+    if (key == NULL || key_len < 1 || key_len > KHO_KEY_MAX)
+        return KHO_EKEYSIZE;
+    return list_submit(client, collection, key, key_len, from, limit, flags, deadline_ms, context,
+                       now, ret_call);
+}
+
+int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,
+                   void *context, struct kho_now now, struct call **ret_call)
+{
+    struct list *list;
+    int rc =
+        list_begin(client, CLIENT_SCAN, part->name, part->cursor, deadline_ms, context, now, &list);
+    if (rc != 0)
+        return rc;
+    list->part = part;
+    list->with_values = true;
+    list->limit = LIST_PART_LIMIT;
+    list->collection_tag = part->collection_fixed ? list_collection_tag(part->collection) : 0;
+    *ret_call = &list->call;
+    return 0;
+}

@@ -1,0 +1,15 @@
+/* list.h: the calls that list one page of a collection, or of one group of its keys. */
+#ifndef KHO_CLIENT_LIB_SCAN_LIST_H
+#define KHO_CLIENT_LIB_SCAN_LIST_H
+
+#include "client/lib/base/result.h"
+
+int client_list(struct client *client, const char *collection, const struct kho_cursor *from,
+                size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
+                struct kho_now now, kho_call_id *ret_call);
+int client_list_group(struct client *client, const char *collection, const void *key,
+                      size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
+                      uint32_t deadline_ms, void *context, struct kho_now now,
+                      kho_call_id *ret_call);
+
+#endif

@@ -1,0 +1,110 @@
+/* pending_set.c: the hash table of a pending set (pending_set.h).
+ *
+ * Collisions are resolved by linear probing. The probe length is limited, so that fingerprints
+ * crafted to collide are rejected instead of slowing down the table. */
+#include "client/lib/scan/pending_set.h"
+
+/* The limit on the probe length. It is generous: with a fifth of the slots free, sorted insertion
+ * probes two slots on average. */
+enum { PENDING_SET_PROBES_MAX = 64 };
+
+static uint32_t slots_for(uint32_t records)
+{
+    KHO_ASSERT(records <= PENDING_SET_RECORDS_MAX);
+    return records + (records + 3) / 4;
+}
+
+size_t pending_set_bytes(uint32_t records)
+{
+    return slots_for(records) * sizeof(struct pending_set_slot);
+}
+
+int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records,
+                     bool grouped)
+{
+    struct pending_set_slot *slots = client_allocate_zeroed(client, pending_set_bytes(records));
+    if (slots == NULL)
+        return -ENOMEM;
+    *pending_set = (struct pending_set){
+        .slots = slots, .slot_count = slots_for(records), .hash_shift = grouped ? 16 : 32};
+    return 0;
+}
+
+void pending_set_fini(struct client *client, struct pending_set *pending_set)
+{
+    client_release(client, pending_set->slots);
+    *pending_set = (struct pending_set){0};
+}
+
+static uint32_t slot_first(const struct pending_set *pending_set,
+                           struct key_fingerprint fingerprint)
+{
+    uint64_t hash = (uint32_t)(fingerprint.high >> pending_set->hash_shift);
+    return (uint32_t)(hash * pending_set->slot_count >> 32);
+}
+
+/* Returns the slot that holds the fingerprint, or else the free slot for it. Returns NULL if the
+ * probe limit is reached. */
+static struct pending_set_slot *slot_find(const struct pending_set *pending_set,
+                                          struct key_fingerprint fingerprint)
+{
+    uint32_t at = slot_first(pending_set, fingerprint);
+    for (uint64_t left = kho_min(pending_set->slot_count, PENDING_SET_PROBES_MAX); left > 0;
+         left--) {
+        struct pending_set_slot *slot = &pending_set->slots[at];
+        if (slot->counter == 0 || (slot->fingerprint_high == fingerprint.high &&
+                                   slot->fingerprint_low == fingerprint.low))
+            return slot;
+        at = at + 1 < pending_set->slot_count ? at + 1 : 0;
+    }
+    return NULL;
+}
+
+static bool slot_is_pending(const struct pending_set_slot *slot)
+{
+    return slot != NULL && slot->counter != 0 && !slot->returned;
+}
+
+bool pending_set_add(struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                     struct version version)
+{
+    struct pending_set_slot *slot = slot_find(pending_set, fingerprint);
+    KHO_ASSERT(version.counter != 0);
+    if (slot == NULL || slot->counter != 0)
+        return slot != NULL;
+    *slot = (struct pending_set_slot){.fingerprint_high = fingerprint.high,
+                                      .counter = version.counter,
+                                      .writer = version.writer,
+                                      .fingerprint_low = fingerprint.low};
+    pending_set->added++;
+    pending_set->pending++;
+    return true;
+}
+
+bool pending_set_contains(const struct pending_set *pending_set, struct key_fingerprint fingerprint)
+{
+    return slot_is_pending(slot_find(pending_set, fingerprint));
+}
+
+bool pending_set_take(struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                      struct version version)
+{
+    struct pending_set_slot *slot = slot_find(pending_set, fingerprint);
+    if (!slot_is_pending(slot) || slot->counter != version.counter ||
+        slot->writer != version.writer)
+        return false;
+    slot->returned = true;
+    pending_set->pending--;
+    return true;
+}
+
+void pending_set_prefetch(const struct pending_set *pending_set, struct key_fingerprint fingerprint)
+{
+    enum { CACHE_LINE_SLOTS = 3 }; /* the slot at this distance is in the next cache line */
+    if (pending_set->slot_count == 0)
+        return;
+    uint32_t at = slot_first(pending_set, fingerprint);
+    kho_prefetch_write(&pending_set->slots[at]);
+    kho_prefetch_write(
+        &pending_set->slots[kho_min(at + CACHE_LINE_SLOTS, pending_set->slot_count - 1)]);
+}

@@ -1,0 +1,182 @@
+/* scan_plan.c: chooses the source and the partitions of a scan's next pass.
+ *
+ * A shard that holds the first remaining partition is chosen as the source, and reports how much of
+ * the collection it holds (DIGEST). The pass covers the remaining partitions of that shard, as long
+ * as their pending sets fit in the scan's memory limit.
+ *
+ * The pass falls back to a plain listing without pending sets in two cases: reading the log is
+ * not worthwhile (the records are large, or are a small part of the shard), or no replica responds.
+ * In the second case, the listing also determines the error. */
+#include "client/lib/scan/scan_plan.h"
+
+/* The log is read only if the average record is smaller than this many bytes, because reading
+ * larger records one by one is just as fast. */
+#define SCAN_RECORD_MAX     4096u
+#define SCAN_WANTED_DIVISOR 32u /* read the log only for at least 1/N of the shard's records */
+
+/* Returns the first partition that no pass has covered, or the partition count if there is none. */
+static uint32_t plan_first_unplanned(const struct kho_scan *scan)
+{
+    uint32_t p = 0;
+    while (p < scan->partition_count && scan->partitions[p].planned)
+        p++;
+    return p;
+}
+
+static void plan_add(struct kho_scan *scan, uint32_t partition)
+{
+    scan->partitions[partition].planned = true;
+    scan->part.modes[partition] = LIST_MODE_INDEX;
+}
+
+static void plan_plain_listing(struct kho_scan *scan)
+{
+    for (uint32_t p = 0; p < scan->partition_count; p++) {
+        scan->partitions[p].records = 0;
+        if (scan->part.modes[p] != LIST_MODE_SKIP)
+            scan->part.modes[p] = LIST_MODE_RECORDS;
+    }
+}
+
+/* Returns true if the node is a replica of the partition, and is not still joining it. */
+static bool plan_node_holds(const struct client *client, const struct kho_scan *scan, uint32_t node,
+                            uint32_t partition)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count = placements_nodes(&client->map, partition, scan->replicas, nodes, &placements);
+    for (uint32_t k = 0; k < count; k++)
+        if (nodes[k] == node)
+            return (placements.previous & replica_bit(k)) != 0;
+    return false;
+}
+
+/* Adds the source's remaining partitions to the pass, as many as fit in the memory limit, but at
+ * least one. Returns true if reading the log is worthwhile for them. */
+static bool plan_add_partitions(const struct client *client, struct kho_scan *scan, uint32_t node)
+{
+    const struct scan_source *source = &scan->source;
+    uint64_t memory = 0, records = 0;
+    for (uint32_t p = 0; p < scan->partition_count; p++) {
+        const struct scan_partition *partition = &scan->partitions[p];
+        if (partition->planned || routing_shard(client, node, p) != source->shard ||
+            !plan_node_holds(client, scan, node, p))
+            continue;
+        if (records > 0 && memory + pending_set_bytes(partition->records) > scan->memory_max)
+            break;
+        memory += pending_set_bytes(partition->records);
+        records += partition->records;
+        plan_add(scan, p);
+    }
+    return records > 0 && memory <= scan->memory_max &&
+           records >= source->records / SCAN_WANTED_DIVISOR &&
+           source->bytes / SCAN_RECORD_MAX < source->records;
+}
+
+/* --- The source's response -------------------------------------------------------------------- */
+
+static void plan_frame(struct client *client, struct request *request,
+                       const struct wire_header *header, const uint8_t *body, size_t len,
+                       struct kho_now now)
+{
+    struct kho_scan *scan = request->owner;
+    (void)client;
+    (void)header;
+    (void)now;
+    for (size_t at = 0; len - at >= WIRE_DIGEST_ENTRY; at += WIRE_DIGEST_ENTRY) {
+        struct wire_digest_entry entry;
+        wire_digest_entry_decode(body + at, &entry);
+        if (entry.collection != scan->part.collection || entry.partition >= scan->partition_count)
+            continue;
+        uint32_t records = (uint32_t)kho_min(entry.count, PENDING_SET_RECORDS_MAX);
+        scan->partitions[entry.partition].records = records;
+        scan->source.records += records;
+        scan->source.bytes += entry.bytes;
+    }
+}
+
+static void plan_responded(struct client *client, struct request *request, int status,
+                           struct kho_now now)
+{
+    struct kho_scan *scan = request->owner;
+    uint32_t node = (uint32_t)request->user_data;
+    scan_wake(client, scan, now);
+    if (client->map.epoch != scan->source.epoch)
+        return;
+    if (status != 0 || (scan->source.records == 0 && !scan->empty_source_excluded)) {
+        /* A source without records may have a new disk, so another one is tried. */
+        scan->empty_source_excluded |= status == 0;
+        scan->excluded[node] = true;
+        return;
+    }
+    if (!plan_add_partitions(client, scan, node))
+        plan_plain_listing(scan);
+    scan_set_phase(scan, SCAN_INDEX);
+}
+
+/* --- Choosing a source ------------------------------------------------------------------------ */
+
+/* Chooses a replica that already holds the partition, preferably in the client's zone. The choice
+ * is otherwise random, to spread concurrent scans. Returns -1 if all replicas are excluded. */
+static int plan_choose_source(struct client *client, const struct kho_scan *scan,
+                              uint32_t partition)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count = placements_nodes(&client->map, partition, scan->replicas, nodes, &placements);
+    uint32_t first = (uint32_t)kho_random_below(&client->random, count);
+    int source = -1;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t k = (first + i) % count;
+        if ((placements.previous & replica_bit(k)) != 0 && !scan->excluded[nodes[k]] &&
+            (source < 0 || !client->endpoints[nodes[k]]->other_zone))
+            source = nodes[k];
+    }
+    return source;
+}
+
+static int plan_request(struct client *client, struct kho_scan *scan, uint32_t node, uint32_t shard,
+                        struct kho_now now)
+{
+    scan->source = (struct scan_source){.incarnation = client->endpoints[node]->incarnation,
+                                        .shard = shard,
+                                        .epoch = client->map.epoch};
+    memset(scan->request_body, 0, WIRE_DIGEST_REQUEST);
+    kho_store32(scan->request_body, scan->part.collection);
+    kho_store32(scan->request_body + 8, scan->partition_count);
+    scan->request = (struct request){.type = WIRE_DIGEST,
+                                     .count = 1,
+                                     .body = scan->request_body,
+                                     .body_len = WIRE_DIGEST_REQUEST,
+                                     .deadline_ns = now.mono_ns + SCAN_TIMEOUT_NS,
+                                     .frame = plan_frame,
+                                     .end = plan_responded,
+                                     .owner = scan,
+                                     .user_data = node};
+    return request_send(client, &scan->request, node, shard, now);
+}
+
+int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now)
+{
+    KHO_ASSERT(scan->phase == SCAN_PLAN && !scan_in_flight(scan));
+    uint32_t first = plan_first_unplanned(scan);
+    if (first == scan->partition_count) {
+        scan_set_phase(scan, SCAN_DONE);
+        return 0;
+    }
+    for (uint32_t p = 0; p < scan->partition_count; p++) {
+        scan->partitions[p].records = 0;
+        scan->part.modes[p] = LIST_MODE_SKIP;
+    }
+    int node = plan_choose_source(client, scan, first);
+    if (node >= 0)
+        return plan_request(client, scan, (uint32_t)node,
+                            routing_shard(client, (uint32_t)node, first), now);
+    /* No source is left, so use a plain listing for this partition. Once that succeeds, the nodes
+     * are responding again and can be retried. */
+    memset(scan->excluded, 0, sizeof scan->excluded);
+    plan_add(scan, first);
+    plan_plain_listing(scan);
+    scan_set_phase(scan, SCAN_INDEX);
+    return 0;
+}

@@ -1,0 +1,429 @@
+/* send.c: fills send buffers (send_buffer.h) with frames at the end of a step.
+ *
+ * A buffer of 256 KiB is filled in this order: a DATA frame of the large value being streamed,
+ * whole-frame requests, and then replica ops, many per frame and grouped by kind. At most two sends
+ * per session are in flight. Work that accumulates meanwhile goes out in larger frames, which gives
+ * batching without a timer. The frames in flight are limited in number and in bytes, and the rest
+ * waits. After one compression batch (write_block.h), the session sends nothing more in this step.
+ *
+ * On a large cluster, the PREPAREs of a call finish over many steps, and each step would send a few
+ * writes to most nodes. A send costs as much CPU time as several records, and each one causes a
+ * commit. A session therefore defers a call's writes until its last query has finished. The call
+ * could not have ended before that anyway. A call that has backed off is exempt, because two calls
+ * that compete for promises could wait for each other (ballot.c).
+ *
+ * The only possible failure is lack of memory. The session then breaks, and queued work stays
+ * queued. */
+#include "client/lib/send.h"
+
+#include "client/lib/base/send_buffer.h"
+#include "client/lib/kv/cas.h"
+#include "client/lib/kv/hedge.h"
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proof.h"
+#include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/state/types.h"
+#include "client/lib/kv/write_block.h"
+#include "client/lib/rpc/session.h"
+
+/* The bytes of a buffer that a large value may use while other frames are waiting. */
+#define SEND_STREAM_BYTES (64u << 10)
+/* A large value counts as at most this many bytes towards SESSION_BYTES_MAX, so that it does not
+ * block small requests. */
+#define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
+#define SEND_READS_MAX   1024u /* per frame; responses are larger than requests */
+/* A session stops deferring once this many writes wait, or after this time. The time limit keeps a
+ * key whose replicas are silent from blocking the other keys of its call. */
+#define SEND_DEFERRED_MAX 128u
+#define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
+
+static uint32_t send_free_bytes(const struct send_buffer *block)
+{
+    return KHO_FRAME_MAX - block->len;
+}
+
+/* Completes the frame whose body has been written after the buffer's used bytes: writes its header
+ * and hash, and adds it to the buffer's length. */
+static void send_seal(const struct client *client, struct send_buffer *block, uint8_t type,
+                      uint8_t flags, uint16_t count, uint64_t id, uint32_t body_len)
+{
+    struct wire_header header = {
+        .length = KHO_FRAME_HEADER + body_len,
+        .type = type,
+        .flags = flags,
+        .count = count,
+        .request = id,
+    };
+    if (client_has_map(client)) {
+        header.epoch = client->map.epoch;
+        header.map_hash = client->map.hash;
+        header.cluster = client->map.cluster;
+    }
+    KHO_ASSERT(header.length <= send_free_bytes(block));
+    wire_frame_seal(block->bytes + block->len, &header, false);
+    block->len += header.length;
+}
+
+/* --- Large values ----------------------------------------------------------------------------- */
+
+/* Adds one DATA frame of at most `capacity` bytes. If the owner has dropped the request, the rest
+ * of the value is sent as zeros. The node expects those bytes, and refuses the value because its
+ * content hash does not match. */
+static void send_stream(struct client *client, struct session *session, struct send_buffer *block,
+                        uint32_t capacity)
+{
+    struct inflight *inflight = &session->inflights[session->stream_inflight];
+    if (!session->streaming || capacity <= KHO_FRAME_HEADER)
+        return;
+    uint32_t left = session->stream_len - session->stream_sent;
+    uint32_t len = (uint32_t)kho_min(capacity - KHO_FRAME_HEADER, left);
+    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
+    if (inflight->request == NULL)
+        memset(to, 0, len);
+    else
+        memcpy(to, inflight->request->data + session->stream_sent, len);
+    block->has_large_value = true;
+    session->stream_sent += len;
+    session->streaming = session->stream_sent < session->stream_len;
+    send_seal(client, block, WIRE_DATA, session->streaming ? KHO_FRAME_MORE : 0, 0, inflight->id,
+              len);
+}
+
+/* Adds the first frame of the next waiting large write, and returns true if it did. send_stream()
+ * then sends the value. */
+static bool send_large(struct client *client, struct session *session, struct send_buffer *block,
+                       struct kho_now now)
+{
+    if (session->streaming || queue_empty(&session->large_writes))
+        return false;
+    struct request *request = KHO_CONTAINER_OF(session->large_writes.next, struct request, link);
+    if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
+        return false;
+    if (session->inflight_bytes >= SESSION_BYTES_MAX)
+        return false;
+    uint32_t bytes = (uint32_t)kho_min(request->data_len, SEND_LARGE_BYTES);
+    struct inflight *inflight = request_inflight_assign(session, request, bytes, false, now);
+    if (inflight == NULL)
+        return false;
+    queue_remove(&request->link);
+    key_op_large_sent(request);
+    memcpy(block->bytes + block->len + KHO_FRAME_HEADER, request->body, request->body_len);
+    uint8_t more = request->data_len > 0 ? KHO_FRAME_MORE : 0;
+    send_seal(client, block, request->type, (uint8_t)(request->flags | more), request->count,
+              inflight->id, request->body_len);
+    session->streaming = request->data_len > 0;
+    session->stream_inflight = request->inflight_index;
+    session->stream_len = request->data_len;
+    session->stream_sent = 0;
+    return true;
+}
+
+/* --- Whole-frame requests --------------------------------------------------------------------- */
+
+static void send_requests(struct client *client, struct session *session, struct send_buffer *block,
+                          struct kho_now now)
+{
+    QUEUE_FOREACH_SAFE (link, &session->pending) {
+        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
+        /* If the peer is not the incarnation that our map lists, only request its map. */
+        if (session->incarnation_mismatch && request->type != WIRE_MAP)
+            continue;
+        if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
+            return;
+        struct inflight *inflight = request_inflight_assign(
+            session, request, KHO_FRAME_HEADER + request->body_len, false, now);
+        if (inflight == NULL)
+            return;
+        queue_remove(link);
+        if (request->body_len > 0)
+            memcpy(block->bytes + block->len + KHO_FRAME_HEADER, request->body, request->body_len);
+        send_seal(client, block, request->type, request->flags, request->count, inflight->id,
+                  request->body_len);
+    }
+}
+
+/* --- Key ops ---------------------------------------------------------------------------------- */
+
+static uint32_t send_entry_size(const struct replica_op *replica_op)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    switch (replica_op->kind) {
+    case REPLICA_OP_PROBE:
+        return WIRE_PROBE_REQUEST;
+    case REPLICA_OP_PREPARE:
+        return replica_op->attested ? WIRE_ATTESTED_PREPARE_REQUEST : WIRE_PREPARE_REQUEST;
+    case REPLICA_OP_READ:
+        return (uint32_t)WIRE_READ_REQUEST + key_op->key_len;
+    default:
+        return replica_op_preamble_size(replica_op) + key_op_record_size(key_op);
+    }
+}
+
+/* Returns how much of ATTESTATIONS_PER_FRAME_MAX an attested entry uses. */
+static uint32_t send_entry_attestations(const struct replica_op *replica_op)
+{
+    return replica_op->kind == REPLICA_OP_WRITE ? proof_of_write(replica_op).count : 1;
+}
+
+static void send_entry(const struct replica_op *replica_op, uint8_t *to)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    if (replica_op->kind == REPLICA_OP_PROBE) {
+        struct wire_probe_request query = {key_op->call->collection, key_op->partition,
+                                           key_op->hash};
+        wire_probe_request_encode(&query, to);
+    } else if (replica_op->kind == REPLICA_OP_PREPARE) {
+        cas_prepare_encode(key_op, to);
+    } else if (replica_op->kind == REPLICA_OP_READ) {
+        struct wire_read_request query = {
+            .collection = key_op->call->collection,
+            .key_len = key_op->key_len,
+            .mode = key_op->want_value ? KHO_READ_RECORD : KHO_READ_HEADER,
+            .partition = key_op->partition,
+            .hash = key_op->hash,
+            .key = key_op->key,
+        };
+        if (replica_op->attested)
+            query.mode = KHO_READ_ATTESTED;
+        wire_read_request_encode(&query, to);
+    } else {
+        struct record record = key_op_record(key_op);
+        record_encode(&record, to + replica_op_preamble_encode(replica_op, to));
+    }
+}
+
+static const uint8_t send_types[REPLICA_OP_KINDS] = {
+    [REPLICA_OP_PROBE] = WIRE_PROBE,      [REPLICA_OP_WRITE] = WIRE_WRITE,
+    [REPLICA_OP_WRITE_BACK] = WIRE_WRITE, [REPLICA_OP_READ] = WIRE_READ,
+    [REPLICA_OP_PREPARE] = WIRE_PREPARE,
+};
+
+/* Encodes up to `max` waiting replica ops into the `capacity` bytes at `to`, and returns the bytes
+ * written. `blocks_attempted` is true if write_block_make() has already walked the queue for this
+ * frame. It is not called again then, because one walk covers the whole queue. */
+static uint32_t send_entries(struct client *client, struct session *session,
+                             struct request_frame *frame, bool blocks_attempted, uint32_t max,
+                             uint8_t *to, uint32_t capacity)
+{
+    bool write = frame->kind == REPLICA_OP_WRITE || frame->kind == REPLICA_OP_WRITE_BACK;
+    uint32_t used = 0, values = 0, attestations = 0;
+    while (frame->count < max && !queue_empty(&session->waiting[frame->kind])) {
+        struct replica_op *replica_op =
+            KHO_CONTAINER_OF(session->waiting[frame->kind].next, struct replica_op, link);
+        prefetch_later_key_op(client, replica_op->key_op);
+        uint32_t size = send_entry_size(replica_op);
+        if (size > capacity - used || replica_op->attested != frame->attested)
+            break;
+        attestations += frame->attested ? send_entry_attestations(replica_op) : 0;
+        if (attestations > ATTESTATIONS_PER_FRAME_MAX)
+            break;
+        if (write && replica_op->key_op->value_len > KHO_FRAME_VALUES_MAX - values)
+            break;
+        if (frame->kind == REPLICA_OP_WRITE && !blocks_attempted)
+            blocks_attempted = write_block_make(client, session);
+        /* Write blocks need a frame of another type, so end this frame if one is next. */
+        if (frame->kind == REPLICA_OP_WRITE && frame->count > 0 && write_block_is_next(session))
+            break;
+        values += write ? replica_op->key_op->value_len : 0;
+        queue_remove(&replica_op->link);
+        session->waiting_count[frame->kind]--;
+        if (frame->kind == REPLICA_OP_WRITE && replica_op->key_op->write_block == NULL)
+            replica_op->key_op->standalone = true;
+        send_entry(replica_op, to + used);
+        used += size;
+        replica_op_sent(replica_op, frame, frame->count);
+        frame->replica_ops[frame->count++] = replica_op;
+    }
+    return used;
+}
+
+/* Returns true if the buffer holds more than half a compression batch (write_block.h). It is then
+ * sent before more is compressed. */
+static bool send_has_compression_batch(const struct client *client, const struct send_buffer *block)
+{
+    return block->raw_bytes > write_block_batch_bytes(client) / 2;
+}
+
+/* Returns true if the session's waiting writes should wait for the rest of their call, and starts
+ * the timer that limits the wait. Only the first write is examined. If the session was full when
+ * the writes behind it became due, they may wait for that timer too. */
+static bool send_defer_writes(struct client *client, const struct session *session,
+                              struct kho_now now)
+{
+    const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
+    const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
+    if (client->writes_due || call->querying_count == 0 || call->has_backed_off ||
+        session->waiting_count[REPLICA_OP_WRITE] >= SEND_DEFERRED_MAX)
+        return false;
+    client->writes_due_ns = kho_min(client->writes_due_ns, now.mono_ns + SEND_DEFER_NS);
+    return true;
+}
+
+/* Adds one frame of replica ops of one kind. Returns 1, 0 if no frame can be added now, or
+ * -ENOMEM. */
+static int send_key_op_frame(struct client *client, struct session *session,
+                             struct send_buffer *block, enum replica_op_kind kind,
+                             struct kho_now now)
+{
+    if (session->waiting_count[kind] == 0 ||
+        session->key_op_frame_count >= SESSION_KEY_OP_FRAMES_MAX ||
+        session->inflight_bytes >= SESSION_BYTES_MAX ||
+        session->inflight_count == SESSION_INFLIGHT_MAX)
+        return 0;
+    if (kind == REPLICA_OP_WRITE &&
+        (send_has_compression_batch(client, block) || send_defer_writes(client, session, now)))
+        return 0;
+    bool blocks_attempted = kind == REPLICA_OP_WRITE && write_block_make(client, session);
+    const struct replica_op *first =
+        KHO_CONTAINER_OF(session->waiting[kind].next, struct replica_op, link);
+    uint32_t capacity = send_free_bytes(block);
+    if (capacity < KHO_FRAME_HEADER || send_entry_size(first) > capacity - KHO_FRAME_HEADER)
+        return 0;
+    capacity -= KHO_FRAME_HEADER;
+    bool blocks_ready = kind == REPLICA_OP_WRITE && write_block_is_next(session);
+    uint32_t max = kind == REPLICA_OP_READ ? SEND_READS_MAX : KHO_FRAME_ENTRIES_MAX;
+    max = (uint32_t)kho_min(max, session->waiting_count[kind]);
+    if (blocks_ready && first->key_op->write_block->stored_len + WIRE_BLOCK_HEADER > capacity)
+        return 0;
+    if (!blocks_ready)
+        max = (uint32_t)kho_min(max, capacity / WIRE_PROBE_REQUEST);
+    struct request_frame *frame = (struct request_frame *)client_allocate(
+        client, sizeof *frame + (size_t)max * sizeof(struct replica_op *));
+    if (frame == NULL)
+        return -ENOMEM;
+    memset(frame, 0, sizeof *frame);
+    queue_init(&frame->request.link);
+    frame->session = session;
+    frame->kind = (uint8_t)kind;
+    frame->attested = first->attested;
+    frame->request.flags = replica_op_frame_flags(first);
+    hedge_frame_packed(session, frame, now);
+    frame->request.type = blocks_ready ? WIRE_WRITE_BLOCKS : send_types[kind];
+    frame->request.carries_key_ops = true;
+    frame->request.deadline_ns = CLIENT_NEVER;
+    frame->request.frame = request_frame_response;
+    frame->request.end = request_frame_end;
+    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
+    uint32_t used = blocks_ready
+                        ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
+                        : send_entries(client, session, frame, blocks_attempted, max, to, capacity);
+    KHO_ASSERT(frame->count > 0);
+    struct inflight *inflight =
+        request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);
+    KHO_ASSERT(inflight != NULL);
+    send_seal(client, block, frame->request.type, frame->request.flags, (uint16_t)frame->count,
+              inflight->id, used);
+    return 1;
+}
+
+static int send_key_ops(struct client *client, struct session *session, struct send_buffer *block,
+                        struct kho_now now)
+{
+    static const enum replica_op_kind order[REPLICA_OP_KINDS] = {
+        REPLICA_OP_PROBE, REPLICA_OP_PREPARE, REPLICA_OP_READ, REPLICA_OP_WRITE,
+        REPLICA_OP_WRITE_BACK};
+    int status = 1;
+    for (int i = 0; i < REPLICA_OP_KINDS; i++) {
+        do
+            status = send_key_op_frame(client, session, block, order[i], now);
+        while (status > 0);
+        if (status < 0)
+            return status;
+    }
+    send_large(client, session, block, now);
+    return 0;
+}
+
+static bool send_has_replica_ops(const struct session *session)
+{
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
+        if (session->waiting_count[kind] > 0)
+            return true;
+    return false;
+}
+
+static void send_emit(struct client *client, struct session *session, struct send_buffer *block)
+{
+    for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++) {
+        if (session->send_buffers[i] == NULL) {
+            session->send_buffers[i] = block;
+            break;
+        }
+    }
+    KHO_ASSERT(session->sends_in_flight < SESSION_SENDS_MAX);
+    KHO_ASSERT(block->len > 0 && block->len <= KHO_FRAME_MAX);
+    session->sends_in_flight++;
+    session->driver_ops++;
+    block->serial = ++session->send_serial;
+    block->op.kind = CLIENT_OP_SEND;
+    block->op.conn = session->conn;
+    block->op.data = block->bytes;
+    block->op.len = block->len;
+    block->op.owner = session;
+    queue_push(&client->outbox, &block->op.link);
+}
+
+static void session_flush(struct client *client, struct session *session, struct kho_now now)
+{
+    if (session->endpoint == NULL)
+        return;
+    if (session->unavailable && !session->incarnation_mismatch && !queue_empty(&session->pending) &&
+        session_unusable(session))
+        request_end_pending(client, session, session_unavailable_error(session), now);
+    if (session->parked && session_has_work(session))
+        session_wake(session, now);
+    if (session->state != SESSION_UP)
+        return;
+    if (session->paused_until_ns != 0 && now.mono_ns >= session->paused_until_ns)
+        session->paused_until_ns = 0;
+    bool draining = session->renewal == SESSION_RENEWAL_DRAINING;
+    bool accepts_key_ops =
+        !session->incarnation_mismatch && session->paused_until_ns == 0 && !draining;
+    while (session->sends_in_flight < SESSION_SENDS_MAX) {
+        bool has_replica_ops = accepts_key_ops && send_has_replica_ops(session);
+        bool key_ops = has_replica_ops || (accepts_key_ops && !queue_empty(&session->large_writes));
+        if (!key_ops && !session->streaming && (draining || queue_empty(&session->pending)))
+            return;
+        struct send_buffer *block = send_buffer_get(client);
+        if (block == NULL) {
+            session_break(client, session, -ENOMEM, now);
+            return;
+        }
+        bool stream_after_ops = has_replica_ops && session->stream_goes_last;
+        if (!stream_after_ops)
+            send_stream(client, session, block,
+                        has_replica_ops ? SEND_STREAM_BYTES : KHO_FRAME_MAX);
+        if (!draining)
+            send_requests(client, session, block, now);
+        int status = key_ops ? send_key_ops(client, session, block, now) : 0;
+        /* If replica ops did not fit after the large value's DATA frame, they go before it in the
+         * next buffer. */
+        session->stream_goes_last =
+            has_replica_ops && !stream_after_ops && send_has_replica_ops(session);
+        if (stream_after_ops)
+            send_stream(client, session, block,
+                        (uint32_t)kho_min(send_free_bytes(block), SEND_STREAM_BYTES));
+        if (block->len == 0) {
+            send_buffer_put(client, block);
+            if (status < 0)
+                session_break(client, session, status, now);
+            return;
+        }
+        send_emit(client, session, block);
+        if (send_has_compression_batch(client, block))
+            /* Let this batch go out before the next is compressed. The completion of the send
+             * starts another step, which continues. */
+            return;
+    }
+}
+
+void sessions_flush(struct client *client, struct kho_now now)
+{
+    client->writes_due |= now.mono_ns >= client->writes_due_ns;
+    if (client->writes_due)
+        client->writes_due_ns = CLIENT_NEVER;
+    QUEUE_FOREACH (link, &client->sessions) {
+        session_flush(client, KHO_CONTAINER_OF(link, struct session, link), now);
+    }
+    client->writes_due = false;
+}

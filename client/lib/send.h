@@ -1,0 +1,11 @@
+/* send.h: packs the requests and key ops that wait on the sessions into sends. */
+#ifndef KHO_CLIENT_LIB_SEND_H
+#define KHO_CLIENT_LIB_SEND_H
+
+#include "client/lib/rpc/session.h"
+
+/* Queues as many sends as the limits of each session allow. The client calls it at the end of a
+ * step. A session breaks if memory is out. */
+void sessions_flush(struct client *client, struct kho_now now);
+
+#endif

@@ -1,0 +1,24 @@
+/* sha256.h: OpenSSL's SHA-256, for input that an attacker could choose in order to collide.
+ *
+ * It allocates nothing, cannot fail and has no global state, so the cores may call it. */
+#ifndef KHO_INTERNAL_BASE_SHA256_H
+#define KHO_INTERNAL_BASE_SHA256_H
+
+#include <openssl/sha.h>
+#include <stdint.h>
+
+/* OpenSSL 3 prefers its EVP functions, but they allocate, and take almost three times as long for a
+ * short key. */
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+static inline void kho_sha256(const void *bytes, size_t len,
+                              uint8_t ret_digest[SHA256_DIGEST_LENGTH])
+{
+    SHA256_CTX context;
+    SHA256_Init(&context);
+    SHA256_Update(&context, bytes, len);
+    SHA256_Final(ret_digest, &context);
+}
+#pragma GCC diagnostic pop
+
+#endif

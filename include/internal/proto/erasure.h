@@ -1,0 +1,180 @@
+/* erasure.h: the request for an erasure, and the signed statements that form its receipt (R14).
+ *
+ * The body of an ERASE request (48 bytes, and 36 for each of the frame's `count` keys)
+ *   off len field
+ *     0   1 kind         enum erasure_kind: the statement that is wanted
+ *     1   1 now          1 to start the rewrite without waiting for its period; admins only
+ *     2   2 reserved
+ *     4   4 collection   of the keys; KHO_ALL if an admin names no key
+ *     8   8 reserved
+ *    16  32 challenge    any bytes, which bind the statement to the rest of a receipt
+ *    48   … keys         { partition 4, reserved 4, hash_low 8, hash_high 8, counter 8, writer 4 },
+ *                        each with the version of its tombstone. Only a BOUNDARY has keys
+ *
+ * Every shard gets all keys, and checks those of which it is a replica. During a rebalance, both
+ * the old and the new placement count.
+ *
+ * A statement (224 bytes)
+ *     0  11 the text "kho erase" and two zeros
+ *    11   1 kind
+ *    12   4 shard
+ *    16  16 cluster
+ *    32  16 incarnation  the id of the node's data directory
+ *    48   8 epoch
+ *    56   8 map_hash
+ *    64   8 generation   rises whenever the shard may have stored an older version of a deleted key
+ *                        again, because it has gained a partition or has found damage
+ *    72   8 segment      BOUNDARY: no segment with this or a higher id holds an older version of
+ *                        the keys, as long as the generation stays the same.
+ *                        PROGRESS: no file of the shard holds data of a segment with a lower id
+ *    80   8 time_ms      the node's wall time
+ *    88   8 due_ms       when the pending rewrite starts or has started; 0 if none is pending
+ *    96  32 subject      the SHA-256 of the request's body from its fifth byte on
+ *   128  32 node_key     the public key, whose id is in the map
+ *   160  64 signature    of the preceding bytes */
+#ifndef KHO_INTERNAL_PROTO_ERASURE_H
+#define KHO_INTERNAL_PROTO_ERASURE_H
+
+#include <internal/proto/crypto.h>
+#include <internal/proto/key.h>
+#include <internal/proto/version.h>
+#include <kho/error.h>
+
+/* An erasure is overdue if its rewrite has not ended this long after the boundary was signed. */
+#define ERASURE_DEADLINE_MS (UINT64_C(72) * 3600 * 1000)
+
+enum {
+    ERASURE_REQUEST_SIZE = 48,
+    ERASURE_KEY_SIZE = 36,
+    ERASURE_KEYS_MAX = 4096,
+    ERASURE_SIGNED_SIZE = 160,
+    ERASURE_STATEMENT_SIZE = ERASURE_SIGNED_SIZE + CRYPTO_NODE_SIGNATURE_SIZE
+};
+
+enum erasure_kind { ERASURE_BOUNDARY = 1, ERASURE_PROGRESS = 2 };
+
+struct erasure_request {
+    uint8_t kind;
+    bool now;
+    uint32_t collection;
+    uint8_t challenge[CRYPTO_DIGEST_SIZE];
+};
+
+struct erasure_key {
+    uint32_t partition;
+    struct key_hash hash;
+    struct version tombstone;
+};
+
+struct erasure_statement {
+    uint8_t kind;
+    uint32_t shard;
+    struct kho_id cluster, incarnation;
+    uint64_t epoch, map_hash, generation, segment, time_ms, due_ms;
+    uint8_t subject[CRYPTO_DIGEST_SIZE];
+    uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
+};
+
+static inline void erasure_request_encode(const struct erasure_request *request,
+                                          uint8_t to[ERASURE_REQUEST_SIZE])
+{
+    memset(to, 0, ERASURE_REQUEST_SIZE);
+    to[0] = request->kind;
+    to[1] = request->now;
+    kho_store32(to + 4, request->collection);
+    memcpy(to + 16, request->challenge, CRYPTO_DIGEST_SIZE);
+}
+/* Decodes the start of a body of `len` bytes with `count` keys. Returns 0 or KHO_EMALFORMED. */
+static inline int erasure_request_decode(const uint8_t *from, size_t len, uint32_t count,
+                                         struct erasure_request *ret)
+{
+    if (count > ERASURE_KEYS_MAX ||
+        len != ERASURE_REQUEST_SIZE + (size_t)count * ERASURE_KEY_SIZE || from[1] > 1 ||
+        kho_load16(from + 2) != 0 || kho_load64(from + 8) != 0 ||
+        (from[0] != ERASURE_BOUNDARY && (from[0] != ERASURE_PROGRESS || count > 0)))
+        return KHO_EMALFORMED;
+    *ret = (struct erasure_request){
+        .kind = from[0], .now = from[1] != 0, .collection = kho_load32(from + 4)};
+    memcpy(ret->challenge, from + 16, CRYPTO_DIGEST_SIZE);
+    return 0;
+}
+
+static inline void erasure_key_encode(const struct erasure_key *key, uint8_t to[ERASURE_KEY_SIZE])
+{
+    kho_store32(to, key->partition);
+    kho_store32(to + 4, 0);
+    kho_store64(to + 8, key->hash.low);
+    kho_store64(to + 16, key->hash.high);
+    kho_store64(to + 24, key->tombstone.counter);
+    kho_store32(to + 32, key->tombstone.writer);
+}
+static inline struct erasure_key erasure_key_decode(const uint8_t from[ERASURE_KEY_SIZE])
+{
+    return (struct erasure_key){
+        .partition = kho_load32(from),
+        .hash = {.low = kho_load64(from + 8), .high = kho_load64(from + 16)},
+        .tombstone = {.counter = kho_load64(from + 24), .writer = kho_load32(from + 32)}};
+}
+
+/* Computes the subject of the statement that answers a valid request. Returns 0 or -ENOMEM. */
+static inline int erasure_subject(const struct crypto *crypto, const uint8_t *body, size_t len,
+                                  uint8_t ret_subject[CRYPTO_DIGEST_SIZE])
+{
+    return crypto->digest(&(struct crypto_bytes){body + 4, len - 4}, 1, ret_subject);
+}
+
+/* Encodes and signs a statement, with the node key of `crypto`. Returns 0 or -ENOMEM. */
+static inline int erasure_statement_sign(const struct crypto *crypto,
+                                         const struct erasure_statement *statement,
+                                         uint8_t to[ERASURE_STATEMENT_SIZE])
+{
+    memcpy(to, "kho erase\0", 11);
+    to[11] = statement->kind;
+    kho_store32(to + 12, statement->shard);
+    memcpy(to + 16, statement->cluster.bytes, 16);
+    memcpy(to + 32, statement->incarnation.bytes, 16);
+    kho_store64(to + 48, statement->epoch);
+    kho_store64(to + 56, statement->map_hash);
+    kho_store64(to + 64, statement->generation);
+    kho_store64(to + 72, statement->segment);
+    kho_store64(to + 80, statement->time_ms);
+    kho_store64(to + 88, statement->due_ms);
+    memcpy(to + 96, statement->subject, CRYPTO_DIGEST_SIZE);
+    memcpy(to + 128, crypto->node_key, CRYPTO_NODE_KEY_SIZE);
+    return crypto->node_sign(crypto, (struct crypto_bytes){to, ERASURE_SIGNED_SIZE},
+                             to + ERASURE_SIGNED_SIZE);
+}
+
+/* Decodes a statement without checking its signature. Returns 0 or KHO_EMALFORMED. */
+static inline int erasure_statement_decode(const uint8_t from[ERASURE_STATEMENT_SIZE],
+                                           struct erasure_statement *ret)
+{
+    if (memcmp(from, "kho erase\0", 11) != 0)
+        return KHO_EMALFORMED;
+    *ret = (struct erasure_statement){.kind = from[11],
+                                      .shard = kho_load32(from + 12),
+                                      .epoch = kho_load64(from + 48),
+                                      .map_hash = kho_load64(from + 56),
+                                      .generation = kho_load64(from + 64),
+                                      .segment = kho_load64(from + 72),
+                                      .time_ms = kho_load64(from + 80),
+                                      .due_ms = kho_load64(from + 88)};
+    memcpy(ret->cluster.bytes, from + 16, 16);
+    memcpy(ret->incarnation.bytes, from + 32, 16);
+    memcpy(ret->subject, from + 96, CRYPTO_DIGEST_SIZE);
+    memcpy(ret->node_key, from + 128, CRYPTO_NODE_KEY_SIZE);
+    return 0;
+}
+
+/* Decodes a statement, and checks that the key in it has signed it. The caller must check whose key
+ * that is. Returns 0, -ENOMEM, KHO_EMALFORMED or KHO_ESIGNATURE. */
+static inline int erasure_statement_verify(const struct crypto *crypto,
+                                           const uint8_t from[ERASURE_STATEMENT_SIZE],
+                                           struct erasure_statement *ret)
+{
+    int status = crypto->node_verify(from + 128, (struct crypto_bytes){from, ERASURE_SIGNED_SIZE},
+                                     from + ERASURE_SIGNED_SIZE);
+    return status != 0 ? status : erasure_statement_decode(from, ret);
+}
+
+#endif

@@ -1,0 +1,686 @@
+/* map.h: the encoding of the cluster map, which is the same on the wire, in a node's data directory
+ * and in a file. A map is small and rarely changes, so `struct map` is only a validated view of the
+ * caller's bytes.
+ *
+ * Header (128 bytes)
+ *   off len field
+ *     0   4 magic "khoM"
+ *     4   2 format       10
+ *     6   2 reserved
+ *     8  16 cluster      a random id, chosen at creation; never zero
+ *    24   8 epoch        1 at creation, incremented by each change; below 2^32
+ *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
+ *                        follows this field, seeded with the XXH3-64 of the 32 bytes before it.
+ *                        Frames and HELLO carry its first 8 bytes, in the same order, as map_hash
+ *    48   8 seed         the seed of the key hash
+ *    56   4 partitions   P: a power of two, 1 to 8,192
+ *    60   1 R            the number of replicas, 1 to 7
+ *    61   2 reserved     0
+ *    63   1 width        nodes per partition in the placement table; at least R
+ *    64   2 node_count   1 to 1,024
+ *    66   2 collection_count  0 to 1,024
+ *    68   2 authority    index of the node that commits map changes, unless etcd does
+ *    70   2 flags        bit 5: the map is signed. All other bits are 0
+ *    72   4 reserved
+ *    76   4 length       of the whole map
+ *    80   8 changed_ms   the wall time of this change. It never decreases in a signed map
+ *    88   4 previous_count  the number of previous rows; 0 unless the cluster is rebalancing
+ *    92   8 etcd_id      the id of the etcd cluster if etcd commits map changes, else 0
+ *   100   8 etcd_since   the epoch in which etcd took over, which is that of the last map that a
+ *                        node committed; 1 to `epoch`, or 0 if a node is the authority
+ *   108   8 change_id    the proposer's random id and a counter. Two clients that make the same
+ *                        change thus propose different maps, and the loser can tell that it lost
+ *   116   8 watermark    tombstones at or below this counter may have been purged (R7). It never
+ *                        decreases, and is at most KHO_COUNTER_MAX
+ *   124   4 term         the epoch of the latest forced map in this map's history, or 1 if there
+ *                        was none; at most `epoch`. A forced map is distributed before it is
+ *                        committed, because no authority is left to commit it (R5). 0 means
+ *                        unknown, as in a first map
+ *
+ * Nodes (node_count entries of 192 bytes)
+ *     0  32 name         [a-z0-9-], NUL-padded, unique
+ *    32  16 incarnation  the id of the node's data directory
+ *    48  64 address      host name or IP, NUL-padded; the first 64 characters of a longer name
+ *   112   2 port
+ *   114   2 shards       1 to 256
+ *   116   4 weight
+ *   120  32 zone         NUL-padded, may be empty
+ *   152   1 state        enum map_node_state
+ *   153   1 host_tail    the name's length beyond 64: 0 to 189
+ *   154   6 reserved
+ *   160   8 since        the epoch in which the node was added
+ *   168   8 readmitted   the epoch in which its incarnation last changed, or 0
+ *   176  16 key_id       the id of the node key (crypto.h), or zero if the node has none
+ *
+ * Collections (collection_count entries of 128 bytes, sorted by id)
+ *     0  64 name         NUL-padded, unique
+ *    64   4 id           the epoch of creation, so it is at least 1 and never reused. The epoch
+ *                        of a first map with several collections is at least their highest id
+ *    68   1 R            1 to width, or 0 for the cluster's R
+ *    69   1 reserved     0
+ *    70   2 separator    the byte that ends the placement key, or 0xFFFF for none
+ *    72   8 since        the epoch of creation
+ *    80   4 retention_s  records expire this long after they were written; 0 for never
+ *    84   4 keep_deletes_s  tombstones are not purged before this age; 0 for the minimum (R7)
+ *    88   4 loss_epoch   the latest epoch in which an admin accepted a loss of data, or 0. Feed
+ *                        cursors from before it are refused (R9)
+ *    92   1 expiry       1 if records may have an expiry time of their own, else 0
+ *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0
+ *    94   1 held         1 if it is under a legal hold (R14), else 0
+ *    95   1 zstd         1 if compaction compresses its records with zstd, and 0 if with LZ4
+ *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
+ *   104  24 agency       the owner, NUL-padded, may be empty
+ *
+ * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
+ * are distinct, and the first R are its replicas. The epochs come next:
+ * for each partition `width` x { since 4 }. `since` is the epoch in which the node became a
+ * replica of the partition. A node discards data that is older than `since`, so no epoch in a map
+ * may be above the map's own.
+ *
+ * During rebalancing, the previous rows of the changing partitions follow, sorted by partition. In
+ * such a partition, every phase of an operation needs a quorum among the first R nodes of its table
+ * row, and also among the first R nodes of its previous row (R5).
+ *     0   4 partition
+ *     4   width x { node 2 }, width x { since 4 }, both as in the table
+ *
+ * Then come the host_tail remaining characters of each node's host name, in the
+ * order of the nodes and without terminators. Last, with flags bit 5, comes the section that
+ * map_security.h describes. */
+#ifndef KHO_INTERNAL_PROTO_MAP_H
+#define KHO_INTERNAL_PROTO_MAP_H
+
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
+#include <internal/proto/key.h>
+#include <internal/proto/map_security.h>
+#include <internal/proto/version.h>
+#include <kho/admin.h>
+#include <kho/error.h>
+
+#define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
+#define KHO_MAP_FORMAT          10u
+#define KHO_MAP_FLAG_SIGNED     32u
+#define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
+#define KHO_MAP_HEADER          128u
+#define KHO_MAP_NODE            192u
+#define KHO_MAP_COLLECTION      128u
+#define KHO_MAP_NODES_MAX       1024u
+#define KHO_MAP_COLLECTIONS_MAX 1024u
+#define KHO_MAP_REPLICAS_MAX    7u
+#define KHO_PARTITIONS_DEFAULT  4096u
+/* Limits on a pushed map; see node/server/admin/map_limits.h. */
+#define KHO_MAP_EPOCH_SKIP_MAX     (1u << 20)
+#define KHO_MAP_WATERMARK_AHEAD_MS (50 * KHO_YEAR_MS)
+
+enum map_node_state {
+    MAP_NODE_JOINING = 1,
+    MAP_NODE_UP = 2,
+    MAP_NODE_DRAINING = 3,
+    MAP_NODE_OUT = 4
+};
+
+struct map_node {
+    char name[33];
+    struct kho_id incarnation;
+    char address[KHO_HOST_MAX + 1];
+    uint16_t port;
+    uint16_t shards;
+    uint32_t weight;
+    char zone[33];
+    uint8_t state;
+    uint64_t since;
+    uint64_t readmitted;
+    struct kho_id key_id;
+};
+
+struct map_collection {
+    char name[65];
+    uint32_t id;
+    uint8_t replicas; /* never 0 after decoding, which substitutes the cluster's R */
+    uint16_t separator;
+    uint64_t since;
+    char agency[25];
+    uint64_t quota_bytes;
+    bool unaudited, held, zstd;
+    uint32_t retention_s, keep_deletes_s, loss_epoch;
+    uint8_t expiry;
+};
+
+/* A validated view of an encoded map. It borrows `bytes`, which must outlive it. */
+struct map {
+    const uint8_t *bytes;
+    uint32_t length;
+    struct kho_id cluster;
+    uint64_t epoch;
+    uint64_t hash; /* the first 8 bytes of the hash, as sent in frames and HELLO */
+    uint64_t seed;
+    uint32_t partitions;
+    uint8_t replicas, width;
+    uint16_t node_count, collection_count, authority;
+    uint64_t changed_ms;
+    uint64_t etcd_id, etcd_since; /* etcd_since is 0 if a node is the authority */
+    uint64_t change_id;
+    uint64_t watermark;
+    uint32_t term;
+    bool has_zstd; /* some collection is compressed with zstd */
+    const uint8_t *nodes, *collections, *table, *since;
+    const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
+    uint32_t previous_count;
+    const uint8_t *host_tails;
+    struct map_security security;
+};
+
+static inline struct kho_id map_hash(const uint8_t *bytes, size_t length)
+{
+    struct kho_id id;
+    XXH128_canonical_t canonical;
+    uint64_t seed = XXH3_64bits(bytes, 32);
+    XXH128_canonicalFromHash(&canonical, XXH3_128bits_withSeed(bytes + 48, length - 48, seed));
+    memcpy(id.bytes, canonical.digest, 16);
+    return id;
+}
+
+/* Returns true if etcd is the map authority, and false if a node is. */
+static inline bool map_in_etcd(const struct map *m)
+{
+    return m->etcd_since > 0;
+}
+/* Returns true if this is a forced map: one with which an admin replaced a lost map authority. No
+ * authority was left to commit it, so it is sent to the nodes before it is committed. Finding it on
+ * a node is therefore no evidence that it is committed. */
+static inline bool map_is_forced(const struct map *m)
+{
+    return m->term == m->epoch;
+}
+/* Returns true if the map's own fields prove that it is committed. `term` is the epoch of the
+ * latest forced map, so a term below the epoch shows that this map is an ordinary one. A node
+ * receives an ordinary map only after the authority has committed it, so every map but a forced one
+ * is committed. A term of 0 means that it is unknown whether the map is forced, so the result is
+ * then false. */
+static inline bool map_is_marked_committed(const struct map *m)
+{
+    return m->term != 0 && m->term < m->epoch;
+}
+/* Returns the node index of replica k (from 0) of a partition. */
+static inline uint16_t map_replica(const struct map *m, uint32_t partition, uint32_t k)
+{
+    return kho_load16(m->table + ((size_t)partition * m->width + k) * 2);
+}
+/* Prefetches a partition's table row into the CPU cache. An invalid partition is ignored. */
+static inline void map_prefetch(const struct map *m, uint32_t partition)
+{
+    if (partition < m->partitions)
+        kho_prefetch(m->table + (size_t)partition * m->width * 2);
+}
+static inline uint32_t map_replica_since(const struct map *m, uint32_t partition, uint32_t k)
+{
+    return kho_load32(m->since + ((size_t)partition * m->width + k) * 4);
+}
+/* Returns the size in bytes of a row of the previous placement. */
+static inline size_t map_row_size(uint32_t width)
+{
+    return 4 + (size_t)width * 6;
+}
+/* Returns a partition's row in the previous placement, which lists its replicas before the
+ * rebalance. Read it with map_row_replica() and map_row_since(). Returns NULL if the partition is
+ * not rebalancing. */
+static inline const uint8_t *map_previous(const struct map *m, uint32_t partition)
+{
+    size_t size = map_row_size(m->width);
+    uint32_t low = 0, high = m->previous_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        const uint8_t *row = m->previous + middle * size;
+        uint32_t at = kho_load32(row);
+        if (at == partition)
+            return row;
+        if (at < partition)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return NULL;
+}
+static inline uint16_t map_row_replica(const uint8_t *row, uint32_t k)
+{
+    return kho_load16(row + 4 + (size_t)k * 2);
+}
+static inline uint32_t map_row_since(const struct map *m, const uint8_t *row, uint32_t k)
+{
+    return kho_load32(row + 4 + (size_t)m->width * 2 + (size_t)k * 4);
+}
+/* Returns the total length of the host name tails of the first `count` nodes. A tail is the part of
+ * a host name that does not fit in the node's entry. */
+static inline size_t map_host_tails_size(const struct map *m, uint32_t count)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < count; i++)
+        size += m->nodes[(size_t)i * KHO_MAP_NODE + 153];
+    return size;
+}
+static inline void map_node(const struct map *m, uint32_t index, struct map_node *ret)
+{
+    KHO_ASSERT(index < m->node_count);
+    const uint8_t *p = m->nodes + (size_t)index * KHO_MAP_NODE;
+    map_get_text(ret->name, p, 32);
+    memcpy(ret->incarnation.bytes, p + 32, 16);
+    map_get_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
+    if (p[153] > 0)
+        map_get_text(ret->address + KHO_MAP_HOST_INLINE,
+                     m->host_tails + map_host_tails_size(m, index), p[153]);
+    ret->port = kho_load16(p + 112);
+    ret->shards = kho_load16(p + 114);
+    ret->weight = kho_load32(p + 116);
+    map_get_text(ret->zone, p + 120, 32);
+    ret->state = p[152];
+    ret->since = kho_load64(p + 160);
+    ret->readmitted = kho_load64(p + 168);
+    memcpy(ret->key_id.bytes, p + 176, 16);
+}
+/* These return the index of the node with this incarnation or name, or -1. */
+static inline int map_node_by_incarnation(const struct map *m, const struct kho_id *incarnation)
+{
+    for (uint32_t i = 0; i < m->node_count; i++)
+        if (memcmp(m->nodes + (size_t)i * KHO_MAP_NODE + 32, incarnation->bytes, 16) == 0)
+            return (int)i;
+    return -1;
+}
+static inline int map_node_by_name(const struct map *m, const char *name)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        char text[33];
+        map_get_text(text, m->nodes + (size_t)i * KHO_MAP_NODE, 32);
+        if (strcmp(text, name) == 0)
+            return (int)i;
+    }
+    return -1;
+}
+static inline void map_collection(const struct map *m, uint32_t index, struct map_collection *ret)
+{
+    KHO_ASSERT(index < m->collection_count);
+    const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
+    map_get_text(ret->name, p, 64);
+    ret->id = kho_load32(p + 64);
+    ret->replicas = p[68] != 0 ? p[68] : m->replicas;
+    ret->separator = kho_load16(p + 70);
+    ret->since = kho_load64(p + 72);
+    map_get_text(ret->agency, p + 104, 24);
+    ret->quota_bytes = kho_load64(p + 96);
+    ret->unaudited = p[93] != 0;
+    ret->held = p[94] != 0;
+    ret->zstd = p[95] != 0;
+    ret->retention_s = kho_load32(p + 80);
+    ret->keep_deletes_s = kho_load32(p + 84);
+    ret->loss_epoch = kho_load32(p + 88);
+    ret->expiry = p[92];
+}
+/* These return the index of the collection with this id or name, or -1. */
+static inline int map_collection_by_id(const struct map *m, uint32_t id)
+{
+    uint32_t low = 0, high = m->collection_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        uint32_t at = kho_load32(m->collections + (size_t)middle * KHO_MAP_COLLECTION + 64);
+        if (at == id)
+            return (int)middle;
+        if (at < id)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return -1;
+}
+static inline int map_collection_by_name(const struct map *m, const char *name)
+{
+    size_t len = strlen(name);
+    if (len > KHO_NAME_MAX)
+        return -1;
+    for (uint32_t i = 0; i < m->collection_count; i++) {
+        const uint8_t *p = m->collections + (size_t)i * KHO_MAP_COLLECTION;
+        if (memcmp(p, name, len) == 0 && (len == 64 || p[len] == 0))
+            return (int)i;
+    }
+    return -1;
+}
+/* Returns true if the map has a collection with this id, and it is compressed with zstd. */
+static inline bool map_collection_is_zstd(const struct map *m, uint32_t id)
+{
+    int index = m->has_zstd ? map_collection_by_id(m, id) : -1;
+    return index >= 0 && m->collections[(size_t)index * KHO_MAP_COLLECTION + 95] != 0;
+}
+/* Returns the key scheme of the collection with this id. If the map lacks it, the scheme is that of
+ * a collection without a separator. */
+static inline struct key_scheme map_key_scheme(const struct map *m, uint32_t id)
+{
+    struct key_scheme scheme = {.seed = m->seed,
+                                .collection = id,
+                                .partitions = m->partitions,
+                                .separator = KHO_NO_SEPARATOR};
+    int index = map_collection_by_id(m, id);
+    if (index >= 0) {
+        const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
+        scheme.separator = kho_load16(p + 70);
+    }
+    return scheme;
+}
+/* Returns Q, the size of a quorum among this many replicas. It is the smallest majority. */
+static inline uint8_t quorum_of(uint32_t replicas)
+{
+    return (uint8_t)(replicas / 2 + 1);
+}
+/* Returns true if the node is among the first `replicas` nodes of the partition. */
+static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
+                                  uint32_t node)
+{
+    bool found = false;
+    /* The loop does not stop at a match. The node's position is effectively random, so comparing
+     * all entries costs less than a mispredicted branch. */
+    for (uint32_t k = 0; k < replicas; k++)
+        found |= map_replica(m, partition, k) == node;
+    return found;
+}
+/* Like map_is_replica(), but also true for a replica in the previous placement of a rebalancing
+ * partition. A node serves and keeps all partitions for which this is true. */
+static inline bool map_is_replica_in_any_placement(const struct map *m, uint32_t partition,
+                                                   uint32_t replicas, uint32_t node)
+{
+    if (map_is_replica(m, partition, replicas, node))
+        return true;
+    const uint8_t *row = m->previous_count > 0 ? map_previous(m, partition) : NULL;
+    bool found = false;
+    for (uint32_t k = 0; row != NULL && k < replicas; k++)
+        found |= map_row_replica(row, k) == node;
+    return found;
+}
+/* Returns the epoch since which the node is a replica of the partition in either placement, or 0 if
+ * it is not one. */
+static inline uint64_t map_node_replica_since(const struct map *m, uint32_t partition,
+                                              uint32_t node)
+{
+    for (uint32_t k = 0; k < m->width; k++)
+        if (map_replica(m, partition, k) == node)
+            return map_replica_since(m, partition, k);
+    const uint8_t *row = m->previous_count > 0 ? map_previous(m, partition) : NULL;
+    for (uint32_t k = 0; row != NULL && k < m->width; k++)
+        if (map_row_replica(row, k) == node)
+            return map_row_since(m, row, k);
+    return 0;
+}
+/* Checks the host name tails. The caller has checked that they lie within the map. */
+static inline int map_check_host_tails(const struct map *m)
+{
+    size_t size = map_host_tails_size(m, m->node_count);
+    if (size > 0 && (!map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0))
+        return KHO_EMAP;
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
+        if (p[153] > KHO_HOST_MAX - KHO_MAP_HOST_INLINE ||
+            (p[153] > 0 && p[48 + KHO_MAP_HOST_INLINE - 1] == 0))
+            return KHO_EMAP;
+    }
+    return 0;
+}
+static inline int map_check_nodes(const struct map *m)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
+        struct map_node node;
+        if (!map_padded_text_valid(p, 32) || !map_padded_text_valid(p + 48, 64) ||
+            !map_padded_text_valid(p + 120, 32))
+            return KHO_EMAP;
+        map_node(m, i, &node);
+        if (node.name[0] == 0 || node.address[0] == 0 || node.port == 0 || node.shards < 1 ||
+            node.shards > 256 || node.state < MAP_NODE_JOINING || node.state > MAP_NODE_OUT ||
+            kho_id_is_zero(&node.incarnation) || node.since > m->epoch ||
+            node.readmitted > m->epoch)
+            return KHO_EMAP;
+        if (map_node_by_name(m, node.name) != (int)i ||
+            map_node_by_incarnation(m, &node.incarnation) != (int)i)
+            return KHO_EMAP;
+    }
+    return 0;
+}
+/* Checks the collections, and sets the fields of `m` that summarise them. */
+static inline int map_check_collections(struct map *m)
+{
+    uint32_t id_before = 0;
+    for (uint32_t i = 0; i < m->collection_count; i++) {
+        struct map_collection c;
+        map_collection(m, i, &c);
+        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.replicas > m->width ||
+            (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
+            map_collection_by_name(m, c.name) != (int)i)
+            return KHO_EMAP;
+        if (c.expiry > 1 || c.loss_epoch > m->epoch)
+            return KHO_EMAP;
+        m->has_zstd |= c.zstd;
+        id_before = c.id;
+    }
+    return 0;
+}
+static inline int map_check_previous(const struct map *m)
+{
+    size_t size = map_row_size(m->width);
+    for (uint32_t i = 0; i < m->previous_count; i++) {
+        const uint8_t *row = m->previous + i * size;
+        uint32_t partition = kho_load32(row);
+        if (partition >= m->partitions || (i > 0 && partition <= kho_load32(row - size)))
+            return KHO_EMAP;
+        for (uint32_t k = 0; k < m->width; k++) {
+            if (map_row_replica(row, k) >= m->node_count || map_row_since(m, row, k) > m->epoch)
+                return KHO_EMAP;
+            for (uint32_t j = 0; j < k; j++)
+                if (map_row_replica(row, j) == map_row_replica(row, k))
+                    return KHO_EMAP;
+        }
+    }
+    return 0;
+}
+/* Decodes the host name tails and the security section, which start at `offset` and end the map. */
+static inline int map_decode_variable(struct map *m, size_t offset)
+{
+    uint16_t flags = kho_load16(m->bytes + 70);
+    if (offset <= m->length) {
+        m->host_tails = m->bytes + offset;
+        offset += map_host_tails_size(m, m->node_count);
+    }
+    bool is_signed = (flags & KHO_MAP_FLAG_SIGNED) != 0;
+    if (is_signed ? offset > m->length : offset != m->length)
+        return KHO_EMALFORMED;
+    if (map_check_host_tails(m) != 0)
+        return KHO_EMAP;
+    return is_signed ? map_security_decode(m->bytes + offset, m->length - offset, &m->security) : 0;
+}
+/* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
+ * truncated), KHO_ECHECKSUM, KHO_EVERSION (another format) or KHO_EMAP (a field breaks a rule given
+ * at the top of this file). */
+static inline int map_decode(const uint8_t *bytes, size_t length, struct map *ret)
+{
+    if (length < KHO_MAP_HEADER || kho_load32(bytes) != KHO_MAP_MAGIC ||
+        kho_load32(bytes + 76) != length || length > KHO_MAP_SIZE_MAX)
+        return KHO_EMALFORMED;
+    struct kho_id hash = map_hash(bytes, length);
+    if (memcmp(hash.bytes, bytes + 32, 16) != 0)
+        return KHO_ECHECKSUM;
+    /* Every format has the same length and hash fields. They are checked first, so that a flipped
+     * bit is not mistaken for another format. */
+    if (kho_load16(bytes + 4) != KHO_MAP_FORMAT)
+        return KHO_EVERSION;
+    struct map m = {
+        .bytes = bytes,
+        .length = (uint32_t)length,
+        .epoch = kho_load64(bytes + 24),
+        .hash = kho_load64(bytes + 32),
+        .seed = kho_load64(bytes + 48),
+        .partitions = kho_load32(bytes + 56),
+        .replicas = bytes[60],
+        .width = bytes[63],
+        .node_count = kho_load16(bytes + 64),
+        .collection_count = kho_load16(bytes + 66),
+        .authority = kho_load16(bytes + 68),
+        .changed_ms = kho_load64(bytes + 80),
+        .previous_count = kho_load32(bytes + 88),
+        .etcd_id = kho_load64(bytes + 92),
+        .etcd_since = kho_load64(bytes + 100),
+        .change_id = kho_load64(bytes + 108),
+        .watermark = kho_load64(bytes + 116),
+        .term = kho_load32(bytes + 124),
+    };
+    memcpy(m.cluster.bytes, bytes + 8, 16);
+    if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
+        m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
+        return KHO_EMAP;
+    if (m.replicas < 1 || m.replicas > KHO_MAP_REPLICAS_MAX || m.width < m.replicas ||
+        m.width > KHO_MAP_REPLICAS_MAX)
+        return KHO_EMAP;
+    if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
+        m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
+        (kho_load16(bytes + 70) & ~KHO_MAP_FLAG_SIGNED) != 0 || m.watermark > KHO_COUNTER_MAX ||
+        m.previous_count > m.partitions)
+        return KHO_EMAP;
+    if (m.etcd_since > m.epoch || (m.etcd_since == 0 && m.etcd_id != 0) || m.term > m.epoch)
+        return KHO_EMAP;
+    size_t entries = (size_t)m.partitions * m.width;
+    m.nodes = bytes + KHO_MAP_HEADER;
+    m.collections = m.nodes + (size_t)m.node_count * KHO_MAP_NODE;
+    m.table = m.collections + (size_t)m.collection_count * KHO_MAP_COLLECTION;
+    m.since = m.table + entries * 2;
+    m.previous = m.since + entries * 4;
+    size_t end = (size_t)(m.previous - bytes) + m.previous_count * map_row_size(m.width);
+    int status = map_decode_variable(&m, end);
+    if (status != 0)
+        return status;
+    if (map_check_nodes(&m) != 0 || map_check_collections(&m) != 0)
+        return KHO_EMAP;
+    for (uint32_t p = 0; p < m.partitions; p++)
+        for (uint32_t k = 0; k < m.width; k++) {
+            if (map_replica(&m, p, k) >= m.node_count ||
+                map_is_replica(&m, p, k, map_replica(&m, p, k)) ||
+                map_replica_since(&m, p, k) > m.epoch)
+                return KHO_EMAP;
+        }
+    if (map_check_previous(&m) != 0)
+        return KHO_EMAP;
+    *ret = m;
+    return 0;
+}
+
+/* --- Encoding, for admin calls and tests ------------------------------------------------------ */
+
+/* The input of map_encode(). `table` and `since` have partitions x width entries. `previous` has
+ * previous_count rows that are already encoded. */
+struct map_parts {
+    struct kho_id cluster;
+    uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, watermark;
+    uint32_t partitions;
+    uint8_t replicas, width;
+    uint16_t authority, node_count, collection_count;
+    const struct map_node *nodes;
+    const struct map_collection *collections;
+    const uint16_t *table;
+    const uint32_t *since;
+    const uint8_t *previous;
+    uint32_t previous_count;
+    uint32_t term;
+    struct map_security security;
+};
+
+/* Returns how many characters of the node's host name do not fit in its entry. */
+static inline size_t map_host_tail(const struct map_node *node)
+{
+    size_t len = strlen(node->address);
+    return len > KHO_MAP_HOST_INLINE ? len - KHO_MAP_HOST_INLINE : 0;
+}
+static inline size_t map_parts_host_tails(const struct map_parts *parts)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < parts->node_count; i++)
+        size += map_host_tail(&parts->nodes[i]);
+    return size;
+}
+static inline size_t map_size(const struct map_parts *parts)
+{
+    return KHO_MAP_HEADER + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
+           (size_t)parts->collection_count * KHO_MAP_COLLECTION +
+           (size_t)parts->partitions * parts->width * 6 +
+           parts->previous_count * map_row_size(parts->width) + map_security_size(&parts->security);
+}
+/* Writes map_size() bytes, including the hash, to `to`. The caller validates the result with
+ * map_decode(). */
+static inline void map_encode(const struct map_parts *parts, uint8_t *to)
+{
+    size_t length = map_size(parts), entries = (size_t)parts->partitions * parts->width;
+    memset(to, 0, length);
+    kho_store32(to, KHO_MAP_MAGIC);
+    size_t tails = map_parts_host_tails(parts);
+    size_t security_offset = length - map_security_size(&parts->security);
+    if (parts->security.level != KHO_SECURITY_OFF) {
+        kho_store16(to + 70, KHO_MAP_FLAG_SIGNED);
+        map_security_encode(&parts->security, to + security_offset);
+    }
+    kho_store16(to + 4, KHO_MAP_FORMAT);
+    memcpy(to + 8, parts->cluster.bytes, 16);
+    kho_store64(to + 24, parts->epoch);
+    kho_store64(to + 48, parts->seed);
+    kho_store32(to + 56, parts->partitions);
+    to[60] = parts->replicas;
+    to[63] = parts->width;
+    kho_store16(to + 64, parts->node_count);
+    kho_store16(to + 66, parts->collection_count);
+    kho_store16(to + 68, parts->authority);
+    kho_store32(to + 76, (uint32_t)length);
+    kho_store64(to + 80, parts->changed_ms);
+    kho_store32(to + 88, parts->previous_count);
+    kho_store64(to + 92, parts->etcd_id);
+    kho_store64(to + 100, parts->etcd_since);
+    kho_store64(to + 108, parts->change_id);
+    kho_store64(to + 116, parts->watermark);
+    kho_store32(to + 124, parts->term);
+    uint8_t *p = to + KHO_MAP_HEADER, *tail = to + security_offset - tails;
+    for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
+        const struct map_node *n = &parts->nodes[i];
+        map_put_text(p, n->name, 32);
+        memcpy(p + 32, n->incarnation.bytes, 16);
+        map_put_text(p + 48, n->address, KHO_MAP_HOST_INLINE);
+        p[153] = (uint8_t)map_host_tail(n);
+        memcpy(tail, n->address + KHO_MAP_HOST_INLINE, p[153]);
+        tail += p[153];
+        kho_store16(p + 112, n->port);
+        kho_store16(p + 114, n->shards);
+        kho_store32(p + 116, n->weight);
+        map_put_text(p + 120, n->zone, 32);
+        p[152] = n->state;
+        kho_store64(p + 160, n->since);
+        kho_store64(p + 168, n->readmitted);
+        memcpy(p + 176, n->key_id.bytes, 16);
+    }
+    for (uint32_t i = 0; i < parts->collection_count; i++, p += KHO_MAP_COLLECTION) {
+        const struct map_collection *c = &parts->collections[i];
+        map_put_text(p, c->name, 64);
+        kho_store32(p + 64, c->id);
+        p[68] = c->replicas == parts->replicas ? 0 : c->replicas;
+        kho_store16(p + 70, c->separator);
+        kho_store64(p + 72, c->since);
+        p[93] = c->unaudited;
+        p[94] = c->held;
+        p[95] = c->zstd;
+        kho_store64(p + 96, c->quota_bytes);
+        map_put_text(p + 104, c->agency, 24);
+        kho_store32(p + 80, c->retention_s);
+        kho_store32(p + 84, c->keep_deletes_s);
+        kho_store32(p + 88, c->loss_epoch);
+        p[92] = c->expiry;
+    }
+    for (size_t i = 0; i < entries; i++)
+        kho_store16(p + i * 2, parts->table[i]);
+    p += entries * 2;
+    for (size_t i = 0; i < entries; i++)
+        kho_store32(p + i * 4, parts->since[i]);
+    if (parts->previous_count > 0)
+        memcpy(p + entries * 4, parts->previous,
+               parts->previous_count * map_row_size(parts->width));
+    struct kho_id hash = map_hash(to, length);
+    memcpy(to + 32, hash.bytes, 16);
+}
+
+#endif

@@ -1,0 +1,13 @@
+/* fork_guard.h: makes fork() wait while another thread is inside OpenSSL.
+ *
+ * OpenSSL has global locks and no handlers for fork(). A child that inherited a held lock would
+ * hang in its first handshake. Code that calls OpenSSL in libkho therefore runs between these two
+ * functions. They may be nested, and any number of threads may be between them at once. The code
+ * between them must not call the program's callbacks, which may fork. */
+#ifndef KHO_INTERNAL_SECURITY_FORK_GUARD_H
+#define KHO_INTERNAL_SECURITY_FORK_GUARD_H
+
+void fork_guard_enter(void);
+void fork_guard_leave(void);
+
+#endif

@@ -1,0 +1,163 @@
+/* pem_file.c: reads PEM files.
+ *
+ * A file is read into memory that is wiped afterwards, and parsed from there. A file that is cut
+ * off within a certificate is refused as a whole. Reading never waits for a pipe or a terminal. */
+#include <internal/security/pem_file.h>
+
+#include <fcntl.h>
+#include <stdarg.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/pem.h>
+
+#include <internal/security/certificate.h>
+#include <internal/security/openssl_error.h>
+#include <kho/error.h>
+
+#define FILE_SIZE_MAX  (1 << 20)
+#define PATH_SHOWN_MAX 240 /* leaves room in an error for the cause and the remedy */
+
+int pem_error(char ret_error[PEM_ERROR_SIZE], int status, const char *path, const char *format, ...)
+{
+    int used = snprintf(ret_error, PEM_ERROR_SIZE, "%.*s: ", PATH_SHOWN_MAX, path);
+    va_list arguments;
+    va_start(arguments, format);
+    if (status == -ENOMEM)
+        snprintf(ret_error + used, PEM_ERROR_SIZE - (size_t)used, "out of memory");
+    else
+        vsnprintf(ret_error + used, PEM_ERROR_SIZE - (size_t)used, format, arguments);
+    va_end(arguments);
+    return status;
+}
+
+static int system_error(const char *path, char *ret_error)
+{
+    char text[128];
+    int error = errno;
+    return pem_error(ret_error, error == ENOMEM ? -ENOMEM : KHO_ECERTFILES, path,
+                     "%s; check the path, and that this user may read the file",
+                     strerror_r(error, text, sizeof text));
+}
+
+static int check_file(int fd, const char *path, bool secret, char *ret_error)
+{
+    struct stat info;
+    if (fstat(fd, &info) != 0)
+        return system_error(path, ret_error);
+    if (!S_ISREG(info.st_mode) || info.st_size > FILE_SIZE_MAX)
+        return pem_error(ret_error, KHO_ECERTFILES, path,
+                         "this is not a regular file of at most 1 MiB; name a PEM file");
+    if (secret && (info.st_mode & (S_IROTH | S_IWOTH)) != 0)
+        return pem_error(ret_error, KHO_ECERTFILES, path,
+                         "the private key is open to all users (mode %04o); run 'chmod 600' on it",
+                         (unsigned)info.st_mode & 07777);
+    return 0;
+}
+
+static int copy_file(int fd, const char *path, BIO *contents, char *ret_error)
+{
+    char buffer[4096];
+    int status = 0;
+    for (ssize_t len; status == 0 && (len = read(fd, buffer, sizeof buffer)) != 0;) {
+        if (len < 0 && errno != EINTR)
+            status = system_error(path, ret_error);
+        else if (len > 0 && BIO_write(contents, buffer, (int)len) != len)
+            status = pem_error(ret_error, -ENOMEM, path, "out of memory");
+    }
+    OPENSSL_cleanse(buffer, sizeof buffer);
+    return status;
+}
+
+/* Reads a file into a BIO, which the caller frees. */
+static int read_file(const char *path, bool secret, BIO **ret_contents, char *ret_error)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+    if (fd < 0)
+        return system_error(path, ret_error);
+    BIO *contents = BIO_new(secret ? BIO_s_secmem() : BIO_s_mem());
+    int status = contents == NULL ? pem_error(ret_error, -ENOMEM, path, "out of memory")
+                                  : check_file(fd, path, secret, ret_error);
+    if (status == 0)
+        status = copy_file(fd, path, contents, ret_error);
+    close(fd);
+    if (status == 0)
+        *ret_contents = contents;
+    else
+        BIO_free(contents);
+    return status;
+}
+
+/* Without this callback, OpenSSL would ask on the terminal. */
+static int no_passphrase(char *buffer, int size, int writing, void *argument)
+{
+    (void)writing;
+    (void)argument;
+    memset(buffer, 0, (size_t)size);
+    return -1;
+}
+
+static int parse_certificates(BIO *contents, STACK_OF(X509) * certificates)
+{
+    X509 *certificate;
+    while ((certificate = PEM_read_bio_X509(contents, NULL, no_passphrase, NULL)) != NULL) {
+        if (sk_X509_push(certificates, certificate) <= 0) {
+            X509_free(certificate);
+            return -ENOMEM;
+        }
+    }
+    unsigned long error = ERR_peek_last_error();
+    bool at_end = ERR_GET_LIB(error) == ERR_LIB_PEM && ERR_GET_REASON(error) == PEM_R_NO_START_LINE;
+    return at_end && sk_X509_num(certificates) > 0 ? 0 : openssl_error(KHO_ECERTFILES);
+}
+
+int pem_read_certificates(const char *path, STACK_OF(X509) * *ret_certificates,
+                          char ret_error[PEM_ERROR_SIZE])
+{
+    BIO *contents = NULL;
+    int status = read_file(path, false, &contents, ret_error);
+    if (status != 0)
+        return status;
+    STACK_OF(X509) *certificates = sk_X509_new_null();
+    status = certificates == NULL ? -ENOMEM : parse_certificates(contents, certificates);
+    BIO_free(contents);
+    if (status != 0) {
+        certificate_chain_destroy(certificates);
+        return pem_error(ret_error, status, path,
+                         "the file has no certificate, or a damaged one; it needs complete "
+                         "certificates in PEM format");
+    }
+    *ret_certificates = certificates;
+    return 0;
+}
+
+int pem_read_key(const char *path, EVP_PKEY **ret_key, char ret_error[PEM_ERROR_SIZE])
+{
+    BIO *contents = NULL;
+    int status = read_file(path, true, &contents, ret_error);
+    if (status != 0)
+        return status;
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(contents, NULL, no_passphrase, NULL);
+    BIO_free(contents);
+    if (key == NULL)
+        return pem_error(ret_error, openssl_error(KHO_ECERTFILES), path,
+                         "the file has no usable private key; it needs one in PEM format, without "
+                         "a passphrase");
+    *ret_key = key;
+    return 0;
+}
+
+int pem_read_request(const char *path, X509_REQ **ret_request, char ret_error[PEM_ERROR_SIZE])
+{
+    BIO *contents = NULL;
+    int status = read_file(path, false, &contents, ret_error);
+    if (status != 0)
+        return status;
+    X509_REQ *request = PEM_read_bio_X509_REQ(contents, NULL, no_passphrase, NULL);
+    BIO_free(contents);
+    if (request == NULL)
+        return pem_error(ret_error, openssl_error(KHO_ECERTFILES), path,
+                         "the file has no certificate request; make one with 'openssl req -new'");
+    *ret_request = request;
+    return 0;
+}
