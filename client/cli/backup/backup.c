@@ -18,7 +18,7 @@
 #include "client/cli/backup/pages.h"
 #include "client/cli/encryption/key_options.h"
 #include "client/cli/health/health_store.h"
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"

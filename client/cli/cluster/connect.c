@@ -18,7 +18,7 @@
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/logger.h"

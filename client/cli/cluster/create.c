@@ -11,7 +11,7 @@
 
 #include "client/cli/cluster/connect.h"
 
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 
 struct creation {

@@ -9,7 +9,7 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 

@@ -20,7 +20,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/map.h"
 #include "client/cli/health/snapshot.h"
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 
 enum { BUNDLE_FORMAT = 1 };

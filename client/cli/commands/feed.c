@@ -18,7 +18,7 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 

@@ -21,7 +21,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/encryption/key_file.h"
 #include "client/cli/health/health_store.h"
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 #include "client/cli/local/local_process.h"
 #include "client/cli/security/ca.h"
 #include "client/cli/util/config.h"

@@ -14,7 +14,7 @@
 #include "client/cli/cluster/create.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/security/policy.h"
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 
 static const char *const states[] = {

@@ -15,7 +15,7 @@
 
 #include <openssl/rand.h>
 
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 
 enum { KEY_LINE_SIZE = 2 * CIPHER_KEY_SIZE + 1 };

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 

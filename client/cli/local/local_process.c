@@ -19,7 +19,7 @@
 #include <uv.h>
 
 #include "client/cli/local/local_process.h"
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 

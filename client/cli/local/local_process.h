@@ -4,7 +4,7 @@
 
 #include <sys/types.h>
 
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 
 /* Returns the process id of a node, or 0 if it is not running. If the node is running and `ret_fd`
  * is not NULL, *ret_fd receives a pidfd, which the caller closes. A signal sent through the pidfd

@@ -14,7 +14,7 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 
 const char *cert_path(const char *directory, const char *name, struct cert_path *path)

@@ -6,7 +6,7 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/print.h"
 
 static const struct {

@@ -21,7 +21,7 @@
 #include <internal/proto/audit_directory.h>
 
 #include "client/cli/audit/archive/index.h"
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 
 #define DAY_MS UINT64_C(86400000)
 

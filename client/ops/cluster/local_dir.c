@@ -2,7 +2,7 @@
  *
  * The description is written to a temporary file and then renamed. local_create() accepts only a
  * missing or empty directory, so it never touches other files. */
-#include "client/cli/local/local_dir.h"
+#include "client/ops/cluster/local_dir.h"
 
 #include <arpa/inet.h>
 #include <dirent.h>

@@ -11,8 +11,8 @@
  *      DIR/monitor/     the log and pid of `kho monitor`, if DIR/cluster has a line "monitor PORT"
  *      DIR/pki/         the CA and all certificates, if DIR/cluster has the line "secure"
  */
-#ifndef KHO_CLIENT_CLI_LOCAL_LOCAL_DIR_H
-#define KHO_CLIENT_CLI_LOCAL_LOCAL_DIR_H
+#ifndef KHO_CLIENT_OPS_CLUSTER_LOCAL_DIR_H
+#define KHO_CLIENT_OPS_CLUSTER_LOCAL_DIR_H
 
 #include <limits.h>
 #include <stdbool.h>

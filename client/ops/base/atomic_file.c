@@ -1,5 +1,5 @@
 /* atomic_file.c: see atomic_file.h. */
-#include "client/cli/util/atomic_file.h"
+#include "client/ops/base/atomic_file.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -2,8 +2,8 @@
  * FILE once it is durable. Symbolic links are followed, and an existing file's owner and
  * permissions are preserved. If FILE is not a regular file (a pipe or a device), it is written
  * directly. */
-#ifndef KHO_CLIENT_CLI_UTIL_ATOMIC_FILE_H
-#define KHO_CLIENT_CLI_UTIL_ATOMIC_FILE_H
+#ifndef KHO_CLIENT_OPS_BASE_ATOMIC_FILE_H
+#define KHO_CLIENT_OPS_BASE_ATOMIC_FILE_H
 
 #include <stddef.h>
 #include <stdio.h>
