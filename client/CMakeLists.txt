@@ -47,6 +47,19 @@ set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
 target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
 target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
 
+# The layers between libkho and the programs. Each is a static library that links the one below.
+set(below kho_static kho_security PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH PkgConfig::LZ4
+  PkgConfig::ZLIB PkgConfig::INIH PkgConfig::MICROHTTPD Threads::Threads m)
+foreach(layer ops http agent)
+  kho_sources(sources ${layer})
+  list(FILTER sources EXCLUDE REGEX "/main\\.c$")
+  if(sources)
+    add_library(kho_${layer} STATIC ${sources})
+    target_link_libraries(kho_${layer} PRIVATE kho_flags PUBLIC ${below})
+    set(below kho_${layer})
+  endif()
+endforeach()
+
 # The command line links libkho statically, so that build/bin/kho runs from anywhere. Its record
 # formats do no I/O, and form a separate library that the tests and fuzzers link.
 kho_sources(KHO_CLI cli)
@@ -67,9 +80,7 @@ if(KHO_CLI)
   target_link_libraries(kho_cli_page PRIVATE kho_flags)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
-  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_static PkgConfig::UV
-    PkgConfig::LZ4 PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD
-    PkgConfig::XXHASH kho_security Threads::Threads)
+  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_agent)
   set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)

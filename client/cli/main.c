@@ -330,6 +330,8 @@ int main(int argc, char **argv)
     /* A closed socket or pipe must produce an error that can be handled, not end the process. */
     signal(SIGPIPE, SIG_IGN);
     print_set_json_stream(mentions_json(argc, argv) ? stdout : NULL);
+    ops_on_out_of_memory(exit_out_of_memory);
+    connect_init();
     int code = dispatch(&args, argc, argv);
     print_finish(code);
     peers_explain_exit_code(&args, code);

@@ -4,12 +4,12 @@ add_library(kho_test_lib STATIC ${KHO_TEST_LIB} certs.c)
 target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_security)
 
 # The code of an audit archive that needs no cluster, and the imaginary site that fills one.
-set(KHO_ARCHIVE cli/audit/report.c cli/util/args.c ops/base/atomic_file.c cli/util/help.c
-  cli/util/print.c api/strings.c)
+set(KHO_ARCHIVE cli/audit/report.c cli/util/args.c cli/util/help.c
+  cli/util/print.c)
 list(TRANSFORM KHO_ARCHIVE PREPEND ${PROJECT_SOURCE_DIR}/client/)
 file(GLOB KHO_ARCHIVE_CODE CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/client/cli/audit/archive/*.c)
 add_library(kho_test_archive STATIC archive_site.c ${KHO_ARCHIVE_CODE} ${KHO_ARCHIVE})
-target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC PkgConfig::JANSSON PkgConfig::XXHASH)
+target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_agent)
 
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})
 set_tests_properties(layering PROPERTIES LABELS layering TIMEOUT 120)

@@ -9,6 +9,11 @@ foreach(source ${KHO_UNIT_TESTS})
   if(source MATCHES "^bench/")
     target_link_libraries(unit_${name} PRIVATE $<TARGET_NAME_IF_EXISTS:kho_bench_lib>)
   endif()
+  # A test of the upper layers may define stand-ins for the functions below, which take precedence.
+  if(source MATCHES "^client/(ops|http|agent|cli)/")
+    target_link_libraries(unit_${name} PRIVATE kho_agent)
+    target_link_options(unit_${name} PRIVATE LINKER:--allow-multiple-definition)
+  endif()
   target_compile_options(unit_${name} PRIVATE ${KHO_TEST_CODE})
   kho_cpu_limited_test(unit.${name} unit 120 unit_${name})
 endforeach()
@@ -47,15 +52,16 @@ target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/
 target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/map_view.c)
 
 # The node table that the CLI prints.
+target_link_libraries(unit_status_test PRIVATE kho_agent)
 target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
 # The conclusions that the CLI draws from a snapshot.
 target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/findings.c
   ${PROJECT_SOURCE_DIR}/client/cli/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
 # The file formats of a backup point, and of its encryption.
 target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
@@ -68,31 +74,28 @@ target_link_libraries(unit_search_test PRIVATE kho_test_archive)
 
 # The expiry pass runs on a stand-in for the library.
 target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/expiry.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_link_libraries(unit_expiry_test PRIVATE PkgConfig::UV)
 
 # So does the splitting of an erasure into parts.
 target_sources(unit_receipt_call_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/erasure/receipt_call.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
 
 # The retries of an import.
 target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
   ${PROJECT_SOURCE_DIR}/client/cli/transfer/key_set.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
 # The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
 # The job record of the repair daemon, and its description of map changes.
-target_sources(unit_map_diff_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/map_diff.c
-  ${PROJECT_SOURCE_DIR}/client/lib/api/map_view.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
-  ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+target_sources(unit_map_diff_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/map_diff.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_sources(unit_job_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/job.c
-  ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
-  ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_link_libraries(unit_job_test PRIVATE PkgConfig::UV)
 
 # These tests make the N-th allocation fail.
@@ -119,6 +122,5 @@ target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)
 set(KHO_MONITOR_DATA monitor/events.c monitor/forecast.c monitor/history.c monitor/metrics.c
   monitor/site.c cluster/node_table.c util/args.c util/help.c util/logger.c util/print.c)
 list(TRANSFORM KHO_MONITOR_DATA PREPEND ${PROJECT_SOURCE_DIR}/client/cli/)
-target_sources(unit_monitor_data_test PRIVATE ${KHO_MONITOR_DATA}
-  ${PROJECT_SOURCE_DIR}/client/lib/api/strings.c)
+target_sources(unit_monitor_data_test PRIVATE ${KHO_MONITOR_DATA})
 target_link_libraries(unit_monitor_data_test PRIVATE kho_cli_page Threads::Threads)

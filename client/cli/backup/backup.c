@@ -18,11 +18,11 @@
 #include "client/cli/backup/pages.h"
 #include "client/cli/encryption/key_options.h"
 #include "client/cli/health/health_store.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/base/atomic_file.h"
 
 struct backup {
     struct catalog catalog;

@@ -53,7 +53,7 @@ static void on_interrupt(int number)
 }
 
 /* Prints the error, and returns it. */
-static int report_failure(struct restore *restore, int status)
+static int explain_failure(struct restore *restore, int status)
 {
     progress_clear(&restore->progress);
     if (status == KHO_ECOLLECTIONEXISTS)
@@ -86,7 +86,7 @@ static int slot_finish(struct restore *restore, struct slot *slot)
     while ((rc = copy_wait(&slot->copy)) != 0 && !interrupted && copy_retry(rc, &failures))
         copy_start(&slot->copy);
     rc = interrupted ? KHO_ECANCELED : rc;
-    return rc == 0 ? 0 : report_failure(restore, rc);
+    return rc == 0 ? 0 : explain_failure(restore, rc);
 }
 
 static void slot_start(struct restore *restore, struct slot *slot)
@@ -165,13 +165,13 @@ static int publish(struct restore *restore)
     if (rc == 0)
         rc = remote_find(remote, restore->staging, &staged);
     if (rc != 0)
-        return report_failure(restore, rc);
+        return explain_failure(restore, rc);
     rc = remote_rename(remote, restore->staging, restore->name, restore->take_over);
     if (rc == 0 ||
         (remote_find(remote, restore->name, &named) == 0 && named.id != 0 && named.id == staged.id))
         return 0;
     if (!kho_error_is_retryable(rc))
-        return report_failure(restore, rc);
+        return explain_failure(restore, rc);
     report_error(rc,
                  "all records were restored to %s, but it may not have been renamed to %s: %s; "
                  "finish with 'kho collection rename'",
@@ -200,7 +200,7 @@ static int build_collection(struct restore *restore)
     int rc = remote_create_copy(&restore->remote, restore->staging, &restore->settings);
     if (rc == 0) /* This tells the queue's client about the new collection. */
         rc = remote_find(&restore->remote, restore->staging, &staged);
-    rc = rc == 0 ? copy_chain(restore) : report_failure(restore, rc);
+    rc = rc == 0 ? copy_chain(restore) : explain_failure(restore, rc);
     if (rc == 0)
         rc = publish(restore);
     if (rc != 0)
@@ -220,7 +220,7 @@ static int check_before_writing(struct restore *restore)
     if (rc == 0 && existing.id != 0 && existing.held)
         rc = KHO_EHELD;
     if (rc != 0)
-        return report_failure(restore, rc);
+        return explain_failure(restore, rc);
     restore->replaced_id = existing.id;
     if (existing.id != 0 &&
         snprintf(NULL, 0, "%s.%u", restore->name, existing.id) >= COLLECTION_NAME_SIZE) {

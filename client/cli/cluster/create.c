@@ -11,8 +11,8 @@
 
 #include "client/cli/cluster/connect.h"
 
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
 
 struct creation {
     const char *map_file;
@@ -76,7 +76,7 @@ int etcd_set_authority(struct connection *connection, const struct kho_set_autho
     }
     if (rc == -ENOENT && node != NULL) {
         report_no_node(node);
-        return CLI_ENONODE;
+        return OPS_ENONODE;
     }
     if (rc == KHO_EUNAVAILABLE && node != NULL) {
         if (kho_cluster(connection->client, &info) == 0 && !info.in_etcd)
@@ -159,7 +159,7 @@ static unsigned zone_failures_tolerated(const struct preview *preview,
 static struct preview measure_preview(const struct kho_map *map)
 {
     unsigned spare = (map->replicas - 1) / 2;
-    struct preview_node *nodes = exit_if_null(calloc(map->node_count, sizeof *nodes));
+    struct preview_node *nodes = abort_if_null(calloc(map->node_count, sizeof *nodes));
     struct preview preview = {.nodes = nodes, .node_failures = spare, .zone_failures = spare};
     for (uint32_t i = 0; i < map->node_count; i++) {
         kho_map_node(map, i, &nodes[i].node);
@@ -184,7 +184,7 @@ static struct preview measure_preview(const struct kho_map *map)
 static json_t *preview_json(const struct kho_map *map, const struct preview *preview,
                             json_t *warnings)
 {
-    json_t *nodes = exit_if_null(json_array());
+    json_t *nodes = abort_if_null(json_array());
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct preview_node *entry = &preview->nodes[i];
         struct address_text text;

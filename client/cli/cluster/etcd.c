@@ -9,9 +9,9 @@
 
 #include <internal/base/address.h>
 
-#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/local_dir.h"
 
 /* Returns the first line of a file, or NULL after printing an error. */
 static const char *first_line(const char *file, const char *source)
@@ -76,7 +76,7 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
 
 bool etcd_options_check(const struct args *args, const char *dir)
 {
-    struct kho_options *options = exit_if_null(kho_options_create());
+    struct kho_options *options = abort_if_null(kho_options_create());
     bool valid = etcd_options(args, dir, options);
     kho_options_destroy(options);
     return valid;

@@ -14,9 +14,4 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
 /* Works like etcd_options, but only checks the options. */
 bool etcd_options_check(const struct args *args, const char *dir);
 
-/* The cause and the remedy if KHO_EDENIED comes from etcd. */
-#define ETCD_DENIED                                                                                \
-    "etcd denied access; check the user, the password, the user's permissions and the client "     \
-    "certificate"
-
 #endif

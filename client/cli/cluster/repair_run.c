@@ -8,57 +8,10 @@
 
 #include "client/cli/util/print.h"
 
-static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
-                      int done, void *arg)
-{
-    struct repair_run *run = arg;
-    (void)client;
-    if (!done) {
-        run->progress.total = result->partitions;
-        progress_draw(&run->progress, result->records_copied, result->bytes_copied,
-                      result->partitions_done);
-        return;
-    }
-    progress_clear(&run->progress);
-    run->done = true;
-    run->status = status;
-    run->result = *result;
-    struct kho_loss *losses = exit_if_null(calloc(result->loss_count + 1, sizeof *losses));
-    if (result->loss_count > 0)
-        memcpy(losses, result->losses, result->loss_count * sizeof *losses);
-    run->result.losses = losses;
-}
-
-void repair_run_wait(struct connection *connection, const struct kho_repair_options *options,
-                     struct repair_run *ret_run)
-{
-    *ret_run = (struct repair_run){.done = false};
-    progress_init(&ret_run->progress, "repair", 0);
-    int rc = kho_repair(connection->client, options, on_repair, ret_run, NULL);
-    if (rc == 0)
-        connection_wait(connection, &ret_run->done);
-    else
-        ret_run->status = rc;
-    peers_remedy(connection->client, NULL, &ret_run->remedy);
-}
-
-void repair_run_fini(struct repair_run *run)
-{
-    free((void *)run->result.losses);
-    run->result.losses = NULL;
-}
-
-const char *repair_run_describe(int status)
-{
-    if (status == KHO_EUNAVAILABLE) /* One unreachable replica is enough for this status. */
-        return "a replica was unreachable, but the rest was repaired";
-    return status == 0 ? "ok" : kho_strerror(status);
-}
-
 json_t *repair_run_json(const struct repair_run *run)
 {
     const struct kho_repair_result *r = &run->result;
-    json_t *json = exit_if_null(json_object());
+    json_t *json = abort_if_null(json_object());
     const struct {
         const char *name;
         uint64_t value;

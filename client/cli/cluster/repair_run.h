@@ -8,22 +8,8 @@
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/util/args.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/repair/repair_run.h"
 
-struct repair_run {
-    int status;
-    struct kho_repair_result result; /* `losses` is a copy, freed by repair_run_fini() */
-    struct progress progress;
-    bool done;
-    struct remedy_text remedy; /* for a node that the repair could not use; may be empty */
-};
-
-/* Runs a repair. If it cannot start, `status` is the error of kho_repair(). */
-void repair_run_wait(struct connection *connection, const struct kho_repair_options *options,
-                     struct repair_run *ret_run);
-void repair_run_fini(struct repair_run *run);
-
-/* Returns a short description of a repair's status. */
-const char *repair_run_describe(int status);
 /* repair_run_json() returns the repair's counters as a JSON object. repair_run_print() prints them
  * as a table. */
 json_t *repair_run_json(const struct repair_run *run);

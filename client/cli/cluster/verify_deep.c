@@ -7,9 +7,9 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/cluster/topology.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/topology.h"
 
 static void digests_cb(struct kho *client, int status, const struct kho_digest *digests,
                        size_t count, void *arg)
@@ -34,7 +34,7 @@ static void deep_cb(struct kho *client, int status, const struct kho_verify_deep
     run->done = true;
     run->status = status;
     run->count = result->check_count;
-    run->checks = exit_if_null(calloc(run->count + 1, sizeof *run->checks));
+    run->checks = abort_if_null(calloc(run->count + 1, sizeof *run->checks));
     if (run->count > 0)
         memcpy(run->checks, result->checks, run->count * sizeof *run->checks);
 }
@@ -70,7 +70,7 @@ static uint64_t corrupt_records(const struct kho_replica_check *check)
 
 json_t *deep_run_json(const struct deep_run *run)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (size_t i = 0; i < run->count; i++) {
         const struct kho_replica_check *check = &run->checks[i];
         int status = corrupt_records(check) > 0 ? KHO_EDAMAGED : check->status;

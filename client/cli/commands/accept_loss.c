@@ -178,7 +178,7 @@ static int accept_losses(const struct args *args, struct connection *connection,
     bool accepted = confirm_loss(args);
     accepting.accept_loss = 1;
     if (accepted)
-        repair_run_wait(connection, &accepting, &second);
+        repair_run_wait(connection, &accepting, &terminal_observer, &second);
     const struct repair_run *last = accepted ? &second : first;
     int status = last->status;
     if (in_json) {
@@ -212,7 +212,7 @@ int accept_loss_run(const struct args *args, const struct kho_repair_options *op
         return code;
     if (options->collection != NULL)
         connection_refresh_if_missing(connection, options->collection);
-    repair_run_wait(connection, options, &run);
+    repair_run_wait(connection, options, &terminal_observer, &run);
     code = exit_code_for_status(run.status);
     if (run.result.loss_count > 0 && run.result.nodes_unreached > 0) {
         report_error(

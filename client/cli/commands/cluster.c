@@ -14,10 +14,12 @@
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"
 #include "client/cli/cluster/etcd.h"
-#include "client/cli/cluster/topology.h"
+#include "client/cli/cluster/zone_warning.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/node.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/cluster/topology.h"
 
 /* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
  * its canonical form. An invalid or empty one is kept, so that the library reports it. */
@@ -65,7 +67,7 @@ static int move_authority_to_etcd(const struct args *args, const char *addresses
 
 /* Creates the cluster and prints the result. Returns 0, or an error code after printing it. */
 static int create_cluster(const struct args *args, const struct kho_cluster_plan *plan,
-                          uint32_t deadline_ms, json_t *warnings)
+                          uint32_t deadline_ms, struct topology_warning warning, json_t *warnings)
 {
     const char *addresses = plan->addresses;
     const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
@@ -73,8 +75,8 @@ static int create_cluster(const struct args *args, const struct kho_cluster_plan
     int rc = cluster_init_at(plan, deadline_ms, map, &map_saved);
     bool created = rc == 0;
     if (created) {
-        topology_warn_loopback_names(addresses, addresses);
-        topology_report_warnings(warnings);
+        topology_warn_loopback_names(addresses, addresses, &terminal_observer);
+        zone_warning_report(warning);
     }
     if (rc == 0 && args_given(args, "etcd"))
         rc = move_authority_to_etcd(args, addresses, deadline_ms);
@@ -118,12 +120,13 @@ static int init_run(const struct args *args)
     struct kho_map preview;
     int rc = cluster_preview(&plan, &preview);
     if (rc == 0) {
-        json_t *warnings = topology_map_warnings(&preview, NULL);
+        struct topology_warning warning = topology_check_map(&preview, NULL);
+        json_t *warnings = zone_warning_json(warning);
         if (args_flag(args, "plan")) {
             cluster_print_preview(&preview, warnings, args_flag(args, "json"));
-            topology_report_warnings(warnings);
+            zone_warning_report(warning);
         } else {
-            rc = create_cluster(args, &plan, deadline_ms, warnings);
+            rc = create_cluster(args, &plan, deadline_ms, warning, warnings);
         }
         json_decref(warnings);
     }

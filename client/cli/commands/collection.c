@@ -10,10 +10,10 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/topology.h"
 
 /* Returns true if a majority of the nodes responded when the map was refreshed. Every completed map
  * change is on a majority, so at least one of those nodes had it, and the client's map now has it

@@ -20,8 +20,8 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/map.h"
 #include "client/cli/health/snapshot.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
 
 enum { BUNDLE_FORMAT = 1 };
 

@@ -16,9 +16,9 @@
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format.h"
 #include "client/cli/transfer/format_json_text.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/base/atomic_file.h"
 
 enum { PAGE_RECORDS = 2000, REPORTED_MAX = 10 };
 

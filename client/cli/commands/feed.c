@@ -18,9 +18,9 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/base/atomic_file.h"
 
 enum {
     CURSOR_DIGITS = 2 * sizeof(struct kho_feed_cursor),

@@ -21,11 +21,11 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/encryption/key_file.h"
 #include "client/cli/health/health_store.h"
-#include "client/ops/cluster/local_dir.h"
 #include "client/cli/local/local_process.h"
 #include "client/cli/security/ca.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/local_dir.h"
 
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };
 #define SEGMENT_SIZE_DEFAULT "32M"
@@ -37,10 +37,25 @@ static const char *local_dir_option(const struct args *args)
     return dir != NULL ? dir : LOCAL_DIR;
 }
 
+static int load(const char *dir, struct local *local)
+{
+    struct ops_error error;
+    int rc = local_load(dir, local, &error);
+    if (rc != 0 && rc != -ENOENT)
+        report_failure(&error);
+    return rc;
+}
+
+static int save(const struct local *local)
+{
+    struct ops_error error;
+    return local_save(local, &error) == 0 ? 0 : report_failure(&error);
+}
+
 /* Reads the local cluster's settings and locks its directory. Returns 0 or an exit code. */
 static int load_cluster(const struct args *args, struct local *local)
 {
-    int rc = local_load(local_dir_option(args), local);
+    int rc = load(local_dir_option(args), local);
     if (rc == -ENOENT)
         report_error(CLI_ENOLOCAL, "there is no local cluster in %s; 'kho local up' creates one",
                      local_dir_option(args));
@@ -177,9 +192,11 @@ static int create_directory(const struct args *args, struct local *local)
         !args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_size(args, "memory", &size) || !args_size(args, "segment-size", &size))
         return EXIT_USAGE;
-    int rc = local_create(local_dir_option(args), nodes, local);
-    if (rc != 0)
+    struct ops_error error;
+    if (local_create(local_dir_option(args), nodes, local, &error) != 0) {
+        report_failure(&error);
         return EXIT_OTHER;
+    }
     local->shards = (unsigned)shards;
     local->secure = args_flag(args, "secure");
     if (memory != NULL)
@@ -188,7 +205,7 @@ static int create_directory(const struct args *args, struct local *local)
         snprintf(local->memory, sizeof local->memory, "%uM", MEMORY_SHARD_MB * (1 + local->shards));
     snprintf(local->segment_size, sizeof local->segment_size, "%s",
              segment_size != NULL ? segment_size : SEGMENT_SIZE_DEFAULT);
-    return local_save(local) == 0 ? 0 : EXIT_OTHER;
+    return save(local) == 0 ? 0 : EXIT_OTHER;
 }
 
 /* Rejects options that contradict the fixed settings of an existing cluster. Returns 0 or an exit
@@ -383,7 +400,7 @@ static int start_monitor(const struct args *args, struct local *local)
     const struct local_node *monitor = &local->monitor;
     if (args_flag(args, "monitor") && monitor->port == 0) {
         local_add_monitor(local);
-        if (local_save(local) != 0)
+        if (save(local) != 0)
             return EXIT_OTHER;
     }
     if (monitor->port != 0 && local->secure)
@@ -395,7 +412,7 @@ static int up_run(const struct args *args)
 {
     struct local local;
     char map[PATH_MAX];
-    int rc = local_load(local_dir_option(args), &local);
+    int rc = load(local_dir_option(args), &local);
     int code = rc == 0         ? check_directory(args, &local)
                : rc == -ENOENT ? create_directory(args, &local)
                                : EXIT_OTHER;
@@ -405,7 +422,7 @@ static int up_run(const struct args *args)
     bool initialised = access(local_path(&local, NULL, "map", map), F_OK) == 0;
     if (args_flag(args, "etcd") && local.etcd.port == 0) {
         local_add_etcd(&local);
-        code = local_save(&local) == 0 ? 0 : EXIT_OTHER;
+        code = save(&local) == 0 ? 0 : EXIT_OTHER;
     }
     if (code == 0 && local.secure)
         code = create_certificates(&local);
@@ -537,7 +554,7 @@ static int remove_cluster_files(const struct local *local)
 static int down_run(const struct args *args)
 {
     struct local local;
-    int rc = local_load(local_dir_option(args), &local), code = 0;
+    int rc = load(local_dir_option(args), &local), code = 0;
     if (args_flag(args, "json"))
         print_json_result(json_object(), false);
     if (rc == -ENOENT)

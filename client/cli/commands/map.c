@@ -14,8 +14,8 @@
 #include "client/cli/cluster/create.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/security/policy.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
 
 static const char *const states[] = {
     [KHO_STATE_JOINING] = "joining",

@@ -16,13 +16,15 @@
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/cluster/rebalance.h"
 #include "client/cli/cluster/repair_run.h"
-#include "client/cli/cluster/topology.h"
+#include "client/cli/cluster/zone_warning.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/node.h"
 #include "client/cli/erasure/node_erase.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/repair/rebalance.h"
 
 enum { AUTHORITY_STATUS_MS = 2000 };
 
@@ -280,10 +282,11 @@ static void report_warnings(struct connection *connection, const struct kho_node
 {
     if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY)
         return;
-    json_t *warnings = topology_warnings(connection->client, wanted->plan ? wanted : NULL);
+    struct topology_warning warning =
+        topology_check(connection->client, wanted->plan ? wanted : NULL);
     print_flush();
-    topology_report_warnings(warnings);
-    print_json_member("warnings", warnings);
+    zone_warning_report(warning);
+    print_json_member("warnings", zone_warning_json(warning));
 }
 
 /* Prints the result of a change, and the new seed list if one of the user's seeds has left the map.
@@ -301,11 +304,13 @@ static void report_done(const struct args *args, const struct rebalance *rebalan
     report_zones(connection->client, wanted);
     if (connection->located) {
         struct peers peers = peers_get(connection->client);
-        peers_report_moved(&peers);
+        struct ops_error moved = {.status = 0};
+        peers_explain_moved(&peers, &moved);
+        report_lines(moved.details);
         free(peers.errors);
     }
     if (wanted->verb == KHO_NODE_SET_ADDRESS)
-        topology_warn_addresses(connection->client);
+        topology_warn_addresses(connection->client, &terminal_observer);
     struct kho_map_node node;
     if (wanted->verb == KHO_NODE_SET_ADDRESS && !rebalance->unchanged &&
         topology_find(connection->client, wanted->name, &node) &&
@@ -330,7 +335,7 @@ static void interrupted_cb(void *arg)
 {
     const struct interrupted *interrupted = arg;
     const char *name = interrupted->wanted->name;
-    progress_clear(&interrupted->rebalance->progress);
+    ops_progress(&terminal_observer, NULL);
     if (interrupted->wanted->verb == KHO_NODE_ADD)
         report_message(
             "interrupted: run the command again, or cancel the change with 'kho node remove %s'",
@@ -360,7 +365,7 @@ static bool check_address(const char *text)
 static void warn_loopback_name(struct kho *client, const char *address)
 {
     char *all = topology_addresses(client);
-    topology_warn_loopback_names(address, all);
+    topology_warn_loopback_names(address, all, &terminal_observer);
     free(all);
 }
 
@@ -628,7 +633,7 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
 /* Checks the options, connects and applies the change. Returns an exit code. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
-    struct rebalance rebalance = {.remove = node_erase_and_remove};
+    struct rebalance rebalance = {.observer = &terminal_observer, .remove = node_erase_and_remove};
     int code;
     if (!parse_max_rate(args, &rebalance.max_rate) ||
         (wanted->address != NULL && !check_address(wanted->address)))
@@ -724,7 +729,8 @@ int node_hand_over_authority(const struct args *args, struct connection *connect
 static int set_all_addresses(const struct args *args)
 {
     int code;
-    struct rebalance rebalance = {.connection = connection_open(args, &code)};
+    struct rebalance rebalance = {.observer = &terminal_observer,
+                                  .connection = connection_open(args, &code)};
     if (rebalance.connection == NULL)
         return code;
     peers_locate(rebalance.connection, NULL);
@@ -756,7 +762,7 @@ static int set_all_addresses(const struct args *args)
             warn_loopback_name(rebalance.connection->client, peers.errors[i].found_at);
     json_decref(moved);
     free(peers.errors);
-    topology_warn_addresses(rebalance.connection->client);
+    topology_warn_addresses(rebalance.connection->client, &terminal_observer);
     connection_close(rebalance.connection);
     return code;
 }

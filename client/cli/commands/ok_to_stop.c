@@ -3,13 +3,13 @@
 #include <stdlib.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/health_report.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/health/probe.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/topology.h"
 
 enum { POLL_MS = 100 };
 

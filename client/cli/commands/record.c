@@ -71,7 +71,7 @@ static void report_changed(const struct request *request, const char *key,
                        request->collection, key, version_text(current, &version));
 }
 
-static void report_failure(struct request *request, const struct kho_result *result)
+static void explain_failure(struct request *request, const struct kho_result *result)
 {
     struct key_text text;
     const char *key = key_escape(result->key, result->key_len, &text);
@@ -100,7 +100,7 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
         int code = exit_code_for_status(result->status);
         request->exit = more_serious_exit_code(request->exit, code);
         if (result->status != 0)
-            report_failure(request, result);
+            explain_failure(request, result);
         if (args_flag(request->args, "json"))
             print_json_line(result_json(result, request->writes));
         else if (result->status == 0)
@@ -406,7 +406,7 @@ static void get_cb(struct kho *client, const struct kho_result *results, size_t 
         request->exit = exit_code_for_status(results[i].status);
         bool json = args_flag(request->args, "json");
         if (results[i].status != 0)
-            report_failure(request, &results[i]);
+            explain_failure(request, &results[i]);
         if (!json && results[i].status == 0)
             print_bytes(results[i].value, results[i].value_len);
         if (!json)

@@ -58,7 +58,7 @@ static int repair_command(const struct args *args)
         return code;
     if (options.collection != NULL)
         connection_refresh_if_missing(connection, options.collection);
-    repair_run_wait(connection, &options, &run);
+    repair_run_wait(connection, &options, &terminal_observer, &run);
     repair_run_show(args, &run);
     repair_run_fini(&run);
     connection_close(connection);

@@ -5,12 +5,13 @@
 #include <unistd.h>
 
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/snapshot.h"
 #include "client/cli/health/snapshot_text.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/cluster/topology.h"
 
 enum { SAMPLE_MS = 1000, WATCH_PAUSE_MS = 2000, WATCH_COLLECTIONS_MS = 10000 };
 
@@ -74,7 +75,7 @@ static int show_once(struct observer *observer)
         print_text(observer->args, snapshot);
     json_decref(snapshot);
     if (observer->connection != NULL)
-        topology_warn_addresses(observer->connection->client);
+        topology_warn_addresses(observer->connection->client, &terminal_observer);
     else
         report_open_failure(observer->addresses, observer->dir != NULL, observer->deadline_ms,
                             observer->open_status);

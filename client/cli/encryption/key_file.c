@@ -15,8 +15,8 @@
 
 #include <openssl/rand.h>
 
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
 
 enum { KEY_LINE_SIZE = 2 * CIPHER_KEY_SIZE + 1 };
 

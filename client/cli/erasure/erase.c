@@ -120,7 +120,7 @@ static int add_keys(struct erase *erase)
 
 /* --- Erasing ---------------------------------------------------------------------------------- */
 
-static int report_failure(const struct erase *erase, int status, bool has_receipt)
+static int explain_failure(const struct erase *erase, int status, bool has_receipt)
 {
     const char *name = erase->collection;
     if (has_receipt)
@@ -170,7 +170,7 @@ static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
 {
     struct erase *erase = arg;
     int code = receipt != NULL ? store_receipt(erase, receipt) : EXIT_OK;
-    return code == EXIT_OK && status != 0 ? report_failure(erase, status, receipt != NULL) : code;
+    return code == EXIT_OK && status != 0 ? explain_failure(erase, status, receipt != NULL) : code;
 }
 
 /* Erases the items, which are keys or groups. If `repeated` is not NULL, only its part of the

@@ -10,10 +10,10 @@
 #include <string.h>
 
 #include "client/cli/cluster/node_table.h"
-#include "client/cli/cluster/topology.h"
 #include "client/cli/erasure/receipt_call.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/cluster/topology.h"
 
 enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
 

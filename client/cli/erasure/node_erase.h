@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_ERASURE_NODE_ERASE_H
 #define KHO_CLIENT_CLI_ERASURE_NODE_ERASE_H
 
-#include "client/cli/cluster/rebalance.h"
+#include "client/ops/repair/rebalance.h"
 
 #define NODE_ERASE_HELP                                                                            \
     "In a secured cluster, the command first makes the node erase its files, and waits for that. " \

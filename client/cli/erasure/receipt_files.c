@@ -14,8 +14,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
 
 #define SUFFIX ".receipt"
 

@@ -5,9 +5,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/local_dir.h"
 
 /* A receipt is read in other places than it was made, so its times name their zone. */
 static const char *receipt_time(uint64_t time_ms, struct small_text *text)

@@ -6,10 +6,10 @@
 
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/cluster/topology.h"
 #include "client/cli/health/findings.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/member.h"
+#include "client/ops/cluster/topology.h"
 
 const char *const verdict_names[] = {
     [KHO_HEALTHY] = "healthy", [KHO_DEGRADED] = "degraded", [KHO_UNAVAILABLE] = "unavailable"};
@@ -86,7 +86,6 @@ static json_t *node_json(const struct kho_health_report *report, size_t index,
 {
     const struct kho_node_status *node = &report->nodes[index];
     const struct kho_node_health *health = &report->node_health[index];
-    enum table_mark mark;
     json_t *json = exit_if_null(json_object());
     json_object_set_new(json, "name", json_string(node->name));
     json_object_set_new(json, "address", json_string(node->address));
@@ -96,7 +95,7 @@ static json_t *node_json(const struct kho_health_report *report, size_t index,
     json_object_set_new(json, "map_conflict", json_boolean(node->map_conflict));
     json_object_set_new(json, "reachable", json_boolean(node->status == 0));
     json_object_set_new(json, "code", json_string(status_code_name(node->status)));
-    json_object_set_new(json, "state", json_string(node_state(node, &mark)));
+    json_object_set_new(json, "state", json_string(node_state(node)));
     json_object_set_new(json, "conditions", conditions_json(node));
     json_object_set_new(json, "version",
                         node->version != NULL ? message_json(node->version) : json_null());

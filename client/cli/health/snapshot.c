@@ -26,7 +26,7 @@
 
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/cluster/topology.h"
+#include "client/cli/cluster/zone_warning.h"
 #include "client/cli/health/downtime.h"
 #include "client/cli/health/findings.h"
 #include "client/cli/health/health_report.h"
@@ -35,6 +35,7 @@
 #include "client/cli/health/probe.h"
 #include "client/cli/health/security_report.h"
 #include "client/cli/util/member.h"
+#include "client/ops/cluster/topology.h"
 
 /* A node whose map is behind may be in the middle of a map change. It is therefore queried again
  * every MAP_RETRY_MS, for up to MAP_WAIT_MS. That is a little longer than the node itself waits
@@ -159,7 +160,7 @@ static void find_moved_nodes(struct collector *collector)
         if (collector->node_silent &&
             member_is(json_object_get(node, "cause"), "code", "ETIMEDOUT"))
             deadline_ms = deadline_of_query(collector) / 2 + 1;
-    struct peers found = peers_search(collector->options->args, collector->connection, deadline_ms);
+    struct peers found = peers_search(collector->connection, deadline_ms);
     json_array_foreach (nodes, i, node) {
         const struct kho_peer_error *peer = peers_find(&found, member_text(node, "name"));
         if (member_flag(node, "reachable") || peer == NULL || peer->found_at[0] == '\0')
@@ -399,7 +400,7 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
     json_t *live = options->probe && rc == 0 ? measure_live(&collector) : probe_not_run(rc);
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
     json_object_set_new(collector.snapshot, "local_dir", json_pack("s?", connection->local_dir));
-    findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
+    findings_add(collector.snapshot, zone_warning_json(topology_check(connection->client, NULL)));
     connection->node_silent = collector.node_silent;
     return collector.snapshot;
 }

@@ -19,9 +19,9 @@
 #include <uv.h>
 
 #include "client/cli/local/local_process.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/base/atomic_file.h"
 
 enum { READY_MS = 30000, STOP_MS = 30000, POLL_MS = 5, LOG_TAIL = 2048 };
 

@@ -4,7 +4,7 @@
 #ifndef KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 #define KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 
-#include "client/cli/cluster/rebalance.h"
+#include "client/ops/repair/rebalance.h"
 
 /* Replaces the node `name`. `standbys` is a list "HOST:PORT,..." of running nodes without a map,
  * and the first usable one takes over. If it is NULL or none is usable, the remaining nodes take

@@ -672,9 +672,10 @@ static void replace_lost(struct repaird *repaird, const struct health_node *node
             LEVEL_WARNING, "auto_replace_started", KHO_EUNAVAILABLE,
             json_pack("{s:s}", "node", name), "node %s has been unreachable for %s; replacing it",
             name, human_seconds((double)(now_ms(repaird) - node->outage_start_ms) / 1000, &time));
-    repaird->rebalance = (struct rebalance){.connection = repaird->connection,
-                                            .max_rate = repaird->options.bytes_per_second,
-                                            .quiet = true};
+    repaird->rebalance = (struct rebalance){
+        .connection = repaird->connection,
+        .max_rate = repaird->options.bytes_per_second,
+    };
     repaird->working = true;
     job_progress(&repaird->job, &(struct kho_repair_result){0});
     const char *listed = args_text(repaird->args, "standby");

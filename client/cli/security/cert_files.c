@@ -14,8 +14,8 @@
 
 #include <internal/base/base.h>
 
-#include "client/ops/base/atomic_file.h"
 #include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
 
 const char *cert_path(const char *directory, const char *name, struct cert_path *path)
 {

@@ -6,8 +6,8 @@
 
 #include <internal/base/base.h>
 
-#include "client/ops/cluster/local_dir.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/local_dir.h"
 
 static const struct {
     const char *name;

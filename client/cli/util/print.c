@@ -78,58 +78,40 @@ int report_error(int status, const char *format, ...)
     return exit_code_for_status(status);
 }
 
-const char *cli_strerror(int status)
+void report_lines(const char *lines)
 {
-    if (status == KHO_ENOCOLLECTION)
-        return "the cluster has no such collection; 'kho ls' lists the collections, and 'kho "
-               "collection create' creates one";
-    return kho_strerror(status);
+    for (const char *end; (end = strchr(lines, '\n')) != NULL; lines = end + 1)
+        report_message("%.*s", (int)(end - lines), lines);
+}
+
+int report_failure(const struct ops_error *error)
+{
+    int code = report_error(error->status, "%s", error->message);
+    report_lines(error->details);
+    return code;
 }
 
 int report_no_collection(const char *name)
 {
-    return report_error(KHO_ENOCOLLECTION, "%s: %s", name, cli_strerror(KHO_ENOCOLLECTION));
+    struct ops_error error;
+    ops_no_collection(&error, name);
+    return report_failure(&error);
 }
 
 int report_no_node(const char *name)
 {
-    return report_error(CLI_ENONODE, "the map has no node %s; 'kho status' lists the nodes", name);
+    struct ops_error error;
+    ops_no_node(&error, name);
+    return report_failure(&error);
 }
 
-const char *status_code_name(int status)
+void exit_out_of_memory(void)
 {
-    switch (status) {
-    case 0:
-        return "OK";
-    case CLI_EUSAGE:
-        return "EUSAGE";
-    case CLI_ENONODE:
-        return "ENONODE";
-    case CLI_ENOLOCAL:
-        return "ENOLOCAL";
-    case CLI_EUNHEALTHY:
-        return "EUNHEALTHY";
-    case CLI_EOPEN:
-        return "EOPEN";
-    default:
-        break;
-    }
-    const char *name = kho_error_name(status);
-    if (name == NULL)
-        name = strerrorname_np(-status);
-    return name != NULL ? name : "EFAILED";
-}
-
-void *exit_if_null(void *memory)
-{
-    if (memory == NULL) {
-        report_message("out of memory");
-        /* Write the JSON error directly, because print_finish() would need memory. */
-        if (final_report.stream != NULL)
-            fputs("{\"code\":\"ENOMEM\",\"message\":\"out of memory\"}\n", final_report.stream);
-        exit(EXIT_OTHER);
-    }
-    return memory;
+    report_message("out of memory");
+    /* Write the JSON error directly, because print_finish() would need memory. */
+    if (final_report.stream != NULL)
+        fputs("{\"code\":\"ENOMEM\",\"message\":\"out of memory\"}\n", final_report.stream);
+    exit(EXIT_OTHER);
 }
 
 int exit_code_for_status(int status)
@@ -140,10 +122,10 @@ int exit_code_for_status(int status)
     case KHO_ENOTFOUND:
         return EXIT_NO_RECORD;
     case KHO_ENOCOLLECTION:
-    case CLI_ENONODE:
-    case CLI_ENOLOCAL:
+    case OPS_ENONODE:
+    case OPS_ENOLOCAL:
         return EXIT_NO_TARGET;
-    case CLI_EUSAGE:
+    case OPS_EUSAGE:
     case KHO_EKEYSIZE:
     case KHO_EVALUESIZE:
     case KHO_ECOLLECTIONNAME:
@@ -186,7 +168,7 @@ int exit_code_for_status(int status)
     case KHO_ENOTLS:
     case KHO_EUNSIGNED:
         return EXIT_DENIED;
-    case CLI_EUNHEALTHY:
+    case OPS_EUNHEALTHY:
         return EXIT_DEGRADED;
     case KHO_ERECEIPT:
     case KHO_EDAMAGED:
@@ -222,7 +204,7 @@ static struct {
 void print_screen_begin(void)
 {
     screen.terminal = stdout;
-    stdout = exit_if_null(open_memstream(&screen.text, &screen.len));
+    stdout = abort_if_null(open_memstream(&screen.text, &screen.len));
 }
 
 /* Returns the length of the whole lines at the start of `text` that fit in `rows` rows. */
@@ -255,7 +237,7 @@ bool print_screen_end(void)
     screen.terminal = NULL;
     size_t len = screen.len;
     if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 1 && size.ws_col > 0)
-        len = fitting_length(exit_if_null(screen.text), size.ws_row - 1u, size.ws_col);
+        len = fitting_length(abort_if_null(screen.text), size.ws_row - 1u, size.ws_col);
     fputs("\033[H\033[2J", stdout); /* clears the screen */
     print_bytes(screen.text, len);
     free(screen.text);
@@ -305,256 +287,6 @@ bool print_flush(void)
     return false;
 }
 
-/* Returns the length of the UTF-8 sequence at `at`, or 0 if it is invalid or not printable. */
-static size_t utf8_length(const uint8_t *at, const uint8_t *end)
-{
-    uint8_t c = *at;
-    if (c < 0x80)
-        return c >= 0x20 && c != 0x7F;
-    size_t len = c >= 0xF0 && c <= 0xF4  ? 4
-                 : c >= 0xE0 && c < 0xF0 ? 3
-                 : c >= 0xC2 && c < 0xE0 ? 2
-                                         : 0;
-    if (len == 0 || (size_t)(end - at) < len)
-        return 0;
-    uint32_t code = c & (0x7Fu >> len);
-    for (size_t i = 1; i < len; i++) {
-        if ((at[i] & 0xC0) != 0x80)
-            return 0;
-        code = code << 6 | (at[i] & 0x3Fu);
-    }
-    static const uint32_t min_code_point[5] = {0, 0, 0x80, 0x800, 0x10000};
-    bool surrogate = code >= 0xD800 && code < 0xE000;
-    bool control = code < 0xA0 || code == 0x2028 || code == 0x2029;
-    return code < min_code_point[len] || code > 0x10FFFF || surrogate || control ? 0 : len;
-}
-
-static bool is_text(const uint8_t *at, const uint8_t *end)
-{
-    for (size_t part; at < end; at += part)
-        if ((part = utf8_length(at, end)) == 0)
-            return false;
-    return true;
-}
-
-/* Returns true for bytes that need neither an escape in a binary key nor quotes in a shell. */
-static bool is_unreserved_byte(uint8_t c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-           c == '_' || c == '.';
-}
-
-const char *bytes_escape(const void *bytes, size_t len, struct key_text *text)
-{
-    static const char digits[] = "0123456789ABCDEF";
-    const uint8_t *at = bytes, *end = at + len;
-    char *to = text->text, *to_end = text->text + sizeof text->text - 3;
-    bool printable = is_text(at, end);
-    for (; at < end && to < to_end; at++) {
-        if (printable ? *at != '%' : is_unreserved_byte(*at) && !(at == bytes && *at == '-')) {
-            *to++ = (char)*at;
-        } else {
-            *to++ = '%';
-            *to++ = digits[*at >> 4];
-            *to++ = digits[*at & 15];
-        }
-    }
-    *to = '\0';
-    return text->text;
-}
-
-/* The number of bytes in each group of a UUID. */
-static const size_t uuid_groups[] = {4, 2, 2, 2, 6};
-enum { UUID_GROUPS = sizeof uuid_groups / sizeof uuid_groups[0] };
-
-const char *uuid_format(const uint8_t *bytes, struct key_text *text)
-{
-    char *to = text->text;
-    for (size_t i = 0; i < UUID_GROUPS; bytes += uuid_groups[i++]) {
-        if (i > 0)
-            *to++ = '-';
-        hex_encode(bytes, uuid_groups[i], to);
-        to += 2 * uuid_groups[i];
-    }
-    return text->text;
-}
-
-bool uuid_parse(const char *text, uint8_t *ret_bytes)
-{
-    char digits[2 * UUID_SIZE + 1] = "", *to = digits;
-    uint8_t bytes[UUID_SIZE];
-    if (strlen(text) != UUID_TEXT_LEN)
-        return false;
-    for (size_t i = 0; i < UUID_GROUPS; i++) {
-        if (i > 0 && *text++ != '-')
-            return false;
-        to = mempcpy(to, text, 2 * uuid_groups[i]);
-        text += 2 * uuid_groups[i];
-    }
-    if (!hex_decode(digits, bytes, sizeof bytes))
-        return false;
-    memcpy(ret_bytes, bytes, sizeof bytes);
-    return true;
-}
-
-static bool prints_as_uuid(const uint8_t *key, size_t len)
-{
-    return len == UUID_SIZE && !is_text(key, key + len);
-}
-
-/* Escapes the first hyphen of a text that looks like a UUID. Returns true if it did. */
-static bool escape_uuid_lookalike(struct key_text *text)
-{
-    uint8_t bytes[UUID_SIZE];
-    if (!uuid_parse(text->text, bytes))
-        return false;
-    char *hyphen = text->text + 2 * uuid_groups[0];
-    memmove(hyphen + 3, hyphen + 1, strlen(hyphen + 1) + 1);
-    hyphen[0] = '%';
-    hyphen[1] = '2';
-    hyphen[2] = 'D';
-    return true;
-}
-
-const char *key_escape(const void *key, size_t len, struct key_text *text)
-{
-    if (prints_as_uuid(key, len))
-        return uuid_format(key, text);
-    bytes_escape(key, len, text);
-    if (len == UUID_TEXT_LEN)
-        escape_uuid_lookalike(text);
-    return text->text;
-}
-
-const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped)
-{
-    const uint8_t *at = key, *end = at + len;
-    char *to = text->text;
-    *ret_escaped = false;
-    if (prints_as_uuid(key, len))
-        return uuid_format(key, text);
-    for (; at < end && to < text->text + sizeof text->text - 3; at++) {
-        if (is_unreserved_byte(*at) && !(at == key && *at == '-')) {
-            *to++ = (char)*at;
-        } else {
-            to += sprintf(to, "%%%02X", *at);
-            *ret_escaped = true;
-        }
-    }
-    *to = '\0';
-    *ret_escaped |= escape_uuid_lookalike(text);
-    return text->text;
-}
-
-static int hex_digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
-int key_unescape(const char *text, uint8_t *to, size_t max)
-{
-    size_t len = 0;
-    if (max >= UUID_SIZE && uuid_parse(text, to))
-        return UUID_SIZE;
-    for (; *text != '\0'; text++) {
-        if (len == max)
-            return -E2BIG;
-        if (*text != '%') {
-            to[len++] = (uint8_t)*text;
-            continue;
-        }
-        int high = hex_digit(text[1]);
-        int low = high >= 0 ? hex_digit(text[2]) : -1;
-        if (low < 0)
-            return -EINVAL;
-        to[len++] = (uint8_t)(high << 4 | low);
-        text += 2;
-    }
-    return (int)len;
-}
-
-const char *human_bytes(uint64_t bytes, struct small_text *text)
-{
-    return units_format_size(bytes, text->text);
-}
-
-const char *human_count(uint64_t count, struct small_text *text)
-{
-    return units_format_count(count, text->text);
-}
-
-const char *human_seconds(double seconds, struct small_text *text)
-{
-    return units_format_duration(seconds, text->text);
-}
-
-const char *version_text(struct kho_version version, struct small_text *text)
-{
-    snprintf(text->text, sizeof text->text, "%llu-%08x", (unsigned long long)version.counter,
-             version.writer);
-    return text->text;
-}
-
-bool version_parse(const char *text, struct kho_version *ret_version)
-{
-    uint64_t counter;
-    uint8_t writer[4];
-    if (!units_read_digits(&text, &counter) || counter == 0 || counter > INT64_MAX ||
-        *text != '-' || !hex_decode(text + 1, writer, sizeof writer))
-        return false;
-    *ret_version = (struct kho_version){.counter = counter};
-    for (size_t i = 0; i < sizeof writer; i++)
-        ret_version->writer = ret_version->writer << 8 | writer[i];
-    return true;
-}
-
-const char *version_time(struct kho_version version, struct small_text *text)
-{
-    time_t seconds = (time_t)((version.counter >> 20) / 1000);
-    struct tm tm;
-    if (localtime_r(&seconds, &tm) == NULL ||
-        strftime(text->text, sizeof text->text, "%Y-%m-%d %H:%M:%S", &tm) == 0)
-        snprintf(text->text, sizeof text->text, "-");
-    return text->text;
-}
-
-const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
-{
-    time_t seconds = (time_t)(at_ms / 1000);
-    struct tm fields;
-    if (localtime_r(&seconds, &fields) == NULL ||
-        strftime(text->text, sizeof text->text, in_full ? "%Y-%m-%d %H:%M:%S" : "%H:%M", &fields) ==
-            0)
-        snprintf(text->text, sizeof text->text, "?");
-    return text->text;
-}
-
-void hex_encode(const uint8_t *bytes, size_t len, char *to)
-{
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < len; i++) {
-        *to++ = digits[bytes[i] >> 4];
-        *to++ = digits[bytes[i] & 15];
-    }
-    *to = '\0';
-}
-
-bool hex_decode(const char *text, uint8_t *to, size_t len)
-{
-    if (strlen(text) != 2 * len)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        int high = hex_digit(text[2 * i]), low = hex_digit(text[2 * i + 1]);
-        if (high < 0 || low < 0)
-            return false;
-        to[i] = (uint8_t)(high << 4 | low);
-    }
-    return true;
-}
-
 void table_init(struct table *table, const char *const *titles, size_t columns)
 {
     *table = (struct table){.columns = columns};
@@ -573,10 +305,10 @@ void table_add_marked(struct table *table, const char *text, enum table_mark mar
     if (table->count == table->capacity) {
         table->capacity = table->capacity == 0 ? 64 : 2 * table->capacity;
         table->cells =
-            exit_if_null(realloc(table->cells, table->capacity * sizeof table->cells[0]));
+            abort_if_null(realloc(table->cells, table->capacity * sizeof table->cells[0]));
     }
     table->cells[table->count++] =
-        (struct table_cell){.text = exit_if_null(strdup(text)), .mark = mark};
+        (struct table_cell){.text = abort_if_null(strdup(text)), .mark = mark};
 }
 
 void table_add(struct table *table, const char *text)
@@ -618,7 +350,7 @@ void print_wrapped(FILE *file, size_t column, size_t indent, const char *format,
     va_start(list, format);
     int len = vasprintf(&text, format, list);
     va_end(list);
-    char *rest = exit_if_null(len >= 0 ? text : NULL);
+    char *rest = abort_if_null(len >= 0 ? text : NULL);
     for (bool first = true; rest != NULL; first = false) {
         const char *word = strsep(&rest, " ");
         size_t width = width_of(word);
@@ -715,7 +447,7 @@ static void write_json(FILE *file, json_t *json, bool pretty)
 
 void print_json_line(json_t *json)
 {
-    const char *code = json_string_value(json_object_get(exit_if_null(json), "code"));
+    const char *code = json_string_value(json_object_get(abort_if_null(json), "code"));
     final_report.record_failed |= code != NULL && strcmp(code, "OK") != 0;
     write_json(stdout, json, false);
 }
@@ -723,7 +455,7 @@ void print_json_line(json_t *json)
 void print_json_result(json_t *json, bool pretty)
 {
     json_decref(final_report.result);
-    final_report.result = exit_if_null(json);
+    final_report.result = abort_if_null(json);
     final_report.pretty = pretty;
 }
 
@@ -743,16 +475,16 @@ void print_set_json_stream(FILE *file)
 static int final_status(int code)
 {
     static const int defaults[] = {[EXIT_NO_RECORD] = KHO_ENOTFOUND,
-                                   [EXIT_USAGE] = CLI_EUSAGE,
+                                   [EXIT_USAGE] = OPS_EUSAGE,
                                    [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE,
                                    [EXIT_IN_DOUBT] = KHO_EINDOUBT,
                                    [EXIT_DAMAGE] = KHO_EDAMAGED,
-                                   [EXIT_OTHER] = CLI_EFAILED,
+                                   [EXIT_OTHER] = OPS_EFAILED,
                                    [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,
-                                   [EXIT_DEGRADED] = CLI_EUNHEALTHY,
+                                   [EXIT_DEGRADED] = OPS_EUNHEALTHY,
                                    [EXIT_CHANGED] = KHO_ECHANGED,
                                    [EXIT_DENIED] = KHO_EDENIED,
-                                   [EXIT_OPEN] = CLI_EOPEN};
+                                   [EXIT_OPEN] = OPS_EOPEN};
     return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 
@@ -792,7 +524,7 @@ void print_finish(int code)
     bool has_error = code != EXIT_OK && (final_report.status != 0 || !final_report.record_failed);
     if (final_report.stream != NULL && (final_report.result != NULL || has_error)) {
         json_t *json =
-            exit_if_null(json_pack("{s:s}", "code", status_code_name(final_status(code))));
+            abort_if_null(json_pack("{s:s}", "code", status_code_name(final_status(code))));
         if (code != EXIT_OK)
             json_object_set_new(json, "message", message_json(final_report.message));
         if (detail[0] != '\0')
@@ -805,34 +537,6 @@ void print_finish(int code)
     final_report.result = NULL;
 }
 
-json_t *text_json(const void *bytes, size_t len)
-{
-    json_t *json = json_stringn(bytes, len);
-    if (json != NULL)
-        return json;
-    struct key_text text;
-    return json_string(bytes_escape(bytes, len, &text));
-}
-
-json_t *message_json(const char *message)
-{
-    char escaped[3 * MESSAGE_MAX], *to = escaped;
-    const uint8_t *at = (const uint8_t *)message, *end = at + strnlen(message, MESSAGE_MAX - 1);
-    json_t *json = json_string(message);
-    if (json != NULL)
-        return json;
-    while (at < end) {
-        size_t len = *at < 0x80 ? 1 : utf8_length(at, end);
-        if (len == 0) {
-            to += snprintf(to, sizeof "%XX", "%%%02X", *at++);
-        } else {
-            to = mempcpy(to, at, len);
-            at += len;
-        }
-    }
-    return json_stringn(escaped, (size_t)(to - escaped));
-}
-
 json_t *result_json(const struct kho_result *result, bool is_write)
 {
     static const char *const outcomes[] = {
@@ -840,10 +544,10 @@ json_t *result_json(const struct kho_result *result, bool is_write)
     struct key_text key;
     struct small_text version;
     char hash[33];
-    json_t *json = exit_if_null(json_object());
+    json_t *json = abort_if_null(json_object());
     json_object_set_new(json, "code", json_string(status_code_name(result->status)));
     if (result->status != 0)
-        json_object_set_new(json, "message", json_string(cli_strerror(result->status)));
+        json_object_set_new(json, "message", json_string(ops_strerror(result->status)));
     if (result->detail != NULL)
         json_object_set_new(json, "detail", message_json(result->detail));
     json_object_set_new(json, "key", json_string(key_escape(result->key, result->key_len, &key)));
@@ -888,7 +592,7 @@ void result_json_add_value(json_t *json, const struct kho_result *result)
         json_object_set_new(json, "value", text);
         return;
     }
-    char *hex = exit_if_null(malloc(2 * result->value_len + 1));
+    char *hex = abort_if_null(malloc(2 * result->value_len + 1));
     hex_encode(result->value, result->value_len, hex);
     json_object_set_new(json, "value_hex", json_string(hex));
     free(hex);

@@ -10,6 +10,12 @@
 #include <jansson.h>
 #include <kho/admin.h>
 
+#include "client/agent/common/json.h"
+#include "client/ops/base/error.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+
 /* Prints "kho: MESSAGE" and a newline on stderr. If the command fails without calling
  * report_error(), its last message becomes the JSON error, with a code derived from the exit code.
  * Usage errors rely on this. */
@@ -18,6 +24,10 @@ void report_message(const char *format, ...) __attribute__((format(printf, 1, 2)
  * output. If it is called several times, the JSON output reports the failure with the most serious
  * exit code, and the earliest among equals. Returns exit_code_for_status(status). */
 int report_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Like report_error(), for the failure of an operation. It also prints the details. */
+int report_failure(const struct ops_error *error);
+/* Calls report_message() for each line. Every line must end with a newline. */
+void report_lines(const char *lines);
 /* Records a failure for the JSON output as report_error() does, but prints nothing. Use it if the
  * command's output already shows the failure. */
 void print_set_error(int status, const char *message);
@@ -25,20 +35,7 @@ void print_set_error(int status, const char *message);
 int report_no_collection(const char *name);
 int report_no_node(const char *name);
 
-/* Statuses that only the CLI produces. They do not overlap with kho/error.h or -errno. */
-enum cli_error {
-    CLI_EUSAGE = -2001,     /* the command line is invalid */
-    CLI_ENONODE = -2002,    /* there is no node of that name */
-    CLI_ENOLOCAL = -2003,   /* the directory holds no local cluster */
-    CLI_EUNHEALTHY = -2004, /* the cluster is degraded, or a node has a condition */
-    CLI_EOPEN = -2011,      /* a receipt is still open */
-    CLI_EFAILED = -2005     /* a failure without a more specific code */
-};
-/* Like kho_strerror(), but names the `kho` commands that help if a collection is missing. */
-const char *cli_strerror(int status);
-/* Returns the stable name of a status, such as "OK", "ENOTFOUND" or "EACCES". */
-const char *status_code_name(int status);
-/* Returns the exit code for a status: 0, a code of kho/error.h, an enum cli_error or -errno. */
+/* Returns the exit code for a status: 0, a code of kho/error.h, an enum ops_status or -errno. */
 int exit_code_for_status(int status);
 /* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, denied,
  * other, degraded, usage, no such collection or node, a false condition, no such record or
@@ -65,57 +62,6 @@ void print_bytes(const void *bytes, size_t len);
 /* Flushes stdout. If the reader has closed the pipe, it ends the process with SIGPIPE. Returns
  * false after printing any other error. */
 bool print_flush(void);
-
-/* A buffer for the printable form of a key or of other bytes. */
-enum { KEY_TEXT_MAX = 3 * 1024 + 1 };
-struct key_text {
-    char text[KEY_TEXT_MAX];
-};
-/* Formats bytes reversibly. If they are printable UTF-8 text, only '%' is escaped, as %25.
- * Otherwise every byte is escaped as %XX, except letters, digits, '_', '.' and a '-' that is not
- * the first byte. */
-const char *bytes_escape(const void *bytes, size_t len, struct key_text *text);
-/* Like bytes_escape(), but a key of 16 bytes that is not text is formatted as a UUID. So that no
- * two keys look the same, a text key that looks like a UUID gets %2D for its first hyphen. */
-const char *key_escape(const void *key, size_t len, struct key_text *text);
-
-enum { UUID_SIZE = 16, UUID_TEXT_LEN = 36 };
-/* Formats UUID_SIZE bytes, in order, as lower-case hex digits in groups of 8-4-4-4-12. */
-const char *uuid_format(const uint8_t *bytes, struct key_text *text);
-/* Parses that form, in either case, into UUID_SIZE bytes. Returns false for any other text. */
-bool uuid_parse(const char *text, uint8_t *ret_bytes);
-/* Formats a key as one shell word. Sets *ret_escaped if the word needs --escaped. */
-const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);
-/* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
- * -E2BIG if the key has more than `max` bytes. */
-int key_unescape(const char *text, uint8_t *to, size_t max);
-
-/* A buffer for a formatted number, duration or version. */
-struct small_text {
-    char text[48];
-};
-const char *human_bytes(uint64_t bytes, struct small_text *text); /* "12.3 MiB" */
-const char *human_count(uint64_t count, struct small_text *text); /* "63,666" */
-
-/* Returns the ending of a regular noun that follows `count`. */
-static inline const char *plural(uint64_t count)
-{
-    return count == 1 ? "" : "s";
-}
-
-const char *human_seconds(double seconds, struct small_text *text); /* "1 h 02 min", "3 d 04 h" */
-/* Formats a version: "1789569971234567890-1a2b3c4d". */
-const char *version_text(struct kho_version version, struct small_text *text);
-/* Reverses version_text(). Returns false for any other text. */
-bool version_parse(const char *text, struct kho_version *ret_version);
-/* Formats the time of a write, according to the nodes' clocks: "2026-01-31 12:00:00". */
-const char *version_time(struct kho_version version, struct small_text *text);
-/* Formats milliseconds since 1970 as a local time: "12:00", or "2026-01-31 12:00:00". */
-const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text);
-/* Writes 2 * len hex digits and a NUL to `to`. */
-void hex_encode(const uint8_t *bytes, size_t len, char *to);
-/* Returns false unless the text is exactly 2 * len hex digits. */
-bool hex_decode(const char *text, uint8_t *to, size_t len);
 
 /* An aligned table. A column whose title begins with '>' is right-aligned. A table wider than
  * PRINT_COLUMNS is printed in several parts, one below the other. Each part repeats the first
@@ -166,13 +112,17 @@ void print_set_limit(const struct kho_limit *limit);
 json_t *result_json(const struct kho_result *result, bool is_write);
 /* Adds the record's value: as "value" if it is text, and otherwise as "value_hex". */
 void result_json_add_value(json_t *json, const struct kho_result *result);
-/* Returns a JSON string. Bytes that are not valid UTF-8 are escaped as by bytes_escape(). */
-json_t *text_json(const void *bytes, size_t len);
-/* Returns a message for people as a JSON string. Only the bytes that are not valid UTF-8 are
- * escaped, as %XX, so that the rest stays readable. */
-json_t *message_json(const char *message);
-/* Returns `memory`. If an allocation has failed and it is NULL, ends the process with
- * EXIT_OTHER. */
-void *exit_if_null(void *memory);
+/* Reports that an allocation has failed, and ends the process with EXIT_OTHER. */
+void exit_out_of_memory(void);
+
+/* Other names for what client/ops/base declares. */
+#define exit_if_null   abort_if_null
+#define cli_strerror   ops_strerror
+#define CLI_EUSAGE     OPS_EUSAGE
+#define CLI_ENONODE    OPS_ENONODE
+#define CLI_ENOLOCAL   OPS_ENOLOCAL
+#define CLI_EUNHEALTHY OPS_EUNHEALTHY
+#define CLI_EOPEN      OPS_EOPEN
+#define CLI_EFAILED    OPS_EFAILED
 
 #endif

@@ -8,13 +8,6 @@
 
 #include "client/cli/util/print.h"
 
-double seconds_now(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
-}
-
 void progress_init(struct progress *progress, const char *what, uint64_t total)
 {
     *progress = (struct progress){.what = what,
@@ -53,3 +46,27 @@ void progress_clear(struct progress *progress)
         fputs("\r\033[K", stderr);
     progress->shown = false;
 }
+
+static void warning_cb(void *arg, const char *message)
+{
+    progress_clear(arg);
+    report_message("%s", message);
+}
+
+static void progress_cb(void *arg, const struct ops_progress *now)
+{
+    struct progress *line = arg;
+    if (now == NULL) {
+        progress_clear(line);
+        line->what = NULL;
+        return;
+    }
+    if (line->what == NULL)
+        progress_init(line, now->what, now->total);
+    line->what = now->what;
+    line->total = now->total;
+    progress_draw(line, now->records, now->bytes, now->done);
+}
+
+static struct progress terminal_line;
+const struct ops_observer terminal_observer = {warning_cb, progress_cb, &terminal_line};

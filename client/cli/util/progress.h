@@ -6,6 +6,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "client/ops/base/clock.h"
+#include "client/ops/base/observer.h"
+
 struct progress {
     const char *what; /* a label such as "import"; borrowed */
     uint64_t total;   /* the final value of `done` in progress_draw(); 0 if unknown */
@@ -16,8 +19,8 @@ struct progress {
     bool shown; /* the line is on the screen */
 };
 
-/* Returns the time of a monotonic clock in seconds. */
-double seconds_now(void);
+/* Prints the warnings of an operation on stderr, and draws its progress line. */
+extern const struct ops_observer terminal_observer;
 
 void progress_init(struct progress *progress, const char *what, uint64_t total);
 /* Redraws the line, at most five times per second. `done` is the finished part of `total`. */

@@ -10,8 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 static void free_paths(struct atomic_file *atomic)
 {
@@ -36,7 +35,6 @@ static FILE *open_part(const char *part, const struct stat *existing)
 {
     int fd = open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd >= 0 && !lock_and_truncate_part(fd, part)) {
-        report_error(-EBUSY, "another program is writing %s", part);
         close(fd);
         errno = EBUSY;
         return NULL;
@@ -63,11 +61,8 @@ int atomic_file_open(struct atomic_file *atomic, const char *file)
         (struct atomic_file){.file = exists && !in_place ? realpath(file, NULL) : strdup(file)};
     if (atomic->file == NULL)
         return -errno;
-    if (!in_place) {
-        atomic->part = exit_if_null(malloc(strlen(atomic->file) + sizeof ".part"));
-        strcpy(atomic->part, atomic->file);
-        strcat(atomic->part, ".part");
-    }
+    if (!in_place)
+        atomic->part = ops_format("%s.part", atomic->file);
     atomic->out = in_place ? fopen(file, "we") : open_part(atomic->part, exists ? &existing : NULL);
     if (atomic->out != NULL)
         return 0;

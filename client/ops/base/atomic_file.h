@@ -14,7 +14,8 @@ struct atomic_file {
     FILE *out;
 };
 
-/* Opens the file for writing through `out`. Returns 0 or -errno. */
+/* Opens the file for writing through `out`. Returns 0, -EBUSY if another program is writing it, or
+ * another -errno. */
 int atomic_file_open(struct atomic_file *atomic, const char *file);
 /* If `error` is 0, syncs the temporary file and renames it. Otherwise, or if that fails, removes
  * it. Returns 0 or the first error, as -errno. */

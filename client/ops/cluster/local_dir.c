@@ -19,8 +19,7 @@
 #include <internal/base/base.h>
 #include <kho/admin.h>
 
-#include "client/cli/util/config.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,
                        char *path)
@@ -134,40 +133,45 @@ static bool parse_line(struct local *local, const char *line)
                      text_after(line, "segment-size"));
 }
 
-static int read_description(const char *file, struct local *local)
+static int fail_reading(const char *dir, int status, struct ops_error *error)
 {
-    char line[256];
-    int rc = 0;
+    return ops_fail(error, status, "cannot read the local cluster in %s: %s", dir,
+                    kho_strerror(status));
+}
+
+static int read_description(const char *dir, struct local *local, struct ops_error *error)
+{
+    char line[256], *file = ops_format("%s/cluster", dir);
     FILE *in = fopen(file, "re");
+    int rc = in != NULL ? 0 : -errno;
+    free(file);
     if (in == NULL)
-        return -errno;
+        return fail_reading(dir, rc, error);
     local->shards = 1;
     for (unsigned number = 1; rc == 0 && fgets(line, sizeof line, in) != NULL; number++) {
         line[strcspn(line, "\n")] = '\0';
-        if (!parse_line(local, line)) {
-            report_message("%s:%u: invalid line '%s' in the description of the local cluster", file,
-                           number, line);
-            rc = -EINVAL;
-        }
+        if (!parse_line(local, line))
+            rc =
+                ops_fail(error, -EINVAL,
+                         "%s/cluster:%u: invalid line '%s' in the description of the local cluster",
+                         dir, number, line);
     }
     fclose(in);
-    if (rc == 0 && local->count == 0) {
-        report_message(
-            "%s lists no nodes; restore the file, or choose another directory with --dir", file);
-        rc = -EINVAL;
-    }
+    if (rc == 0 && local->count == 0)
+        rc = ops_fail(
+            error, -EINVAL,
+            "%s/cluster lists no nodes; restore the file, or choose another directory with --dir",
+            dir);
     return rc;
 }
 
-char *local_addresses(const char *dir)
+char *local_addresses(const char *dir, struct ops_error *error)
 {
     struct local local = {.lock = -1};
-    char file[PATH_MAX];
-    if ((size_t)snprintf(file, sizeof file, "%s/cluster", dir) >= sizeof file ||
-        read_description(file, &local) != 0)
+    if (read_description(dir, &local, error) != 0)
         return NULL;
-    size_t size = 24 * local.count;
-    char *list = exit_if_null(calloc(1, size));
+    size_t size = 1 + 24 * local.count;
+    char *list = abort_if_null(calloc(1, size));
     for (size_t i = 0, at = 0; i < local.count; i++)
         at += (size_t)snprintf(list + at, size - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
                                local.nodes[i].port);
@@ -178,9 +182,7 @@ const char *local_etcd(const char *dir)
 {
     static char url[40];
     struct local local = {.lock = -1};
-    char file[PATH_MAX];
-    if ((size_t)snprintf(file, sizeof file, "%s/cluster", dir) >= sizeof file ||
-        read_description(file, &local) != 0 || local.etcd.port == 0)
+    if (read_description(dir, &local, NULL) != 0 || local.etcd.port == 0)
         return NULL;
     snprintf(url, sizeof url, "http://127.0.0.1:%u", local.etcd.port);
     return url;
@@ -190,10 +192,8 @@ const char *local_certs(const char *dir)
 {
     static char certs[PATH_MAX];
     struct local local = {.lock = -1};
-    char file[PATH_MAX];
-    if ((size_t)snprintf(file, sizeof file, "%s/cluster", dir) >= sizeof file ||
-        (size_t)snprintf(certs, sizeof certs, "%s/" LOCAL_ADMIN_CERTS, dir) >= sizeof certs ||
-        read_description(file, &local) != 0)
+    if ((size_t)snprintf(certs, sizeof certs, "%s/" LOCAL_ADMIN_CERTS, dir) >= sizeof certs ||
+        read_description(dir, &local, NULL) != 0)
         return NULL;
     return local.secure ? certs : NULL;
 }
@@ -227,17 +227,14 @@ static int lock_directory(const char *dir, struct local *local)
     return flock(local->lock, LOCK_EX) == 0 ? 0 : -errno;
 }
 
-int local_load(const char *dir, struct local *ret_local)
+int local_load(const char *dir, struct local *ret_local, struct ops_error *error)
 {
-    char file[PATH_MAX];
     *ret_local = (struct local){.lock = -1};
     int rc = lock_directory(dir, ret_local);
-    if (rc == 0)
-        rc = read_description(local_path(ret_local, NULL, "cluster", file), ret_local);
+    rc =
+        rc != 0 ? fail_reading(dir, rc, error) : read_description(ret_local->dir, ret_local, error);
     if (rc != 0)
         local_fini(ret_local);
-    if (rc != 0 && rc != -ENOENT && rc != -EINVAL)
-        report_error(rc, "cannot read the local cluster in %s: %s", dir, kho_strerror(rc));
     return rc;
 }
 
@@ -292,7 +289,7 @@ static void name_node(size_t index, char *name)
     name[1] = '\0';
 }
 
-int local_create(const char *dir, size_t count, struct local *ret_local)
+int local_create(const char *dir, size_t count, struct local *ret_local, struct ops_error *error)
 {
     *ret_local = (struct local){.lock = -1};
     int rc = mkdir(dir, 0755) == 0 || errno == EEXIST ? 0 : -errno;
@@ -301,7 +298,7 @@ int local_create(const char *dir, size_t count, struct local *ret_local)
     if (rc == 0 && !directory_is_empty(ret_local->dir))
         rc = -ENOTEMPTY;
     if (rc != 0) {
-        report_error(rc, "cannot create a local cluster in %s: %s", dir, kho_strerror(rc));
+        ops_fail(error, rc, "cannot create a local cluster in %s: %s", dir, kho_strerror(rc));
         local_fini(ret_local);
         return rc;
     }
@@ -338,7 +335,7 @@ void local_add_monitor(struct local *local)
     local->monitor = (struct local_node){.name = "monitor", .port = next_port(local)};
 }
 
-int local_save(const struct local *local)
+int local_save(const struct local *local, struct ops_error *error)
 {
     char file[PATH_MAX], part[PATH_MAX];
     FILE *out = fopen(local_path(local, NULL, "cluster.part", part), "we");
@@ -363,7 +360,7 @@ int local_save(const struct local *local)
 fail:;
     int rc = -errno;
     unlink(part);
-    report_error(rc, "cannot write %s/cluster: %s", local->dir, kho_strerror(rc));
+    ops_fail(error, rc, "cannot write %s/cluster: %s", local->dir, kho_strerror(rc));
     return rc;
 }
 

@@ -20,6 +20,10 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "client/ops/base/error.h"
+
+#define LOCAL_DIR "kho-local" /* the default directory */
+
 /* The CA of a secured local cluster, and the certificate directories of its own programs. */
 #define LOCAL_CA            "pki"
 #define LOCAL_PRINCIPAL     "local" /* the name of the admin and of the monitor */
@@ -54,8 +58,8 @@ struct local {
 enum { LOCAL_CLUSTER_ID = 16 };
 
 /* Returns the node addresses of the cluster in `dir` ("127.0.0.1:7701,..."), for the caller to
- * free. Returns NULL if there is no cluster. */
-char *local_addresses(const char *dir);
+ * free. On failure it returns NULL; the errors are those of local_load(). */
+char *local_addresses(const char *dir, struct ops_error *error);
 /* Returns the URL of the cluster's etcd ("http://127.0.0.1:7704") in static memory, or NULL if it
  * has none. */
 const char *local_etcd(const char *dir);
@@ -67,18 +71,18 @@ const char *local_certs(const char *dir);
 bool local_cluster_id(const char *dir, uint8_t *ret_id);
 
 /* Reads the settings in DIR/cluster and locks the directory against other commands. Returns 0,
- * -ENOENT if there is no cluster, or another error code after printing it. */
-int local_load(const char *dir, struct local *ret_local);
+ * -ENOENT if there is no cluster, -EINVAL if its description is invalid, or another -errno. */
+int local_load(const char *dir, struct local *ret_local, struct ops_error *error);
 /* Creates and locks the directory, which may already exist if it is empty, and picks free ports for
- * `count` nodes. The caller fills in the node settings and calls local_save(). Returns 0, or an
- * error code after printing it. */
-int local_create(const char *dir, size_t count, struct local *ret_local);
+ * `count` nodes. The caller fills in the node settings and calls local_save(). Returns 0 or -errno.
+ */
+int local_create(const char *dir, size_t count, struct local *ret_local, struct ops_error *error);
 /* Picks free ports for an etcd. The caller then calls local_save(). */
 void local_add_etcd(struct local *local);
 /* Picks a free port for a monitor. The caller then calls local_save(). */
 void local_add_monitor(struct local *local);
 /* Writes DIR/cluster. */
-int local_save(const struct local *local);
+int local_save(const struct local *local, struct ops_error *error);
 void local_fini(struct local *local);
 
 /* Writes "DIR/NODE/FILE", or "DIR/FILE" if `node` is NULL, to `path` (PATH_MAX bytes) and returns

@@ -89,13 +89,12 @@ static void build(void (*builder)(const json_t *, struct table *), const struct 
                   struct table *ret_table)
 {
     const struct kho_node_status *node = &shown->node;
-    enum table_mark mark;
     json_t *stats = json_object();
     for (size_t i = 0; i < node->stat_count; i++)
         member_set_count(stats, node->stat_names[i], node->stats[i]);
     json_t *nodes = json_pack("[{s:s, s:s, s:i, s:b, s:s, s:o}]", "name", node->name, "address",
                               node->address, "port", node->port, "reachable", node->status == 0,
-                              "state", node_state(node, &mark), "stats", stats);
+                              "state", node_state(node), "stats", stats);
     builder(nodes, ret_table);
     json_decref(nodes);
 }
@@ -177,31 +176,30 @@ static void test_states(void **state)
     static const char *const worse[] = {"damage_markers", "readonly", "suspect"};
     static const char *const words[] = {"damaged", "read-only", "suspect"};
     struct shown *shown = shown_make("a");
-    enum table_mark mark;
-    assert_string_equal(node_state(&shown->node, &mark), "up");
-    assert_int_equal(mark, MARK_GOOD);
+    assert_string_equal(node_state(&shown->node), "up");
+    assert_true(node_healthy(&shown->node));
     assert_false(node_damaged(&shown->node));
     assert_true(node_healthy(&shown->node));
     shown_set(shown, "disk_low", 1);
-    assert_string_equal(node_state(&shown->node, &mark), "disk low");
-    assert_int_equal(mark, MARK_BAD);
+    assert_string_equal(node_state(&shown->node), "disk low");
+    assert_false(node_healthy(&shown->node));
     assert_false(node_healthy(&shown->node));
     shown_set(shown, "memory_full", 1);
-    assert_string_equal(node_state(&shown->node, &mark), "memory full");
+    assert_string_equal(node_state(&shown->node), "memory full");
     shown_set(shown, "disk_full", 1);
-    assert_string_equal(node_state(&shown->node, &mark), "disk full");
-    assert_int_equal(mark, MARK_BAD);
+    assert_string_equal(node_state(&shown->node), "disk full");
+    assert_false(node_healthy(&shown->node));
     assert_false(node_damaged(&shown->node)); /* it needs capacity, not repair */
     assert_false(node_healthy(&shown->node));
     for (size_t i = 0; i < KHO_COUNT_OF(worse); i++) {
         shown_set(shown, worse[i], 1);
-        assert_string_equal(node_state(&shown->node, &mark), words[i]);
-        assert_int_equal(mark, MARK_BAD);
+        assert_string_equal(node_state(&shown->node), words[i]);
+        assert_false(node_healthy(&shown->node));
         assert_true(node_damaged(&shown->node));
         assert_false(node_healthy(&shown->node));
     }
     shown->node.status = KHO_EINCARNATION;
-    assert_string_equal(node_state(&shown->node, &mark), "error");
+    assert_string_equal(node_state(&shown->node), "error");
     assert_false(node_healthy(&shown->node));
     free(shown);
 }
@@ -228,13 +226,12 @@ static void test_conditions(void **state)
         struct shown *shown = shown_make("a");
         const struct node_condition *condition = node_conditions;
         char text[NODE_CONDITION_TEXT_MAX];
-        enum table_mark mark;
         shown_set(shown, known[i].stat, known[i].value);
         while (condition->code != NULL && !node_has_condition(&shown->node, condition))
             condition++;
         assert_string_equal(condition->code, known[i].code);
-        assert_string_equal(node_state(&shown->node, &mark), condition->state);
-        assert_int_equal(mark, MARK_BAD);
+        assert_string_equal(node_state(&shown->node), condition->state);
+        assert_false(node_healthy(&shown->node));
         node_condition_text(&shown->node, condition, text);
         assert_string_equal(text, known[i].text);
         assert_false(node_healthy(&shown->node));

@@ -2,9 +2,11 @@
  * partitions new replicas, followed by a repair that copies their records. The map of the change
  * itself starts the first round. Further rounds follow until nothing is left to move (see
  * kho/admin.h). */
-#include "client/cli/cluster/rebalance.h"
+#include "client/ops/repair/rebalance.h"
 
 #include <string.h>
+
+#include "client/ops/repair/repair_run.h"
 
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
                        void *arg)
@@ -36,9 +38,7 @@ static void repair_cb(struct kho *client, int status, const struct kho_repair_re
     struct rebalance *rebalance = arg;
     (void)client;
     rebalance->repair = *result;
-    rebalance->progress.total = result->partitions;
-    progress_draw(&rebalance->progress, result->records_copied, result->bytes_copied,
-                  result->partitions_done);
+    repair_run_progress(rebalance->observer, "rebalance", result);
     rebalance->done = done != 0;
     rebalance->status = status;
 }
@@ -50,8 +50,6 @@ static int copy_round(struct rebalance *rebalance)
     if (rebalance->stop)
         return KHO_ECANCELED;
     rebalance->done = false;
-    progress_init(&rebalance->progress, "rebalance", 0);
-    rebalance->progress.active &= !rebalance->quiet;
     const struct kho_repair_options options = {.struct_size = sizeof options,
                                                .bytes_per_second = rebalance->max_rate};
     int rc =
@@ -60,7 +58,7 @@ static int copy_round(struct rebalance *rebalance)
         return rc;
     connection_wait(rebalance->connection, &rebalance->done);
     rebalance->call = 0;
-    progress_clear(&rebalance->progress);
+    ops_progress(rebalance->observer, NULL);
     rebalance->copied_records += rebalance->repair.records_copied;
     rebalance->copied_bytes += rebalance->repair.bytes_copied;
     if (rebalance->repair.partitions_rebalancing == 0)

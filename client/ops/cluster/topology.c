@@ -1,7 +1,7 @@
 /* topology.c: see topology.h. Each function decodes the map again, because the bytes that
  * kho_map_export() returns are valid only until the next call of the library. A client without a
  * map counts as having no nodes. */
-#include "client/cli/cluster/topology.h"
+#include "client/ops/cluster/topology.h"
 
 #include <netdb.h>
 #include <stdio.h>
@@ -10,9 +10,9 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
-static bool decode_map(struct kho *client, struct kho_map *ret_map)
+bool topology_map(struct kho *client, struct kho_map *ret_map)
 {
     const void *bytes;
     size_t len;
@@ -23,9 +23,9 @@ char *topology_addresses(struct kho *client)
 {
     struct kho_map map;
     struct kho_map_node node;
-    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
+    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
     size_t size = 1 + count * (sizeof node.address + sizeof "[]:65535,"), at = 0;
-    char *list = exit_if_null(calloc(1, size));
+    char *list = abort_if_null(calloc(1, size));
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
         struct address_text text;
@@ -38,7 +38,7 @@ char *topology_addresses(struct kho *client)
 bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node)
 {
     struct kho_map map;
-    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
+    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, ret_node);
         if (strcmp(ret_node->name, name) == 0)
@@ -56,7 +56,7 @@ bool topology_has_node(struct kho *client, const char *name)
 unsigned topology_node_count(struct kho *client)
 {
     struct kho_map map;
-    return decode_map(client, &map) ? map.node_count : 0;
+    return topology_map(client, &map) ? map.node_count : 0;
 }
 
 bool topology_seed_was_removed(const char *seeds, const char *before, const char *after)
@@ -69,12 +69,12 @@ bool topology_seed_was_removed(const char *seeds, const char *before, const char
     return false;
 }
 
-void topology_warn_addresses(struct kho *client)
+void topology_warn_addresses(struct kho *client, const struct ops_observer *observer)
 {
     struct kho_map map;
     struct kho_map_node node, other;
     struct address_text text;
-    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
+    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
     bool routable = false;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
@@ -87,13 +87,14 @@ void topology_warn_addresses(struct kho *client)
             problem = "is a loopback address, which other machines cannot reach";
         address_format(node.address, node.port, &text);
         if (problem != NULL)
-            report_message(
-                "warning: node %s: %s %s; change it with 'kho node set-address %s HOST:PORT'",
-                node.name, text.text, problem, node.name);
+            ops_warn(observer,
+                     "warning: node %s: %s %s; change it with 'kho node set-address %s HOST:PORT'",
+                     node.name, text.text, problem, node.name);
         for (uint32_t k = 0; k < i; k++) {
             kho_map_node(&map, k, &other);
             if (address_equal(node.address, node.port, other.address, other.port))
-                report_message(
+                ops_warn(
+                    observer,
                     "warning: the map lists both node %s and node %s at %s; correct one of them "
                     "with 'kho node set-address'",
                     other.name, node.name, text.text);
@@ -126,7 +127,8 @@ static bool all_on_loopback(const char *addresses)
     return true;
 }
 
-void topology_warn_loopback_names(const char *entered, const char *all)
+void topology_warn_loopback_names(const char *entered, const char *all,
+                                  const struct ops_observer *observer)
 {
     struct address address;
     for (struct address_list list = {.rest = entered}; address_list_next(&list);) {
@@ -135,7 +137,8 @@ void topology_warn_loopback_names(const char *entered, const char *all)
             continue;
         if (all_on_loopback(all))
             return;
-        report_message(
+        ops_warn(
+            observer,
             "warning: %s resolves only to loopback on this machine, but other nodes are not on "
             "loopback; check that other machines reach the node under this name, or change it "
             "with 'kho node set-address'",
@@ -146,14 +149,14 @@ void topology_warn_loopback_names(const char *entered, const char *all)
 unsigned topology_partitions_rebalancing(struct kho *client)
 {
     struct kho_map map;
-    return decode_map(client, &map) ? map.partitions_rebalancing : 0;
+    return topology_map(client, &map) ? map.partitions_rebalancing : 0;
 }
 
 unsigned topology_zone_count(struct kho *client)
 {
     struct kho_map map;
     struct kho_map_node node, other;
-    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
+    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
     unsigned zones = 0;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
@@ -186,7 +189,7 @@ static bool shares_zone(const struct kho_map *map, uint32_t partition)
 unsigned topology_partitions_sharing_zone(struct kho *client)
 {
     struct kho_map map;
-    uint32_t partitions = decode_map(client, &map) ? map.partitions : 0;
+    uint32_t partitions = topology_map(client, &map) ? map.partitions : 0;
     unsigned sharing = 0;
     for (uint32_t partition = 0; partition < partitions; partition++)
         sharing += shares_zone(&map, partition);
@@ -233,12 +236,13 @@ static uint32_t predict_change(struct kho_map_node *nodes, uint32_t count,
     return count;
 }
 
-/* Returns the warning for the most overloaded node, or NULL if no node is overloaded. */
-static json_t *overload_warning(const struct kho_map_node *nodes, uint32_t count, unsigned replicas)
+/* Returns the warning for the most overloaded node, if there is one. */
+static struct topology_warning overload_warning(const struct kho_map_node *nodes, uint32_t count,
+                                                unsigned replicas)
 {
-    struct kho_map_node *zoneless = exit_if_null(calloc(count + 1, sizeof *zoneless));
-    double *shares = exit_if_null(calloc(count + 1, sizeof *shares));
-    double *by_weight = exit_if_null(calloc(count + 1, sizeof *by_weight));
+    struct kho_map_node *zoneless = abort_if_null(calloc(count + 1, sizeof *zoneless));
+    double *shares = abort_if_null(calloc(count + 1, sizeof *shares));
+    double *by_weight = abort_if_null(calloc(count + 1, sizeof *by_weight));
     for (uint32_t i = 0; i < count; i++)
         zoneless[i] = (struct kho_map_node){.weight = nodes[i].weight, .state = nodes[i].state};
     bool known = kho_node_shares(nodes, count, replicas, shares) == 0 &&
@@ -258,16 +262,17 @@ static json_t *overload_warning(const struct kho_map_node *nodes, uint32_t count
             least = i;
         }
     }
-    json_t *warning = NULL;
+    struct topology_warning warning = {.code = NULL};
     if (most < count && least < count) {
         const char *name = nodes[most].name, *zone = nodes[most].zone;
-        json_t *message = json_sprintf(
+        snprintf(
+            warning.message, sizeof warning.message,
             "The zones are unequal, so node %s holds %.0f %% of the records instead of %.0f %% and "
             "fills up first. Add nodes to %s%s until it is as large as zone %s.",
             name, 100 * shares[most], 100 * by_weight[most], *zone != '\0' ? "zone " : "its zone",
             zone, nodes[least].zone);
-        warning = exit_if_null(json_pack("{s:s, s:s, s:o}", "code", "zones_unequal", "node", name,
-                                         "message", message));
+        warning.code = "zones_unequal";
+        warning.node = nodes[most];
     }
     free(zoneless);
     free(shares);
@@ -275,29 +280,23 @@ static json_t *overload_warning(const struct kho_map_node *nodes, uint32_t count
     return warning;
 }
 
-json_t *topology_map_warnings(const struct kho_map *map, const struct kho_node_change *change)
+struct topology_warning topology_check_map(const struct kho_map *map,
+                                           const struct kho_node_change *change)
 {
     uint32_t count = map->node_count;
-    struct kho_map_node *nodes = exit_if_null(calloc(count + 1, sizeof *nodes));
+    struct kho_map_node *nodes = abort_if_null(calloc(count + 1, sizeof *nodes));
     for (uint32_t i = 0; i < count; i++)
         kho_map_node(map, i, &nodes[i]);
     if (change != NULL)
         count = predict_change(nodes, count, change);
-    json_t *warning = overload_warning(nodes, count, map->replicas);
+    struct topology_warning warning = overload_warning(nodes, count, map->replicas);
     free(nodes);
-    return exit_if_null(json_pack("[o*]", warning));
+    return warning;
 }
 
-json_t *topology_warnings(struct kho *client, const struct kho_node_change *change)
+struct topology_warning topology_check(struct kho *client, const struct kho_node_change *change)
 {
     struct kho_map map;
-    return decode_map(client, &map) ? topology_map_warnings(&map, change)
-                                    : exit_if_null(json_array());
-}
-
-void topology_report_warnings(const json_t *warnings)
-{
-    for (size_t i = 0; i < json_array_size(warnings); i++)
-        print_wrapped(stderr, 0, 2, "kho: warning: %s",
-                      json_string_value(json_object_get(json_array_get(warnings, i), "message")));
+    return topology_map(client, &map) ? topology_check_map(&map, change)
+                                      : (struct topology_warning){.code = NULL};
 }

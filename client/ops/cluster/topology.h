@@ -1,13 +1,17 @@
 /* topology.h: queries on the nodes in the client's map: their addresses, and how their replicas are
  * spread over zones. */
-#ifndef KHO_CLIENT_CLI_CLUSTER_TOPOLOGY_H
-#define KHO_CLIENT_CLI_CLUSTER_TOPOLOGY_H
+#ifndef KHO_CLIENT_OPS_CLUSTER_TOPOLOGY_H
+#define KHO_CLIENT_OPS_CLUSTER_TOPOLOGY_H
 
 #include <stdbool.h>
 
-#include <jansson.h>
 #include <kho/admin.h>
 
+#include "client/ops/base/observer.h"
+
+/* Decodes the client's map, which is valid until the next call of the library. Returns false if
+ * the client has none. */
+bool topology_map(struct kho *client, struct kho_map *ret_map);
 /* Returns the addresses of all nodes as "HOST:PORT,...", for the caller to free. */
 char *topology_addresses(struct kho *client);
 bool topology_has_node(struct kho *client, const char *name);
@@ -19,12 +23,13 @@ unsigned topology_node_count(struct kho *client);
  * are the addresses of all nodes before and after the change. All three are lists
  * "HOST:PORT,...". */
 bool topology_seed_was_removed(const char *seeds, const char *before, const char *after);
-/* Prints a warning for each address in the map that cannot work from other machines. */
-void topology_warn_addresses(struct kho *client);
-/* `entered` lists the addresses that the user gave, and `all` those of all nodes. Prints a warning
- * for each host name in `entered` that resolves only to loopback, unless every address in `all` is
+/* Warns of each address in the map that cannot work from other machines. */
+void topology_warn_addresses(struct kho *client, const struct ops_observer *observer);
+/* `entered` lists the addresses that the user gave, and `all` those of all nodes. Warns
+ * of each host name in `entered` that resolves only to loopback, unless every address in `all` is
  * on loopback too. It blocks while it resolves names. */
-void topology_warn_loopback_names(const char *entered, const char *all);
+void topology_warn_loopback_names(const char *entered, const char *all,
+                                  const struct ops_observer *observer);
 /* Returns the number of zones that have a node whose state in the map is "up" or "joining". A node
  * without a zone counts as a zone of its own. */
 unsigned topology_zone_count(struct kho *client);
@@ -34,15 +39,18 @@ unsigned topology_partitions_sharing_zone(struct kho *client);
 /* Returns the number of partitions that move in the current round of rebalancing. */
 unsigned topology_partitions_rebalancing(struct kho *client);
 
-/* Returns a list of warnings {"code", "node", "message"}, which the caller owns. It has the warning
- * "zones_unequal" if the zones make a node hold much more than its weight calls for, once the
- * cluster is balanced. If `change` is not NULL, it judges the nodes as that change would leave
- * them.
- */
-json_t *topology_map_warnings(const struct kho_map *map, const struct kho_node_change *change);
-/* Like topology_map_warnings(), for the client's map. */
-json_t *topology_warnings(struct kho *client, const struct kho_node_change *change);
-/* Prints such a list on stderr. */
-void topology_report_warnings(const json_t *warnings);
+struct topology_warning {
+    const char *code; /* a stable name for programs; NULL if there is nothing to warn of */
+    struct kho_map_node node;
+    char message[512];
+};
+
+/* Returns the warning "zones_unequal" if the zones make a node hold much more than its weight calls
+ * for, once the cluster is balanced. If `change` is not NULL, it judges the nodes as that change
+ * would leave them. */
+struct topology_warning topology_check_map(const struct kho_map *map,
+                                           const struct kho_node_change *change);
+/* Like topology_check_map(), for the client's map. */
+struct topology_warning topology_check(struct kho *client, const struct kho_node_change *change);
 
 #endif

@@ -1,16 +1,16 @@
 /* rebalance.h: runs a membership change to completion. It commits the new map, and then runs
  * repairs until no partition is left to move. */
-#ifndef KHO_CLIENT_CLI_CLUSTER_REBALANCE_H
-#define KHO_CLIENT_CLI_CLUSTER_REBALANCE_H
+#ifndef KHO_CLIENT_OPS_REPAIR_REBALANCE_H
+#define KHO_CLIENT_OPS_REPAIR_REBALANCE_H
 
-#include "client/cli/cluster/connect.h"
-#include "client/cli/util/progress.h"
+#include "client/ops/base/observer.h"
+#include "client/ops/cluster/connection.h"
 
 struct rebalance {
     struct connection *connection;
     uint64_t max_rate; /* bytes per second, as in struct kho_repair_options */
-    bool quiet;        /* do not show a progress line */
-    bool stop;         /* if set, the next commit or repair fails with KHO_ECANCELED */
+    const struct ops_observer *observer;
+    bool stop; /* if set, the next commit or repair fails with KHO_ECANCELED */
     /* If not NULL, rebalance_run() calls it instead of rebalance_commit() to remove a node. */
     int (*remove)(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
@@ -20,7 +20,6 @@ struct rebalance {
     uint64_t rounds; /* each round moves some of the partitions; see rebalance.c */
     bool unchanged;  /* set by rebalance_run() if the map already contained the whole change */
 
-    struct progress progress;
     kho_call_id call; /* the repair in flight, for kho_cancel() */
     bool done;
     int status;

@@ -1,0 +1,199 @@
+/* escape.c: see escape.h. */
+#include "client/ops/base/escape.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+size_t utf8_length(const uint8_t *at, const uint8_t *end)
+{
+    uint8_t c = *at;
+    if (c < 0x80)
+        return c >= 0x20 && c != 0x7F;
+    size_t len = c >= 0xF0 && c <= 0xF4  ? 4
+                 : c >= 0xE0 && c < 0xF0 ? 3
+                 : c >= 0xC2 && c < 0xE0 ? 2
+                                         : 0;
+    if (len == 0 || (size_t)(end - at) < len)
+        return 0;
+    uint32_t code = c & (0x7Fu >> len);
+    for (size_t i = 1; i < len; i++) {
+        if ((at[i] & 0xC0) != 0x80)
+            return 0;
+        code = code << 6 | (at[i] & 0x3Fu);
+    }
+    static const uint32_t min_code_point[5] = {0, 0, 0x80, 0x800, 0x10000};
+    bool surrogate = code >= 0xD800 && code < 0xE000;
+    bool control = code < 0xA0 || code == 0x2028 || code == 0x2029;
+    return code < min_code_point[len] || code > 0x10FFFF || surrogate || control ? 0 : len;
+}
+
+static bool is_text(const uint8_t *at, const uint8_t *end)
+{
+    for (size_t part; at < end; at += part)
+        if ((part = utf8_length(at, end)) == 0)
+            return false;
+    return true;
+}
+
+/* Returns true for bytes that need neither an escape in a binary key nor quotes in a shell. */
+static bool is_unreserved_byte(uint8_t c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+           c == '_' || c == '.';
+}
+
+const char *bytes_escape(const void *bytes, size_t len, struct key_text *text)
+{
+    static const char digits[] = "0123456789ABCDEF";
+    const uint8_t *at = bytes, *end = at + len;
+    char *to = text->text, *to_end = text->text + sizeof text->text - 3;
+    bool printable = is_text(at, end);
+    for (; at < end && to < to_end; at++) {
+        if (printable ? *at != '%' : is_unreserved_byte(*at) && !(at == bytes && *at == '-')) {
+            *to++ = (char)*at;
+        } else {
+            *to++ = '%';
+            *to++ = digits[*at >> 4];
+            *to++ = digits[*at & 15];
+        }
+    }
+    *to = '\0';
+    return text->text;
+}
+
+/* The number of bytes in each group of a UUID. */
+static const size_t uuid_groups[] = {4, 2, 2, 2, 6};
+enum { UUID_GROUPS = sizeof uuid_groups / sizeof uuid_groups[0] };
+
+const char *uuid_format(const uint8_t *bytes, struct key_text *text)
+{
+    char *to = text->text;
+    for (size_t i = 0; i < UUID_GROUPS; bytes += uuid_groups[i++]) {
+        if (i > 0)
+            *to++ = '-';
+        hex_encode(bytes, uuid_groups[i], to);
+        to += 2 * uuid_groups[i];
+    }
+    return text->text;
+}
+
+bool uuid_parse(const char *text, uint8_t *ret_bytes)
+{
+    char digits[2 * UUID_SIZE + 1] = "", *to = digits;
+    uint8_t bytes[UUID_SIZE];
+    if (strlen(text) != UUID_TEXT_LEN)
+        return false;
+    for (size_t i = 0; i < UUID_GROUPS; i++) {
+        if (i > 0 && *text++ != '-')
+            return false;
+        to = mempcpy(to, text, 2 * uuid_groups[i]);
+        text += 2 * uuid_groups[i];
+    }
+    if (!hex_decode(digits, bytes, sizeof bytes))
+        return false;
+    memcpy(ret_bytes, bytes, sizeof bytes);
+    return true;
+}
+
+static bool prints_as_uuid(const uint8_t *key, size_t len)
+{
+    return len == UUID_SIZE && !is_text(key, key + len);
+}
+
+/* Escapes the first hyphen of a text that looks like a UUID. Returns true if it did. */
+static bool escape_uuid_lookalike(struct key_text *text)
+{
+    uint8_t bytes[UUID_SIZE];
+    if (!uuid_parse(text->text, bytes))
+        return false;
+    char *hyphen = text->text + 2 * uuid_groups[0];
+    memmove(hyphen + 3, hyphen + 1, strlen(hyphen + 1) + 1);
+    hyphen[0] = '%';
+    hyphen[1] = '2';
+    hyphen[2] = 'D';
+    return true;
+}
+
+const char *key_escape(const void *key, size_t len, struct key_text *text)
+{
+    if (prints_as_uuid(key, len))
+        return uuid_format(key, text);
+    bytes_escape(key, len, text);
+    if (len == UUID_TEXT_LEN)
+        escape_uuid_lookalike(text);
+    return text->text;
+}
+
+const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped)
+{
+    const uint8_t *at = key, *end = at + len;
+    char *to = text->text;
+    *ret_escaped = false;
+    if (prints_as_uuid(key, len))
+        return uuid_format(key, text);
+    for (; at < end && to < text->text + sizeof text->text - 3; at++) {
+        if (is_unreserved_byte(*at) && !(at == key && *at == '-')) {
+            *to++ = (char)*at;
+        } else {
+            to += sprintf(to, "%%%02X", *at);
+            *ret_escaped = true;
+        }
+    }
+    *to = '\0';
+    *ret_escaped |= escape_uuid_lookalike(text);
+    return text->text;
+}
+
+static int hex_digit(char c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    c |= 0x20;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+int key_unescape(const char *text, uint8_t *to, size_t max)
+{
+    size_t len = 0;
+    if (max >= UUID_SIZE && uuid_parse(text, to))
+        return UUID_SIZE;
+    for (; *text != '\0'; text++) {
+        if (len == max)
+            return -E2BIG;
+        if (*text != '%') {
+            to[len++] = (uint8_t)*text;
+            continue;
+        }
+        int high = hex_digit(text[1]);
+        int low = high >= 0 ? hex_digit(text[2]) : -1;
+        if (low < 0)
+            return -EINVAL;
+        to[len++] = (uint8_t)(high << 4 | low);
+        text += 2;
+    }
+    return (int)len;
+}
+
+void hex_encode(const uint8_t *bytes, size_t len, char *to)
+{
+    static const char digits[] = "0123456789abcdef";
+    for (size_t i = 0; i < len; i++) {
+        *to++ = digits[bytes[i] >> 4];
+        *to++ = digits[bytes[i] & 15];
+    }
+    *to = '\0';
+}
+
+bool hex_decode(const char *text, uint8_t *to, size_t len)
+{
+    if (strlen(text) != 2 * len)
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        int high = hex_digit(text[2 * i]), low = hex_digit(text[2 * i + 1]);
+        if (high < 0 || low < 0)
+            return false;
+        to[i] = (uint8_t)(high << 4 | low);
+    }
+    return true;
+}

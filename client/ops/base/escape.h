@@ -1,0 +1,41 @@
+/* escape.h: reversible text forms of keys and other bytes: %XX escapes, UUIDs and hex digits. */
+#ifndef KHO_CLIENT_OPS_BASE_ESCAPE_H
+#define KHO_CLIENT_OPS_BASE_ESCAPE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* A buffer for the printable form of a key or of other bytes. */
+enum { KEY_TEXT_MAX = 3 * 1024 + 1 };
+struct key_text {
+    char text[KEY_TEXT_MAX];
+};
+/* Formats bytes reversibly. If they are printable UTF-8 text, only '%' is escaped, as %25.
+ * Otherwise every byte is escaped as %XX, except letters, digits, '_', '.' and a '-' that is not
+ * the first byte. */
+const char *bytes_escape(const void *bytes, size_t len, struct key_text *text);
+/* Like bytes_escape(), but a key of 16 bytes that is not text is formatted as a UUID. So that no
+ * two keys look the same, a text key that looks like a UUID gets %2D for its first hyphen. */
+const char *key_escape(const void *key, size_t len, struct key_text *text);
+
+enum { UUID_SIZE = 16, UUID_TEXT_LEN = 36 };
+/* Formats UUID_SIZE bytes, in order, as lower-case hex digits in groups of 8-4-4-4-12. */
+const char *uuid_format(const uint8_t *bytes, struct key_text *text);
+/* Parses that form, in either case, into UUID_SIZE bytes. Returns false for any other text. */
+bool uuid_parse(const char *text, uint8_t *ret_bytes);
+/* Formats a key as one shell word. Sets *ret_escaped if the word needs --escaped. */
+const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);
+/* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
+ * -E2BIG if the key has more than `max` bytes. */
+int key_unescape(const char *text, uint8_t *to, size_t max);
+
+/* Writes 2 * len hex digits and a NUL to `to`. */
+void hex_encode(const uint8_t *bytes, size_t len, char *to);
+/* Returns false unless the text is exactly 2 * len hex digits. */
+bool hex_decode(const char *text, uint8_t *to, size_t len);
+
+/* Returns the length of the UTF-8 sequence at `at`, or 0 if it is invalid or not printable. */
+size_t utf8_length(const uint8_t *at, const uint8_t *end);
+
+#endif

@@ -1,0 +1,27 @@
+/* observer.h: how a running operation passes warnings and progress to its caller. */
+#ifndef KHO_CLIENT_OPS_BASE_OBSERVER_H
+#define KHO_CLIENT_OPS_BASE_OBSERVER_H
+
+#include <stdint.h>
+
+struct ops_progress {
+    const char *what; /* a static label, such as "repair" */
+    uint64_t records, bytes;
+    uint64_t done,
+        total; /* the finished part and the whole, in any unit; `total` is 0 if unknown */
+};
+
+/* Either callback may be NULL, and so may a pointer to an observer. The arguments of a callback are
+ * borrowed until it returns. */
+struct ops_observer {
+    void (*warning)(void *arg, const char *message);
+    /* `progress` is NULL when the work that was reported has ended. */
+    void (*progress)(void *arg, const struct ops_progress *progress);
+    void *arg;
+};
+
+void ops_warn(const struct ops_observer *observer, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+void ops_progress(const struct ops_observer *observer, const struct ops_progress *progress);
+
+#endif

@@ -1,0 +1,60 @@
+/* text.c: see text.h. */
+#include "client/ops/base/text.h"
+
+#include <stdio.h>
+#include <time.h>
+
+#include <internal/base/units.h>
+
+#include "client/ops/base/escape.h"
+
+const char *human_bytes(uint64_t bytes, struct small_text *text)
+{
+    return units_format_size(bytes, text->text);
+}
+
+const char *human_count(uint64_t count, struct small_text *text)
+{
+    return units_format_count(count, text->text);
+}
+
+const char *human_seconds(double seconds, struct small_text *text)
+{
+    return units_format_duration(seconds, text->text);
+}
+
+const char *version_text(struct kho_version version, struct small_text *text)
+{
+    snprintf(text->text, sizeof text->text, "%llu-%08x", (unsigned long long)version.counter,
+             version.writer);
+    return text->text;
+}
+
+bool version_parse(const char *text, struct kho_version *ret_version)
+{
+    uint64_t counter;
+    uint8_t writer[4];
+    if (!units_read_digits(&text, &counter) || counter == 0 || counter > INT64_MAX ||
+        *text != '-' || !hex_decode(text + 1, writer, sizeof writer))
+        return false;
+    *ret_version = (struct kho_version){.counter = counter};
+    for (size_t i = 0; i < sizeof writer; i++)
+        ret_version->writer = ret_version->writer << 8 | writer[i];
+    return true;
+}
+
+const char *version_time(struct kho_version version, struct small_text *text)
+{
+    return clock_time(version.counter >> 20, true, text);
+}
+
+const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
+{
+    time_t seconds = (time_t)(at_ms / 1000);
+    struct tm fields;
+    if (localtime_r(&seconds, &fields) == NULL ||
+        strftime(text->text, sizeof text->text, in_full ? "%Y-%m-%d %H:%M:%S" : "%H:%M", &fields) ==
+            0)
+        snprintf(text->text, sizeof text->text, "?");
+    return text->text;
+}

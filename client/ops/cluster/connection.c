@@ -1,0 +1,316 @@
+/* connection.c: see connection.h.
+ *
+ * A client may fail to close within the grace period, because it retains writes for an unreachable
+ * replica or is still resolving a host name. The client and its loop then stay allocated. The next
+ * connection_create() frees them if they have finished closing by then. */
+#include "client/ops/cluster/connection.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/peers.h"
+
+enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, SLOW_MS = 2000 };
+
+static struct connection *closing_connections; /* connections that did not close in time */
+static struct connection_hooks program_hooks;
+
+void connection_set_hooks(struct connection_hooks hooks)
+{
+    program_hooks = hooks;
+}
+
+void connection_wait(struct connection *connection, const bool *done)
+{
+    while (!*done) {
+        bool active = uv_run(&connection->loop, UV_RUN_ONCE) != 0;
+        KHO_ASSERT(active || *done);
+    }
+}
+
+int connection_await(struct connection *connection, int started, struct waited_status *waited)
+{
+    if (started != 0)
+        return started;
+    connection_wait(connection, &waited->done);
+    return waited->status;
+}
+
+void waited_status_cb(struct kho *client, int status, void *arg)
+{
+    struct waited_status *waited = arg;
+    (void)client;
+    waited->status = status;
+    waited->done = true;
+}
+
+static void timer_cb(uv_timer_t *timer)
+{
+    struct connection *connection = timer->data;
+    connection->timed_out = true;
+}
+
+static void timer_begin(struct connection *connection, uint32_t ms)
+{
+    connection->timed_out = false;
+    uv_timer_start(&connection->timer, timer_cb, ms, 0);
+}
+
+static void interrupt_cb(uv_signal_t *handle, int number)
+{
+    struct connection *connection = handle->data;
+    (void)number;
+    uv_signal_stop(handle);
+    connection->interrupted(connection->interrupted_arg);
+}
+
+void connection_on_interrupt(struct connection *connection, void (*cb)(void *arg), void *arg)
+{
+    connection->interrupted = cb;
+    connection->interrupted_arg = arg;
+    uv_signal_init(&connection->loop, &connection->interrupt);
+    connection->interrupt.data = connection;
+    uv_signal_start(&connection->interrupt, interrupt_cb, SIGINT);
+}
+
+void connection_off_interrupt(struct connection *connection)
+{
+    if (connection->interrupted != NULL)
+        uv_signal_stop(&connection->interrupt);
+}
+
+void connection_sleep(struct connection *connection, uint32_t ms)
+{
+    timer_begin(connection, ms);
+    connection_wait(connection, &connection->timed_out);
+}
+
+static void connection_free(struct connection *connection)
+{
+    uv_close((uv_handle_t *)&connection->timer, NULL);
+    if (connection->interrupted != NULL)
+        uv_close((uv_handle_t *)&connection->interrupt, NULL);
+    uv_run(&connection->loop, UV_RUN_DEFAULT);
+    uv_loop_close(&connection->loop);
+    free(connection->cluster);
+    free(connection->local_dir);
+    free(connection->etcd_password);
+    free(connection);
+}
+
+/* Frees the connections that have finished closing in the meantime, for example after a slow name
+ * lookup. Otherwise the daemon would run out of file descriptors. */
+static void free_closed_connections(void)
+{
+    for (struct connection **at = &closing_connections, *connection; (connection = *at) != NULL;) {
+        uv_run(&connection->loop, UV_RUN_NOWAIT);
+        if (connection->closed) {
+            *at = connection->next;
+            connection_free(connection);
+        } else {
+            at = &connection->next;
+        }
+    }
+}
+
+static void closed_cb(struct kho *client, int status, void *arg)
+{
+    struct connection *connection = arg;
+    (void)client;
+    (void)status;
+    connection->closed = true;
+    connection->client = NULL;
+}
+
+static void close_client(struct connection *connection)
+{
+    timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
+    if (connection->client != NULL)
+        kho_close(connection->client, closed_cb, connection);
+    else
+        connection->closed = true;
+    while (!connection->closed && !connection->timed_out)
+        uv_run(&connection->loop, UV_RUN_ONCE);
+    if (!connection->closed) {
+        connection->next = closing_connections;
+        closing_connections = connection;
+        return;
+    }
+    connection_free(connection);
+}
+
+void connection_close(struct connection *connection)
+{
+    if (connection == NULL)
+        return;
+    if (program_hooks.closing != NULL)
+        program_hooks.closing(connection);
+    close_client(connection);
+}
+
+static bool is_refusal(int status)
+{
+    return status == KHO_EDENIED || status == KHO_ECERTEXPIRED || status == KHO_ECERTISSUER ||
+           status == KHO_ECERTNAME || status == KHO_ECERTREVOKED || status == KHO_ENODEEXPIRED ||
+           status == KHO_ENODEISSUER || status == KHO_ENODENAME || status == KHO_EPLAINTEXT ||
+           status == KHO_ENOTLS || status == KHO_EUNSIGNED;
+}
+
+static void describe_open_failure(const struct connection *connection, int status,
+                                  struct ops_error *error)
+{
+    struct small_text time;
+    struct peers peers =
+        connection->client != NULL ? peers_get(connection->client) : (struct peers){.count = 0};
+    if (is_refusal(status)) {
+        const char *denial = connection->client != NULL ? kho_denial(connection->client) : NULL;
+        bool other_causes = false;
+        ops_fail(error, status, "cannot connect to %s: %s", connection->cluster,
+                 kho_strerror(status));
+        for (size_t i = 0; i < peers.count; i++)
+            other_causes |= peers.errors[i].cause != status;
+        if (other_causes)
+            peers_explain(&peers, &peers, error);
+        if (denial != NULL)
+            ops_detail(error, "%s", denial);
+    } else {
+        ops_fail(error, status, "no node at %s returned the cluster map within %s%s",
+                 connection->cluster, human_seconds(connection->deadline_ms / 1000.0, &time),
+                 connection->local_dir != NULL
+                     ? "; are they running ('kho local status', 'kho local up')?"
+                 : status == -ECONNREFUSED ? "; are they running?"
+                                           : "");
+        peers_explain(&peers, &peers, error);
+        if (peers.count == 0)
+            ops_detail(error, "%s",
+                       peers_describe_error(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
+    }
+    free(peers.errors);
+}
+
+static void slow_cb(uv_timer_t *timer)
+{
+    program_hooks.slow(timer->data);
+}
+
+static int open_client(struct connection *connection, const struct kho_options *options)
+{
+    struct waited_status opened = {.done = false};
+    int rc = kho_open(&connection->loop, options, waited_status_cb, &opened, &connection->client);
+    if (rc != 0)
+        return rc;
+    kho_on_event(connection->client, connection->target.on_event, NULL);
+    if (program_hooks.slow != NULL && connection->deadline_ms > SLOW_MS)
+        uv_timer_start(&connection->timer, slow_cb, SLOW_MS, 0);
+    connection_wait(connection, &opened.done);
+    uv_timer_stop(&connection->timer);
+    return opened.status;
+}
+
+int connection_create(const struct target *target, struct connection **ret_connection,
+                      struct ops_error *error)
+{
+    struct kho_options *options;
+    free_closed_connections();
+    int rc = target_options(target, &options, error);
+    if (rc != 0)
+        return rc;
+    struct connection *connection = abort_if_null(calloc(1, sizeof *connection));
+    rc = uv_loop_init(&connection->loop);
+    if (rc != 0) {
+        kho_options_destroy(options);
+        free(connection);
+        return ops_fail(error, rc, "cannot connect to %s: %s", target->seeds,
+                        peers_describe_error(rc));
+    }
+    connection->target = *target;
+    connection->target.seeds = connection->cluster = abort_if_null(strdup(target->seeds));
+    if (target->local_dir != NULL)
+        connection->target.local_dir = connection->local_dir =
+            abort_if_null(strdup(target->local_dir));
+    if (target->etcd.password != NULL)
+        connection->target.etcd.password = connection->etcd_password =
+            abort_if_null(strdup(target->etcd.password));
+    connection->deadline_ms = target->deadline_ms;
+    uv_timer_init(&connection->loop, &connection->timer);
+    connection->timer.data = connection;
+    rc = open_client(connection, options);
+    kho_options_destroy(options);
+    if (rc != 0) {
+        describe_open_failure(connection, rc, error);
+        close_client(connection);
+        return rc;
+    }
+    *ret_connection = connection;
+    return 0;
+}
+
+void connection_refresh(struct connection *connection)
+{
+    struct waited_status waited = {.done = false};
+    int rc =
+        kho_map_refresh(connection->client, connection->deadline_ms, waited_status_cb, &waited);
+    connection->refresh_error = connection_await(connection, rc, &waited);
+}
+
+int connection_final_status(const struct connection *connection, int status)
+{
+    bool depends_on_map = status == -ENOENT || status == -EEXIST || status == -EBUSY ||
+                          status == -EINVAL || status == -EALREADY || status == KHO_ENOCOLLECTION ||
+                          status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTAUTHORITY;
+    return depends_on_map && connection->refresh_error != 0 ? connection->refresh_error : status;
+}
+
+const struct kho_collection_info *connection_collection(const struct connection *connection,
+                                                        const char *name)
+{
+    struct kho_cluster_info info;
+    size_t count = kho_cluster(connection->client, &info) == 0 ? info.collection_count : 0;
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(info.collections[i].name, name) == 0)
+            return &info.collections[i];
+    return NULL;
+}
+
+bool connection_has_collection(const struct connection *connection, const char *collection)
+{
+    return connection_collection(connection, collection) != NULL;
+}
+
+void connection_refresh_if_missing(struct connection *connection, const char *collection)
+{
+    if (!connection_has_collection(connection, collection))
+        connection_refresh(connection);
+}
+
+uint32_t connection_collection_id(struct connection *connection, const char *name)
+{
+    connection_refresh_if_missing(connection, name);
+    const struct kho_collection_info *found = connection_collection(connection, name);
+    return found != NULL ? found->id : 0;
+}
+
+bool connection_collection_held(struct connection *connection, const char *collection)
+{
+    const struct kho_collection_info *found = connection_collection(connection, collection);
+    return found != NULL && found->held != 0;
+}
+
+int connection_create_collection(struct connection *connection, const char *collection)
+{
+    const struct kho_collection_info settings = {.name = collection,
+                                                 .separator = -1,
+                                                 .unaudited =
+                                                     strcmp(collection, HEALTH_COLLECTION) == 0};
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
+                                        waited_status_cb, &waited);
+    rc = connection_await(connection, rc, &waited);
+    return rc == KHO_ECOLLECTIONEXISTS ? 0 : rc;
+}

@@ -1,0 +1,99 @@
+/* connection.h: opens a client on an event loop of its own, and waits for its calls. */
+#ifndef KHO_CLIENT_OPS_CLUSTER_CONNECTION_H
+#define KHO_CLIENT_OPS_CLUSTER_CONNECTION_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <kho/admin.h>
+#include <uv.h>
+
+#include "client/ops/cluster/target.h"
+
+/* A client of the whole cluster with its event loop. It is not a single TCP connection. */
+struct connection {
+    uv_loop_t loop;
+    uv_timer_t timer; /* the timer of connection_sleep() and of connection_close()'s grace period */
+    struct kho *client;
+    struct target target; /* a copy; see connection_create() */
+    char *cluster;        /* the seed addresses */
+    bool explicit_seeds;  /* the seeds are not those of the local cluster */
+    char *local_dir;      /* the directory of the local cluster, or NULL */
+    char *etcd_password;  /* may be NULL */
+    uint32_t deadline_ms;
+    int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
+    bool located;      /* peers_locate() has searched for nodes at new addresses */
+    bool node_silent;  /* a node does not respond, so connection_close() waits only briefly */
+    bool closed;
+    bool timed_out;
+    struct connection *next; /* link in the list of connections that did not close in time */
+    uv_signal_t interrupt;
+    void (*interrupted)(void *arg); /* called on SIGINT; if NULL, the signal ends the process */
+    void *interrupted_arg;
+};
+
+/* Connects to a cluster and waits for its map. The seeds, the local directory and the etcd password
+ * are copied. The target's other strings are borrowed until connection_close(). Returns 0, or an
+ * error of target_options() or kho_open(). The error's details say why each seed has failed. */
+int connection_create(const struct target *target, struct connection **ret_connection,
+                      struct ops_error *error);
+/* Closes the connection; NULL is allowed. Writes that a majority has acknowledged get a short grace
+ * period to reach the remaining replicas. An unreachable replica gets them from a later repair. */
+void connection_close(struct connection *connection);
+
+/* What a program may want to know about all of its connections. */
+struct connection_hooks {
+    void (*slow)(const struct connection *connection); /* no seed has responded for two seconds */
+    void (*closing)(const struct connection *connection); /* an open connection is about to close */
+};
+void connection_set_hooks(struct connection_hooks hooks);
+
+/* Runs the event loop until *done is true. */
+void connection_wait(struct connection *connection, const bool *done);
+/* Makes the first Ctrl-C call `cb` instead of ending the process. A second Ctrl-C ends the
+ * process. */
+void connection_on_interrupt(struct connection *connection, void (*cb)(void *arg), void *arg);
+/* Makes Ctrl-C end the process again. */
+void connection_off_interrupt(struct connection *connection);
+/* Runs the event loop for `ms` milliseconds. */
+void connection_sleep(struct connection *connection, uint32_t ms);
+
+/* The result of a call that returns only a status. Pass waited_status_cb as the callback and this
+ * struct as its argument. */
+struct waited_status {
+    bool done;
+    int status;
+};
+void waited_status_cb(struct kho *client, int status, void *arg);
+/* Returns the status of such a call. `started` is the return value of the function that starts it.
+ */
+int connection_await(struct connection *connection, int started, struct waited_status *waited);
+
+/* Fetches the committed map from the map authority, because a seed may hold an outdated one. If
+ * that fails, the client keeps the newest map of the nodes, and `refresh_error` says why. */
+void connection_refresh(struct connection *connection);
+/* Returns the status to report in place of `status`. Errors such as "no such node" depend on the
+ * content of the map, and may be wrong if the map authority has not confirmed that map. In that
+ * case it returns `refresh_error`, and otherwise `status`. */
+int connection_final_status(const struct connection *connection, int status);
+
+/* Returns a collection of the client's map, or NULL. It is valid as long as kho_cluster() says. */
+const struct kho_collection_info *connection_collection(const struct connection *connection,
+                                                        const char *name);
+/* Returns true if the client's map has a collection of that name. */
+bool connection_has_collection(const struct connection *connection, const char *collection);
+/* Fetches the committed map if the client's map lacks the collection, because the collection may
+ * have been created after that map. Calls such as get and put do not need this, because they look
+ * for a newer map themselves. */
+void connection_refresh_if_missing(struct connection *connection, const char *collection);
+/* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
+uint32_t connection_collection_id(struct connection *connection, const char *name);
+#define HEALTH_COLLECTION "kho.health" /* see health/health_store.h */
+
+/* Returns true if the client's map has this collection, and it is under a legal hold. */
+bool connection_collection_held(struct connection *connection, const char *collection);
+/* Creates a collection with the default settings, unless it exists. Returns 0 or an error code.
+ * kho.health is not audited, because it has no personal data and the probes would fill the log. */
+int connection_create_collection(struct connection *connection, const char *collection);
+
+#endif

@@ -1,0 +1,99 @@
+/* node_conditions.c: see node_conditions.h. */
+#include "client/ops/cluster/node_conditions.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "client/ops/base/text.h"
+
+uint64_t node_stat(const struct kho_node_status *node, const char *name)
+{
+    for (size_t i = 0; i < node->stat_count; i++)
+        if (strcmp(node->stat_names[i], name) == 0)
+            return node->stats[i];
+    return 0;
+}
+
+/* The most serious condition comes first. */
+const struct node_condition node_conditions[] = {
+    {"map_conflict", NULL, true, "map conflict",
+     "it holds a different map of the same epoch; run 'kho repair'", NULL},
+    {"disk_stalled", "disk_stalled_ms", false, "disk stalled", "check the device",
+     "check the disk, the file system and the kernel log"},
+    {"suspect", "suspect", true, "suspect", "the end of its log may be lost; run 'kho repair'",
+     NULL},
+    {"read_only", "readonly", true, "read-only", "a disk write failed",
+     "check the disk, and then restart or replace the node"},
+    {"audit_full", "audit_full", false, "audit full",
+     "it cannot write its audit log, so it refuses audited requests",
+     "check the disk, and run 'kho audit collect' for each listed auditor, or raise --audit-max"},
+    {"damaged", "damage_markers", true, "damaged", "run 'kho repair'", NULL},
+    {"disk_full", "disk_full", false, "disk full", "no space is left on its disk",
+     "enlarge the file system, or remove files that are not kho's"},
+    {"memory_full", "memory_full", false, "memory full", "it rejects new keys",
+     "raise --memory and restart the node"},
+    {"disk_low", "disk_low", false, "disk low",
+     "only the reserved space is left, so it rejects writes from applications",
+     "enlarge the file system, or remove files that are not kho's"},
+    {"writes_stalled", "writes_stalled_ms", false, "writes stalled", "see the node's log",
+     "read the log, and check the limits on open files and memory"},
+    {"connections_full", "clients_refused_ms", false, "connections full", "it refuses new clients",
+     "raise --connections and restart the node"},
+    {"map_outdated", "epochs_behind", false, "outdated map",
+     "the next read or write relays the current one", NULL},
+    {"clock_behind", "clock_behind_ms", false, "clock behind", "synchronise it",
+     "synchronise the clock"},
+    {"clock_ahead", "clock_ahead_ms", false, "clock ahead", "synchronise it",
+     "synchronise the clock"},
+    {NULL, NULL, false, NULL, NULL, NULL},
+};
+
+bool node_has_condition(const struct kho_node_status *node, const struct node_condition *condition)
+{
+    if (node->status != 0)
+        return false;
+    return condition->stat != NULL ? node_stat(node, condition->stat) != 0
+                                   : node->map_conflict != 0;
+}
+
+void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
+                         char *ret_text)
+{
+    struct small_text time;
+    const char *stat = condition->stat != NULL ? condition->stat : "";
+    unsigned long long value = node_stat(node, stat);
+    if (strstr(stat, "_ms") != NULL)
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (%s)", condition->state,
+                 condition->advice, human_seconds((double)value / 1000, &time));
+    else if (strcmp(stat, "epochs_behind") == 0)
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (epoch %llu, the cluster is at %llu)",
+                 condition->state, condition->advice, (unsigned long long)node->epoch,
+                 node->epoch + value);
+    else
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s", condition->state, condition->advice);
+}
+
+bool node_healthy(const struct kho_node_status *node)
+{
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (node_has_condition(node, c))
+            return false;
+    return node->status == 0;
+}
+
+bool node_damaged(const struct kho_node_status *node)
+{
+    return node_stat(node, "damage_markers") != 0 || node_stat(node, "suspect") != 0;
+}
+
+const char *node_state(const struct kho_node_status *node)
+{
+    if (node->status == KHO_EUNAVAILABLE || node->status == KHO_EDEADLINE)
+        return "unreachable";
+    if (node->status != 0)
+        return "error";
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (node_has_condition(node, c))
+            return c->state;
+    return node->role == NULL || strcmp(node->role, "member") == 0 ? "up" : node->role;
+}

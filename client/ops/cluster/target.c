@@ -1,0 +1,68 @@
+/* target.c: see target.h. */
+#include "client/ops/cluster/target.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/local_dir.h"
+
+void target_fini(struct target *target)
+{
+    free(target->owned_seeds);
+    free(target->owned_password);
+    *target = (struct target){.seeds = NULL};
+}
+
+const char *target_certs(const struct target *target)
+{
+    return target->certs == NULL && target->local_dir != NULL ? local_certs(target->local_dir)
+                                                              : target->certs;
+}
+
+static void set_etcd(const struct target *target, struct kho_options *options)
+{
+    const char *endpoints = target->etcd.endpoints;
+    if (endpoints == NULL && target->local_dir != NULL)
+        endpoints = local_etcd(target->local_dir);
+    if (endpoints != NULL && *endpoints != '\0')
+        kho_options_set(options, "etcd", endpoints);
+    kho_options_set(options, "etcd_user", target->etcd.user);
+    kho_options_set(options, "etcd_password", target->etcd.password);
+    kho_options_set(options, "etcd_ca", target->etcd.ca);
+    kho_options_set(options, "etcd_cert", target->etcd.cert);
+    kho_options_set(options, "etcd_key", target->etcd.key);
+}
+
+int target_options(const struct target *target, struct kho_options **ret_options,
+                   struct ops_error *error)
+{
+    struct kho_options *options = abort_if_null(kho_options_create());
+    uint8_t cluster_id[LOCAL_CLUSTER_ID];
+    char text[2 * LOCAL_CLUSTER_ID + 1];
+    int rc = kho_options_set(options, "certs", target_certs(target));
+    const char *owner = rc != 0 && target->certs == NULL ? "the local cluster's admin: " : "";
+    if (rc == 0)
+        rc = kho_options_set(options, "purpose", target->purpose);
+    if (rc != 0) {
+        ops_fail(error, rc, "%s%s", owner, kho_options_error(options));
+        kho_options_destroy(options);
+        return rc;
+    }
+    set_etcd(target, options);
+    kho_options_set(options, "cluster", target->seeds);
+    if (target->deadline_ms != 0) {
+        snprintf(text, sizeof text, "%u",
+                 (unsigned)kho_min(target->deadline_ms, KHO_DEADLINE_MAX_MS));
+        kho_options_set(options, "deadline_ms", text);
+    }
+    if (target->local_dir != NULL && local_cluster_id(target->local_dir, cluster_id)) {
+        hex_encode(cluster_id, sizeof cluster_id, text);
+        kho_options_set(options, "cluster_id", text);
+    }
+    *ret_options = options;
+    return 0;
+}

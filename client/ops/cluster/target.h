@@ -1,0 +1,39 @@
+/* target.h: says which cluster to connect to, and as whom. */
+#ifndef KHO_CLIENT_OPS_CLUSTER_TARGET_H
+#define KHO_CLIENT_OPS_CLUSTER_TARGET_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <kho/kho.h>
+#include <kho/observe.h>
+
+#include "client/ops/base/error.h"
+
+enum { CONNECT_DEADLINE_MS = 10000 };
+
+/* Every member but `seeds` and `deadline_ms` may be NULL. The strings are borrowed. */
+struct target {
+    const char *seeds; /* "HOST:PORT,..." */
+    /* The directory of a local cluster. Only nodes of that cluster are then accepted, and it
+     * supplies the defaults for `certs` and the etcd endpoints. */
+    const char *local_dir;
+    const char *certs, *purpose;
+    struct target_etcd {
+        const char *endpoints, *user, *password, *ca, *cert, *key;
+    } etcd;
+    uint32_t deadline_ms;  /* of the connection attempt, and of each call */
+    kho_event_cb on_event; /* receives the client's events, with NULL as its argument */
+    char *owned_seeds, *owned_password; /* the strings that target_fini() frees */
+};
+
+/* Frees the strings that the creator of the target has allocated. Do not call it for a copy. */
+void target_fini(struct target *target);
+/* Returns the certificate directory that a connection uses, or NULL if it uses none. */
+const char *target_certs(const struct target *target);
+/* Creates the options of a client, which the caller destroys. Returns 0, or an error of
+ * kho_options_set() if the certificate cannot be used. */
+int target_options(const struct target *target, struct kho_options **ret_options,
+                   struct ops_error *error);
+
+#endif

@@ -1,0 +1,61 @@
+/* repair_run.c: see repair_run.h. */
+#include "client/ops/repair/repair_run.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ops/base/memory.h"
+
+void repair_run_progress(const struct ops_observer *observer, const char *what,
+                         const struct kho_repair_result *result)
+{
+    ops_progress(observer, &(struct ops_progress){.what = what,
+                                                  .records = result->records_copied,
+                                                  .bytes = result->bytes_copied,
+                                                  .done = result->partitions_done,
+                                                  .total = result->partitions});
+}
+
+static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
+                      int done, void *arg)
+{
+    struct repair_run *run = arg;
+    (void)client;
+    if (!done) {
+        repair_run_progress(run->observer, "repair", result);
+        return;
+    }
+    ops_progress(run->observer, NULL);
+    run->done = true;
+    run->status = status;
+    run->result = *result;
+    struct kho_loss *losses = abort_if_null(calloc(result->loss_count + 1, sizeof *losses));
+    if (result->loss_count > 0)
+        memcpy(losses, result->losses, result->loss_count * sizeof *losses);
+    run->result.losses = losses;
+}
+
+void repair_run_wait(struct connection *connection, const struct kho_repair_options *options,
+                     const struct ops_observer *observer, struct repair_run *ret_run)
+{
+    *ret_run = (struct repair_run){.observer = observer};
+    int rc = kho_repair(connection->client, options, on_repair, ret_run, NULL);
+    if (rc == 0)
+        connection_wait(connection, &ret_run->done);
+    else
+        ret_run->status = rc;
+    peers_remedy(connection->client, NULL, &ret_run->remedy);
+}
+
+void repair_run_fini(struct repair_run *run)
+{
+    free((void *)run->result.losses);
+    run->result.losses = NULL;
+}
+
+const char *repair_run_describe(int status)
+{
+    if (status == KHO_EUNAVAILABLE) /* One unreachable replica is enough for this status. */
+        return "a replica was unreachable, but the rest was repaired";
+    return status == 0 ? "ok" : kho_strerror(status);
+}
