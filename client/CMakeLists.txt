@@ -48,8 +48,8 @@ target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBR
 target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
 
 # The layers between libkho and the programs. Each is a static library that links the one below.
-set(below kho_static kho_security PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH PkgConfig::LZ4
-  PkgConfig::ZLIB PkgConfig::INIH PkgConfig::MICROHTTPD Threads::Threads m)
+set(below kho_program kho_static kho_security PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH PkgConfig::LZ4
+  PkgConfig::ZLIB PkgConfig::MICROHTTPD Threads::Threads m)
 foreach(layer ops http agent)
   kho_sources(sources ${layer})
   list(FILTER sources EXCLUDE REGEX "/main\\.c$")
@@ -81,7 +81,7 @@ if(KHO_CLI)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_agent)
-  set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
+  set_source_files_properties(agent/common/kho_conf.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)
   install(TARGETS kho_cli RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

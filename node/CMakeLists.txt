@@ -12,7 +12,7 @@ target_link_libraries(kho_node_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgC
 
 add_library(kho_node_driver STATIC ${KHO_NODE_DRIVER})
 target_link_libraries(kho_node_driver PRIVATE kho_flags
-  PUBLIC kho_node_core kho_security PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON
+  PUBLIC kho_node_core kho_security PkgConfig::URING kho_program
   Threads::Threads)
 
 # The program is compiled separately with link-time optimisation, which makes a put 2 to 3 % cheaper.
@@ -22,7 +22,7 @@ if(KHO_NODE_WHOLE)
   set_target_properties(kho_node_whole PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
   target_compile_options(kho_node_whole PRIVATE -fno-semantic-interposition)
   target_link_libraries(kho_node_whole PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::ZSTD
-    PkgConfig::XXHASH kho_security PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON
+    PkgConfig::XXHASH kho_security PkgConfig::URING kho_program
     Threads::Threads)
 else()
   add_library(kho_node_whole ALIAS kho_node_driver)

@@ -13,9 +13,9 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
+#include <internal/program/logger.h>
 
 #include "bench/util/interrupt.h"
-#include "node/io/logger.h"
 
 /* --- Directories ------------------------------------------------------------------------------ */
 
@@ -142,7 +142,8 @@ int engine_main(int argc, char **argv)
     if (report_check_path("--json", options.json) != 0)
         return 1;
     struct engine engine = {.options = &options, .terminal = isatty(STDERR_FILENO) == 1};
-    logger_open(EVENT_WARNING);
+    logger_open(STDERR_FILENO, NULL);
+    logger_configure(LEVEL_WARNING, LOGGER_TEXT);
     report_init(&engine.report, "engine");
     report_reserve_stdout(&engine.report, options.json);
     report_heading(&engine.report, "Measuring one shard against the raw speed of its disk and CPU");

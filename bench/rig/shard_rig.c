@@ -8,11 +8,11 @@
 #include <assert.h>
 #include <errno.h>
 
+#include <internal/program/logger.h>
 #include <internal/proto/map.h>
 #include <kho/kho.h>
 
 #include "bench/util/clock.h"
-#include "node/io/logger.h"
 
 enum { TASKS = 4096, BUSY_POLL_NS = 50000 /* the default of kho-node's --busy-poll-us */ };
 static_assert((int)IO_ENGINE_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
@@ -98,7 +98,7 @@ static void outputs_perform(struct shard_rig *node)
             disk_start(node->disk, op, node->now);
     }
     while (event_next(node, &event))
-        logger_write((enum event_level)event.level, "%s", event.text);
+        logger_write((enum log_level)(event.level - EVENT_INFO), "%s", event.text);
 }
 
 static int node_check_failure(const struct shard_rig *node)

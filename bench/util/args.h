@@ -8,6 +8,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* These names also exist in internal/program/args.h. */
+#define ARGS_ERROR_MAX   BENCH_ARGS_ERROR_MAX
+#define args_fail        bench_args_fail
+#define args_environment bench_args_environment
+
 enum { ARGS_ERROR_MAX = 320 };
 
 /* The kind of an option determines its syntax and the type of the member that stores it. */

@@ -11,7 +11,9 @@
 #include <unistd.h>
 
 #include <internal/base/std_fds.h>
+#include <internal/program/help.h>
 
+#include "client/agent/common/kho_conf.h"
 #include "client/cli/audit/commands.h"
 #include "client/cli/backup/backup.h"
 #include "client/cli/cluster/peer_errors.h"
@@ -20,8 +22,6 @@
 #include "client/cli/erasure/commands.h"
 #include "client/cli/security/cert.h"
 #include "client/cli/security/policy.h"
-#include "client/cli/util/config.h"
-#include "client/cli/util/help.h"
 #include "client/cli/util/print.h"
 
 /* The commands in the order of `kho help`. */
@@ -96,6 +96,14 @@ static const struct {
     {&command_local_kill, NULL},
 };
 enum { COMMANDS = sizeof commands / sizeof commands[0], SUMMARY_COLUMN = 25 };
+
+static const struct program program = {"kho", args_globals, report_message};
+
+static void print_command(const struct command *command)
+{
+    help_print_command(&program, command);
+    puts("\n'kho help' lists the global options, such as --cluster, --deadline and --json.");
+}
 
 static void print_overview(void)
 {
@@ -237,7 +245,7 @@ static int run_help(int argc, char **argv, int at)
         return EXIT_USAGE;
     }
     if (command != NULL) {
-        help_print_command(command);
+        print_command(command);
         return EXIT_OK;
     }
     if (!has_next_word && print_subcommands(word, stdout) > 0)
@@ -252,17 +260,10 @@ static int run_command(struct args *args, int argc, char **argv, int at)
         return EXIT_USAGE;
     print_set_json_stream(args_flag(args, "json") ? stdout : NULL);
     if (args_flag(args, "help")) {
-        help_print_command(command);
+        print_command(command);
         return EXIT_OK;
     }
-    bool too_few = args->word_count < (size_t)command->words_min;
-    bool too_many = command->words_max >= 0 && args->word_count > (size_t)command->words_max;
-    if (too_few || too_many) {
-        report_message("too %s arguments: kho %s %s", too_few ? "few" : "many", command->words,
-                       command->arguments);
-        return EXIT_USAGE;
-    }
-    return config_load(args) ? command->run(args) : EXIT_USAGE;
+    return args_check_words(args, command) && config_load(args) ? command->run(args) : EXIT_USAGE;
 }
 
 static int dispatch(struct args *args, int argc, char **argv)
@@ -271,7 +272,7 @@ static int dispatch(struct args *args, int argc, char **argv)
     if (at < argc && strcmp(argv[at], "--version") == 0)
         return print_version(args);
     while (at < argc && argv[at][0] == '-')
-        if (!args_parse_option(args, NULL, argc, argv, &at))
+        if (!args_parse_option(args, argc, argv, &at))
             return EXIT_USAGE;
     if (at == argc && !args_flag(args, "help")) {
         if (!args_flag(args, "json"))
@@ -283,7 +284,7 @@ static int dispatch(struct args *args, int argc, char **argv)
         return run_help(argc, argv, at == argc ? at : at + 1);
     if (strcmp(argv[at], "version") == 0) {
         for (at++; at < argc && argv[at][0] == '-';)
-            if (!args_parse_option(args, NULL, argc, argv, &at))
+            if (!args_parse_option(args, argc, argv, &at))
                 return EXIT_USAGE;
         return print_version(args);
     }
@@ -301,15 +302,6 @@ static int dispatch(struct args *args, int argc, char **argv)
     return run_command(args, argc, argv, at);
 }
 
-/* Looks for --json without parsing, so that an error in the command line is printed as JSON too. */
-static bool mentions_json(int argc, char **argv)
-{
-    for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++)
-        if (strcmp(argv[i], "--json") == 0)
-            return true;
-    return false;
-}
-
 /* Like kho_std_fds_open(), but a closed standard output stays unwritable. A command would otherwise
  * report success for output that nobody got, and `kho feed` would move its cursor past it. */
 static void std_fds_open(void)
@@ -325,11 +317,11 @@ static void std_fds_open(void)
 
 int main(int argc, char **argv)
 {
-    struct args args = {.command = NULL};
+    struct args args = {.program = &program};
     std_fds_open();
     /* A closed socket or pipe must produce an error that can be handled, not end the process. */
     signal(SIGPIPE, SIG_IGN);
-    print_set_json_stream(mentions_json(argc, argv) ? stdout : NULL);
+    print_set_json_stream(args_mention(argc, argv, "--json") ? stdout : NULL);
     ops_on_out_of_memory(exit_out_of_memory);
     connect_init();
     int code = dispatch(&args, argc, argv);

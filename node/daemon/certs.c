@@ -12,7 +12,7 @@
 
 #include <time.h>
 
-#include "node/io/logger.h"
+#include <internal/program/logger.h>
 
 int certs_load(const char *directory, const struct node_key *key,
                struct credentials **ret_credentials, char error[CERTS_TEXT_MAX])
@@ -54,7 +54,7 @@ static void loaded_log(const struct certs *certs, const char *verb)
 {
     char text[CERTS_TEXT_MAX];
     certs_describe(certs->credentials, text);
-    logger_write(EVENT_INFO, "certificate %s from %s: %s", verb, certs->directory, text);
+    logger_write(LEVEL_INFO, "certificate %s from %s: %s", verb, certs->directory, text);
 }
 
 int certs_init(struct certs *certs, const char *directory, const struct node_key *key)
@@ -66,7 +66,7 @@ int certs_init(struct certs *certs, const char *directory, const struct node_key
     if (status == 0)
         loaded_log(certs, "loaded");
     else
-        logger_write(EVENT_ERROR, "--certs: %s", error);
+        logger_write(LEVEL_ERROR, "--certs: %s", error);
     return status;
 }
 
@@ -92,7 +92,7 @@ static void reload(struct certs *certs, bool requested, bool changed, struct mai
     } else if (requested || certs->files == CERTS_INVALID_ONCE) {
         certs->files = CERTS_REJECTED;
         mailbox_reject_certificate(mailboxes);
-        logger_write(EVENT_ERROR,
+        logger_write(LEVEL_ERROR,
                      "the certificate was not reloaded, and the old one stays in use: %s", error);
     }
 }
@@ -108,7 +108,7 @@ void certs_refresh(struct certs *certs, bool requested, struct mailboxes *mailbo
         (uint64_t)time(NULL) <= credentials_crypto(certs->credentials)->self.not_after_s)
         return;
     certs->expiry_logged = true;
-    logger_write(EVENT_ERROR,
+    logger_write(LEVEL_ERROR,
                  "the node's certificate has expired, so no client can use TLS; put a new one from "
                  "'kho cert issue' into %s, which needs no restart",
                  certs->directory);

@@ -24,13 +24,13 @@
 #include <unistd.h>
 
 #include <internal/base/units.h>
+#include <internal/program/logger.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/certs.h"
 #include "node/daemon/master_keys.h"
 #include "node/daemon/sync_probe.h"
 #include "node/io/listen.h"
-#include "node/io/logger.h"
 #include "node/io/loop.h"
 
 enum result { RESULT_OK, RESULT_WARNING, RESULT_FAILURE };

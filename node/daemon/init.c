@@ -12,11 +12,11 @@
 #include <time.h>
 
 #include <internal/base/units.h>
+#include <internal/program/logger.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/master_keys.h"
 #include "node/io/datadir.h"
-#include "node/io/logger.h"
 #include "node/shard.h"
 
 /* Warns if the volume is too small for the default reserve and the chosen segment size, or if the
@@ -75,7 +75,7 @@ int init_if_requested(const struct options *options, char *error)
         return 0;
     int status = create(options, &identity, error);
     if (status == 0)
-        logger_write(EVENT_INFO, "created the data directory %s with %u shard%s", options->data,
+        logger_write(LEVEL_INFO, "created the data directory %s with %u shard%s", options->data,
                      identity.shard_count, identity.shard_count == 1 ? "" : "s");
     return status;
 }

@@ -11,9 +11,10 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include <internal/base/signals.h>
 #include <internal/base/std_fds.h>
 #include <internal/base/units.h>
+#include <internal/program/logger.h>
+#include <internal/program/signals.h>
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/certs.h"
@@ -23,7 +24,6 @@
 #include "node/daemon/options.h"
 #include "node/io/datadir.h"
 #include "node/io/listen.h"
-#include "node/io/logger.h"
 #include "node/io/threads.h"
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3, EXIT_NO_DATA = 4 };
@@ -216,26 +216,26 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
     char error[OPTIONS_ERROR_MAX], applied[OPTIONS_ERROR_MAX], deferred[OPTIONS_ERROR_MAX];
     if (options->config[0] == '\0') {
         if (options->certs[0] == '\0')
-            logger_write(EVENT_WARNING, "SIGHUP ignored: the node was started without --config, so "
+            logger_write(LEVEL_WARNING, "SIGHUP ignored: the node was started without --config, so "
                                         "it has no file to reload");
         return false;
     }
     if (options_read_run(settings->argc, settings->argv, &wanted, error) != 0 ||
         options_shards_check(&wanted, settings->shards, error) != 0) {
-        logger_write(EVENT_ERROR,
+        logger_write(LEVEL_ERROR,
                      "the configuration was not reloaded, and the old settings stay in effect: %s",
                      error);
         return false;
     }
     /* A change of the level is itself logged if the old or the new level allows that. */
-    logger_configure((enum event_level)kho_min(options->log_level, wanted.log_level),
+    logger_configure((enum log_level)kho_min(options->log_level, wanted.log_level),
                      (enum logger_format)wanted.log_format);
     options_update(options, &wanted, applied, deferred);
-    logger_write(EVENT_INFO, "configuration reloaded from %s: %s%s", options->config,
+    logger_write(LEVEL_INFO, "configuration reloaded from %s: %s%s", options->config,
                  applied[0] != '\0' ? "changed " : "no setting in effect has changed", applied);
     if (deferred[0] != '\0')
-        logger_write(EVENT_WARNING, "restart the node to change %s", deferred);
-    logger_configure((enum event_level)options->log_level, (enum logger_format)options->log_format);
+        logger_write(LEVEL_WARNING, "restart the node to change %s", deferred);
+    logger_configure((enum log_level)options->log_level, (enum logger_format)options->log_format);
     *ret_tuning = options_tuning(options, settings->shards);
     return true;
 }
@@ -258,11 +258,11 @@ static void capacity_warn(const struct options *options, const struct datadir *d
 {
     char text[CAPACITY_TEXT_MAX];
     if (!capacity_memory_fits(options->memory_bytes, text))
-        logger_write(EVENT_WARNING, "%s", text);
+        logger_write(LEVEL_WARNING, "%s", text);
     for (uint32_t i = 0; i < datadir->identity.shard_count; i++)
         if (capacity_first_on_volume(datadir, i) &&
             !capacity_shards_fit(options->data, datadir, i, options->reserve_bytes, text))
-            logger_write(EVENT_WARNING, "%s", text);
+            logger_write(LEVEL_WARNING, "%s", text);
 }
 
 static int serve_datadir(struct settings *settings, int listen_fd, const char *address)
@@ -285,13 +285,13 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
     settings->shards = datadir->identity.shard_count;
     options_shard(options, settings->shards, shard, warning);
     if (warning[0] != '\0')
-        logger_write(EVENT_WARNING, "%s", warning);
+        logger_write(LEVEL_WARNING, "%s", warning);
     shards.engine = options_engine(options, shard);
     shard->incarnation = datadir->identity.incarnation;
     shard->segment_bytes = datadir->identity.segment_bytes;
     if (getrandom(shard->boot.bytes, sizeof shard->boot.bytes, 0) !=
         (ssize_t)sizeof shard->boot.bytes) {
-        logger_write(EVENT_ERROR, "cannot generate a random boot id: %s", strerror(errno));
+        logger_write(LEVEL_ERROR, "cannot generate a random boot id: %s", strerror(errno));
         return EXIT_FAILED;
     }
     datadir_id_text(&datadir->identity.incarnation, incarnation);
@@ -319,7 +319,7 @@ static void huge_pages_disable(void)
     const unsigned long except_advised = 1 << 1; /* PR_THP_DISABLE_EXCEPT_ADVISED */
     if (prctl(PR_SET_THP_DISABLE, 1, except_advised, 0, 0) != 0 &&
         prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
-        logger_write(EVENT_WARNING,
+        logger_write(LEVEL_WARNING,
                      "cannot disable transparent huge pages (%s); latency may be higher",
                      strerror(errno));
 }
@@ -349,7 +349,7 @@ static int credentials_check(const struct options *options)
         return EXIT_DONE;
     int status = certs_load(options->certs, NULL, &credentials, error);
     if (status != 0)
-        logger_write(EVENT_ERROR, "--certs: %s", error);
+        logger_write(LEVEL_ERROR, "--certs: %s", error);
     credentials_unref(credentials);
     return certs_exit_code(status);
 }
@@ -362,14 +362,14 @@ static int keys_load(struct settings *settings)
     int status = master_keys_load(&settings->options, &settings->keyring, error);
     if (status == 0)
         return EXIT_DONE;
-    logger_write(EVENT_ERROR, "%s", error);
+    logger_write(LEVEL_ERROR, "%s", error);
     return status == -ENOMEM || settings->options.key_command[0] != '\0' ? EXIT_FAILED : EXIT_USAGE;
 }
 
 /* Logs an error about the data directory, and returns its exit code. */
 static int datadir_failure(int status, const char *error)
 {
-    logger_write(EVENT_ERROR, "%s", error);
+    logger_write(LEVEL_ERROR, "%s", error);
     return needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;
 }
 
@@ -387,9 +387,9 @@ static int datadir_check(const struct settings *settings)
                     master_keys_check(options, &datadir, &settings->keyring, text) == 0;
     datadir_close(&datadir);
     if (!suitable)
-        logger_write(EVENT_ERROR, "%s", text);
+        logger_write(LEVEL_ERROR, "%s", text);
     else if (options_encrypted(options))
-        logger_write(EVENT_INFO, "encryption is on: %s", text);
+        logger_write(LEVEL_INFO, "encryption is on: %s", text);
     return suitable ? EXIT_DONE : EXIT_USAGE;
 }
 
@@ -436,17 +436,17 @@ static int run(int argc, char **argv)
         return usage_refuse(error);
     if (options->help)
         return help_print();
-    logger_open((enum event_level)options->log_level);
-    logger_configure((enum event_level)options->log_level, (enum logger_format)options->log_format);
+    logger_open(STDERR_FILENO, NULL);
+    logger_configure((enum log_level)options->log_level, (enum logger_format)options->log_format);
     settings.argc = argc;
     settings.argv = argv;
     /* Block the signals that must not end the node, such as SIGHUP. If one arrives during startup,
      * it stays pending until threads_run() handles it. */
     sigset_t ignored;
-    kho_signals_init();
-    kho_signals_ignored(&ignored);
+    signals_init();
+    signals_ignored(&ignored);
     sigprocmask(SIG_BLOCK, &ignored, NULL);
-    logger_write(EVENT_INFO, "kho-node %s (protocol %u) is starting with pid %d", KHO_VERSION,
+    logger_write(LEVEL_INFO, "kho-node %s (protocol %u) is starting with pid %d", KHO_VERSION,
                  KHO_PROTOCOL, (int)getpid());
     int result = credentials_check(options);
     if (result != EXIT_DONE)
@@ -455,7 +455,7 @@ static int run(int argc, char **argv)
     int listen_fd = listen_bind(options->listen, options_allow_remote(options), address,
                                 sizeof address, error, sizeof error);
     if (listen_fd < 0) {
-        logger_write(EVENT_ERROR, "%s", error);
+        logger_write(LEVEL_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
     }
     result = keys_load(&settings);
@@ -496,7 +496,8 @@ static int init(int argc, char **argv)
     }
     if (options.help)
         return help_print();
-    logger_open((enum event_level)options.log_level);
+    logger_open(STDERR_FILENO, NULL);
+    logger_configure((enum log_level)options.log_level, LOGGER_TEXT);
     int status = init_run(&options, error);
     if (status == 0)
         return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
@@ -518,7 +519,8 @@ static int check(int argc, char **argv)
     }
     if (options.help)
         return help_print();
-    logger_open(EVENT_WARNING);
+    logger_open(STDERR_FILENO, NULL);
+    logger_configure(LEVEL_WARNING, LOGGER_TEXT);
     signal(SIGXFSZ, SIG_IGN);
     bool passed = check_run(&options, error);
     return fflush(stdout) == 0 && passed ? EXIT_DONE : EXIT_FAILED;

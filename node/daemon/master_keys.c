@@ -16,9 +16,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/program/logger.h>
 #include <internal/security/key_source.h>
 
-#include "node/io/logger.h"
 #include "node/shard.h"
 
 /* What the files of a data directory need. */
@@ -161,11 +161,11 @@ static void reload_log(const struct keyring *old, const struct keyring *wanted)
 {
     uint32_t from = key_id_short(&old->keys[0].id), to = key_id_short(&wanted->keys[0].id);
     if (kho_id_equal(&old->keys[0].id, &wanted->keys[0].id))
-        logger_write(EVENT_INFO, "master keys reloaded: the current key is still %08x", to);
+        logger_write(LEVEL_INFO, "master keys reloaded: the current key is still %08x", to);
     else
-        logger_write(EVENT_INFO, "master keys reloaded: rotating from key %08x to %08x", from, to);
+        logger_write(LEVEL_INFO, "master keys reloaded: rotating from key %08x to %08x", from, to);
     if (keyring_find(wanted, &old->keys[0].id) == NULL)
-        logger_write(EVENT_WARNING,
+        logger_write(LEVEL_WARNING,
                      "the key source lacks the master key %08x, which was in use; do not stop the "
                      "node until 'kho status' shows that no file needs an old key",
                      from);
@@ -187,7 +187,7 @@ bool master_keys_reload(const struct options *options, const struct datadir *dat
         reload_log(keyring, &wanted);
         *keyring = wanted;
     } else {
-        logger_write(EVENT_ERROR,
+        logger_write(LEVEL_ERROR,
                      "the master keys were not reloaded, and key %08x stays in use: %s",
                      key_id_short(&keyring->keys[0].id), error);
     }

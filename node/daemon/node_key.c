@@ -19,9 +19,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/program/logger.h>
 #include <internal/security/openssl_cipher.h>
-
-#include "node/io/logger.h"
 
 #define KEY_TEMPORARY NODE_KEY_NAME ".new"
 #define KEY_MAGIC     "khoKEY02"
@@ -172,7 +171,7 @@ int node_key_open(const char *path, const struct datadir *datadir, const struct 
             return store_error(path, -EIO, error);
         status = node_key_store(path, datadir, keyring, ret_key, error);
         if (status == 0)
-            logger_write(EVENT_INFO, "created the node key %s/" NODE_KEY_NAME, path);
+            logger_write(LEVEL_INFO, "created the node key %s/" NODE_KEY_NAME, path);
         return status;
     }
     if (status != 0)

@@ -16,11 +16,11 @@
 
 #include <internal/base/address.h>
 #include <internal/base/units.h>
+#include <internal/program/logger.h>
 
 #include "node/base/op.h"
 #include "node/daemon/capacity.h"
 #include "node/io/datadir.h"
-#include "node/io/logger.h"
 #include "node/io/loop.h"
 #include "node/io/sockets.h"
 #include "node/shard.h"
@@ -45,7 +45,7 @@ static const struct {
     const char *names[4];
     const char *list;
 } choices[] = {
-    [KIND_LEVEL] = {{[EVENT_INFO] = "info", [EVENT_WARNING] = "warning", [EVENT_ERROR] = "error"},
+    [KIND_LEVEL] = {{[LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"},
                     "info, warning or error"},
     [KIND_FORMAT] = {{[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json"}, "text or json"},
     [KIND_ENGINE] =
@@ -94,7 +94,7 @@ static const struct spec run_specs[] = {
     {"commits", KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
     {"io-engine", KIND_ENGINE, FILE_AT_START, FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX},
     {"busy-poll-us", KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
-    {"log-level", KIND_LEVEL, FILE_RELOADED, FIELD(log_level), EVENT_INFO, EVENT_ERROR},
+    {"log-level", KIND_LEVEL, FILE_RELOADED, FIELD(log_level), LEVEL_INFO, LEVEL_ERROR},
     {"log-format", KIND_FORMAT, FILE_RELOADED, FIELD(log_format), LOGGER_TEXT, LOGGER_JSON},
     {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
     /* Only `check` accepts the last CHECK_SPECS options. */
@@ -549,7 +549,7 @@ static void run_defaults(struct options *options)
                                 .empty_commit_ms = shard.empty_commit_ms,
                                 .commits = shard.commits_max,
                                 .busy_poll_us = 50,
-                                .log_level = EVENT_INFO};
+                                .log_level = LEVEL_INFO};
 }
 
 /* Takes the default of --io-engine from the environment, which also reaches the nodes that
@@ -645,7 +645,7 @@ void options_update(struct options *options, const struct options *wanted, char 
 
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error)
 {
-    struct options options = {.shards = 1, .log_level = EVENT_WARNING};
+    struct options options = {.shards = 1, .log_level = LEVEL_WARNING};
     struct reader reader = {.specs = init_specs,
                             .count = KHO_COUNT_OF(init_specs),
                             .options = &options,

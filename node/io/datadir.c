@@ -22,12 +22,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <internal/base/hash.h>
+#include <internal/program/logger.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <unistd.h>
-
-#include "node/io/logger.h"
 
 #define IDENTITY_NAME "node"
 #define LOCK_NAME     "lock"
@@ -247,7 +246,7 @@ int datadir_file_system(const char *path, int fd, const struct file_system **ret
 static void file_system_warn(const char *path, const struct file_system *system)
 {
     if (system->warning != NULL)
-        logger_write(EVENT_WARNING, "%s is on %s: %s", path, system->name, system->warning);
+        logger_write(LEVEL_WARNING, "%s is on %s: %s", path, system->name, system->warning);
 }
 
 /* This reads stx_dio_mem_align and stx_dio_offset_align (Linux 6.1) at their offsets 0x98 and 0x9C
@@ -292,7 +291,7 @@ static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
         unlinkat(shard->fd, PROBE_NAME, 0);
         fd = openat(shard->fd, PROBE_NAME, flags, 0600);
         if (fd >= 0)
-            logger_write(EVENT_WARNING,
+            logger_write(LEVEL_WARNING,
                          "%s/%s is on %s, which does not support O_DIRECT: writes use the page "
                          "cache, which is slower, but are still synced before each acknowledgement",
                          path, shard->name, shard->file_system_name);
@@ -442,7 +441,7 @@ static void parent_owner_warn(const char *path, int fd)
 {
     struct stat parent;
     if (geteuid() == 0 && fstatat(fd, "..", &parent, 0) == 0 && parent.st_uid != 0)
-        logger_write(EVENT_WARNING,
+        logger_write(LEVEL_WARNING,
                      "%s belongs to root, but its parent directory does not; to run the node as "
                      "the parent's owner, remove %s and create it as that user (sudo -u '#%u' "
                      "kho-node init ...)",
@@ -546,7 +545,7 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct stat st;
     if (!datadir_file_parse(text, &name)) {
         if (inspecting) /* A node inspects its directory before it opens it. */
-            logger_write(EVENT_WARNING, "%s/%s/%s is not a kho file and is ignored", path,
+            logger_write(LEVEL_WARNING, "%s/%s/%s is not a kho file and is ignored", path,
                          shard->name, text);
         return 0;
     }

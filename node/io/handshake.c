@@ -12,14 +12,13 @@
 #include "node/io/handshake.h"
 
 #include <errno.h>
+#include <internal/program/logger.h>
 #include <internal/proto/wire_codec.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#include "node/io/logger.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
 
@@ -321,7 +320,7 @@ static void accept_ended(struct task *task, int result)
     acceptor->accept_retry_ns = acceptor->now.mono_ns + SECOND_NS / 10;
     if (acceptor->now.mono_ns >= acceptor->failure_log_ns) {
         acceptor->failure_log_ns = acceptor->now.mono_ns + FAILURE_LOG_INTERVAL_S * SECOND_NS;
-        logger_write(EVENT_WARNING, "cannot accept a connection: %s%s", strerror(-result),
+        logger_write(LEVEL_WARNING, "cannot accept a connection: %s%s", strerror(-result),
                      result == -EMFILE ? "; raise the limit of open files (LimitNOFILE)" : "");
     }
 }

@@ -14,8 +14,7 @@
 #include <unistd.h>
 
 #include <internal/base/address.h>
-
-#include "node/io/logger.h"
+#include <internal/program/logger.h>
 
 #define REFUSAL_LOG_INTERVAL_NS ((uint64_t)10 * 1000000000)
 
@@ -172,7 +171,7 @@ void listen_log_refusal(struct listen_log *log, uint64_t now_ns, const struct li
         return;
     getnameinfo(&peer->any, sizeof *peer, host, sizeof host, port, sizeof port,
                 NI_NUMERICHOST | NI_NUMERICSERV);
-    logger_write(EVENT_WARNING,
+    logger_write(LEVEL_WARNING,
                  "refused the connection from %s port %s: %s (%llu refused since the last warning "
                  "of this kind)",
                  host, port, why, (unsigned long long)log->refused);

@@ -21,11 +21,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/program/logger.h>
+#include <internal/program/notify.h>
 #include <internal/security/openssl_cipher.h>
 
 #include "node/io/disk.h"
 #include "node/io/engine/io_engine.h"
-#include "node/io/logger.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
 
@@ -78,7 +79,7 @@ static struct kho_now time_read(void)
 
 static _Noreturn void engine_failed(int code)
 {
-    logger_write(EVENT_ERROR,
+    logger_write(LEVEL_ERROR,
                  "the I/O engine failed: %s; exiting immediately, and the next start will recover "
                  "as after a crash",
                  strerror(-code));
@@ -213,10 +214,10 @@ static void progress_log(struct driver *driver)
         return;
     driver->progress_log_ns = driver->now.mono_ns + PROGRESS_LOG_INTERVAL_S * SECOND_NS;
     shard_progress(driver->shard, &done, &total);
-    logger_write(EVENT_INFO, "shard %u: recovering from the log: %llu of %llu MiB read",
+    logger_write(LEVEL_INFO, "shard %u: recovering from the log: %llu of %llu MiB read",
                  driver->options->shard.shard, (unsigned long long)(done >> 20),
                  (unsigned long long)(total >> 20));
-    logger_notify("EXTEND_TIMEOUT_USEC=60000000\nSTATUS=recovering");
+    notify_send("EXTEND_TIMEOUT_USEC=60000000\nSTATUS=recovering");
 }
 
 /* Reacts to the shard's phase. Returns false if the loop must exit with *ret_exit. */
@@ -282,9 +283,10 @@ static void event_write(const struct driver *driver, const struct event *event)
     const struct shard_options *shard = &driver->options->shard;
     bool omit_shard_index = shard->shard_count == 1 || strncmp(event->text, "shard ", 6) == 0;
     if (omit_shard_index)
-        logger_write((enum event_level)event->level, "%s", event->text);
+        logger_write((enum log_level)(event->level - EVENT_INFO), "%s", event->text);
     else
-        logger_write((enum event_level)event->level, "shard %u: %s", shard->shard, event->text);
+        logger_write((enum log_level)(event->level - EVENT_INFO), "shard %u: %s", shard->shard,
+                     event->text);
 }
 
 static void outputs_execute(struct driver *driver)
@@ -385,7 +387,7 @@ static void areas_register(const struct driver *driver)
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < count; i++)
         bytes += areas[i].bytes;
-    logger_write(EVENT_WARNING,
+    logger_write(LEVEL_WARNING,
                  "shard %u cannot register its I/O buffers, so writes are slower: %s; raise "
                  "RLIMIT_MEMLOCK (LimitMEMLOCK= in the systemd unit) by %llu KiB per shard",
                  driver->options->shard.shard, strerror(-code), (unsigned long long)(bytes >> 10));
@@ -425,12 +427,12 @@ static enum loop_exit driver_open(struct driver *driver)
     char error[IO_ENGINE_ERROR_MAX];
     int code = io_engine_create(&options->engine, &driver->engine, error);
     if (code != 0) {
-        logger_write(EVENT_ERROR, "%s", error);
+        logger_write(LEVEL_ERROR, "%s", error);
         return code == -ENOSYS ? LOOP_NO_URING : LOOP_FAILED;
     }
     const char *fallback = io_engine_fallback(driver->engine);
     if (fallback != NULL && !atomic_exchange(&uring_refused, true))
-        logger_write(EVENT_WARNING, "%s", fallback);
+        logger_write(LEVEL_WARNING, "%s", fallback);
     struct shard_options shard = options->shard;
     driver->credentials = mailbox_credentials(options->mailboxes);
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
@@ -451,7 +453,7 @@ static enum loop_exit driver_open(struct driver *driver)
         driver->acceptor = handshake_create(driver->engine, driver->sockets, options->mailboxes,
                                             options->shard.shard, &options->acceptor);
     if (driver->disk == NULL || driver->acceptor == NULL) {
-        logger_write(EVENT_ERROR, "cannot create shard %u: %s", options->shard.shard,
+        logger_write(LEVEL_ERROR, "cannot create shard %u: %s", options->shard.shard,
                      code != 0 ? strerror(-code) : "out of memory");
         return LOOP_FAILED;
     }
@@ -469,7 +471,7 @@ enum loop_exit loop_run(const struct loop_options *options)
     if (result == LOOP_DONE) {
         if (options->shard.shard == 0)
             logger_write(
-                EVENT_INFO, "I/O engine: %s; direct I/O %s, with an alignment of %u bytes, on %s",
+                LEVEL_INFO, "I/O engine: %s; direct I/O %s, with an alignment of %u bytes, on %s",
                 io_engine_description(driver.engine), dir->direct ? "enabled" : "not supported",
                 dir->alignment, dir->file_system_name);
         mailbox_watch(&driver);

@@ -15,8 +15,9 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include <internal/program/logger.h>
+
 #include "node/base/map_changes.h"
-#include "node/io/logger.h"
 
 struct handoff {
     struct queue link;
@@ -227,7 +228,7 @@ static void map_log(const uint8_t *old, size_t old_len, const struct map *map)
     struct map before;
     bool known = old != NULL && map_decode(old, old_len, &before) == 0;
     map_changes_describe(known ? &before : NULL, map, changes);
-    logger_write(EVENT_INFO, "cluster map updated to epoch %llu: %s",
+    logger_write(LEVEL_INFO, "cluster map updated to epoch %llu: %s",
                  (unsigned long long)map->epoch, changes);
 }
 
@@ -371,7 +372,7 @@ void mailbox_report_health(struct mailboxes *mailboxes, bool healthy)
     uint32_t unhealthy = healthy ? --mailboxes->unhealthy : ++mailboxes->unhealthy;
     pthread_mutex_unlock(&mailboxes->lock);
     if (unhealthy == 0)
-        logger_write(EVENT_INFO, "the node is healthy again");
+        logger_write(LEVEL_INFO, "the node is healthy again");
 }
 
 void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_summary)

@@ -26,11 +26,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <internal/base/notify.h>
-#include <internal/base/signals.h>
+#include <internal/program/logger.h>
+#include <internal/program/notify.h>
+#include <internal/program/signals.h>
 
 #include "node/io/listen.h"
-#include "node/io/logger.h"
 
 enum { CHECK_INTERVAL_MS = 1000 };
 
@@ -52,7 +52,7 @@ struct node {
     struct tls_handshaker *handshaker; /* NULL if the node has no certificate */
     int signal_fd;
     uint64_t started_ns;
-    uint64_t watchdog_ms;   /* see kho_watchdog_interval_ms() */
+    uint64_t watchdog_ms;   /* see notify_watchdog_interval_ms() */
     uint64_t next_check_ns; /* when workers_check() is due */
     uint32_t stop_signals;  /* the number of stop signals received */
     bool listening, stopping;
@@ -114,7 +114,7 @@ static bool worker_start(struct node *node, uint32_t number)
         worker->has_cpu_clock = pthread_getcpuclockid(worker->thread, &worker->cpu_clock) == 0;
         return true;
     }
-    logger_write(EVENT_ERROR, "cannot start the thread of shard %u: %s", number, strerror(code));
+    logger_write(LEVEL_ERROR, "cannot start the thread of shard %u: %s", number, strerror(code));
     return false;
 }
 
@@ -142,7 +142,7 @@ static void keys_reload(struct node *node)
     node->keys_requested = false;
     node->keys_reloading = code == 0;
     if (code != 0)
-        logger_write(EVENT_ERROR, "cannot start the thread that reloads the master keys: %s",
+        logger_write(LEVEL_ERROR, "cannot start the thread that reloads the master keys: %s",
                      strerror(code));
 }
 
@@ -153,7 +153,7 @@ static void stop_begin(struct node *node)
     if (node->stopping)
         return;
     node->stopping = true;
-    logger_notify("STOPPING=1\nSTATUS=stopping");
+    notify_send("STOPPING=1\nSTATUS=stopping");
     mailbox_send_stop(node->mailboxes);
 }
 
@@ -168,8 +168,6 @@ static void signals_read(struct node *node)
 {
     struct signalfd_siginfo info;
     while (read(node->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
-        struct kho_signal_name signal_name = kho_signal_name((int)info.ssi_signo);
-        const char *name = signal_name.text;
         struct shard_tuning tuning;
         if (info.ssi_signo == SIGHUP) {
             if (node->options->reload(node->options->reload_argument, &tuning))
@@ -179,17 +177,18 @@ static void signals_read(struct node *node)
             continue;
         }
         if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
-            logger_write(EVENT_WARNING, KHO_SIGNAL_IGNORED_FORMAT, name);
+            signals_log_ignored((int)info.ssi_signo);
             continue;
         }
+        const char *name = info.ssi_signo == SIGTERM ? "SIGTERM" : "SIGINT";
         if (++node->stop_signals > 1) {
-            logger_write(EVENT_WARNING,
+            logger_write(LEVEL_WARNING,
                          "received a second signal (%s): exiting immediately; acknowledged writes "
                          "are safe, and the next start will recover as after a crash",
                          name);
             _exit(LOOP_FAILED);
         }
-        logger_write(EVENT_INFO, "%s from pid %u: stopping", name, info.ssi_pid);
+        logger_write(LEVEL_INFO, "%s from pid %u: stopping", name, info.ssi_pid);
         stop_begin(node);
     }
 }
@@ -200,7 +199,7 @@ static void listen_begin(struct node *node, const struct mailbox_summary *summar
     int code = listen_start(options->listen_fd);
     node->listening = true;
     if (code != 0) {
-        logger_write(EVENT_ERROR, "cannot listen on %s: %s%s", options->address, strerror(-code),
+        logger_write(LEVEL_ERROR, "cannot listen on %s: %s%s", options->address, strerror(-code),
                      code == -EADDRINUSE ? "; another process took the port during startup; stop "
                                            "it, or choose another port with --listen"
                                          : "");
@@ -209,11 +208,11 @@ static void listen_begin(struct node *node, const struct mailbox_summary *summar
         return;
     }
     mailbox_send_accept(node->mailboxes, 0);
-    logger_write(EVENT_INFO, "serving on %s: %s, %u shard%s, %llu records, started in %llu ms",
+    logger_write(LEVEL_INFO, "serving on %s: %s, %u shard%s, %llu records, started in %llu ms",
                  options->address, options->description, node->shard_count,
                  node->shard_count == 1 ? "" : "s", (unsigned long long)summary->records,
                  (unsigned long long)(mono_ns() - node->started_ns) / 1000000);
-    logger_notify("READY=1\nSTATUS=serving");
+    notify_send("READY=1\nSTATUS=serving");
 }
 
 /* Logs a shard whose thread is blocked in a system call, which it cannot log itself (health.h). */
@@ -225,12 +224,12 @@ static void stall_check(struct node *node, uint32_t number, uint64_t late_ms)
         return;
     worker->stall_logged = blocked;
     if (blocked)
-        logger_write(EVENT_WARNING,
+        logger_write(LEVEL_WARNING,
                      "shard %u is stalled: its thread has been blocked for %llu s and serves "
                      "no requests; check the device, the file system and the kernel log",
                      number, (unsigned long long)late_ms / 1000);
     else
-        logger_write(EVENT_INFO, "shard %u is no longer stalled", number);
+        logger_write(LEVEL_INFO, "shard %u is no longer stalled", number);
     mailbox_report_health(node->mailboxes, !blocked);
 }
 
@@ -247,7 +246,7 @@ static bool spin_check(struct node *node, uint32_t number, bool late)
         worker->progress_cpu_ms = cpu_ms;
     bool spinning = cpu_ms >= worker->progress_cpu_ms + node->watchdog_ms;
     if (spinning && !worker->spinning)
-        logger_write(EVENT_ERROR,
+        logger_write(LEVEL_ERROR,
                      "shard %u is spinning: it has used %llu ms of CPU time without progress; "
                      "systemd's watchdog will restart the node; please report this as a bug",
                      number, (unsigned long long)(cpu_ms - worker->progress_cpu_ms));
@@ -274,7 +273,7 @@ static void workers_check(struct node *node, uint32_t started)
     if (node->watchdog_ms != 0) {
         interval_ms = kho_min(interval_ms, node->watchdog_ms);
         if (!spinning)
-            logger_notify("WATCHDOG=1");
+            notify_send("WATCHDOG=1");
     }
     node->next_check_ns = now_ns + interval_ms * 1000000;
 }
@@ -313,7 +312,7 @@ static void supervise(struct node *node, uint32_t started)
 static int signals_open(void)
 {
     sigset_t set;
-    kho_signals_ignored(&set);
+    signals_ignored(&set);
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);
     if (sigprocmask(SIG_BLOCK, &set, NULL) != 0)
@@ -330,7 +329,7 @@ static enum loop_exit node_run(struct node *node)
         mailbox_publish_credentials(node->mailboxes, node->options->credentials);
         int code = tls_handshake_create(node->mailboxes, &node->handshaker);
         if (code != 0) {
-            logger_write(EVENT_ERROR, "cannot start the thread for TLS handshakes: %s",
+            logger_write(LEVEL_ERROR, "cannot start the thread for TLS handshakes: %s",
                          strerror(-code));
             return LOOP_FAILED;
         }
@@ -359,12 +358,12 @@ enum loop_exit threads_run(const struct threads_options *options)
                         .shard_count = options->datadir->identity.shard_count,
                         .encrypted = options->keyring->count > 0,
                         .started_ns = mono_ns(),
-                        .watchdog_ms = kho_watchdog_interval_ms()};
+                        .watchdog_ms = notify_watchdog_interval_ms()};
     enum loop_exit result = LOOP_FAILED;
     int code;
     node.signal_fd = signals_open();
     if (node.signal_fd < 0) {
-        logger_write(EVENT_ERROR, "cannot set up signal handling: %s", strerror(-node.signal_fd));
+        logger_write(LEVEL_ERROR, "cannot set up signal handling: %s", strerror(-node.signal_fd));
         return LOOP_FAILED;
     }
     node.workers = calloc(node.shard_count, sizeof *node.workers);
@@ -373,11 +372,11 @@ enum loop_exit threads_run(const struct threads_options *options)
                : mailbox_create(node.shard_count, options->keyring, &node.mailboxes);
     explicit_bzero(options->keyring, sizeof *options->keyring);
     if (code != 0)
-        logger_write(EVENT_ERROR, "cannot create the shards: %s", strerror(-code));
+        logger_write(LEVEL_ERROR, "cannot create the shards: %s", strerror(-code));
     else
         result = node_run(&node);
     if (result == LOOP_DONE)
-        logger_write(EVENT_INFO, "stopped");
+        logger_write(LEVEL_INFO, "stopped");
     mailbox_destroy(node.mailboxes);
     free(node.workers);
     close(node.signal_fd);

@@ -23,9 +23,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/program/logger.h>
 #include <internal/proto/wire_codec.h>
-
-#include "node/io/logger.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
 
@@ -359,7 +358,7 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
 static void priority_lower(void)
 {
     if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0)
-        logger_write(EVENT_WARNING,
+        logger_write(LEVEL_WARNING,
                      "cannot lower the priority of TLS handshakes (%s), so new clients may delay "
                      "requests; allow the system call sched_setscheduler",
                      strerror(errno));

@@ -35,8 +35,6 @@ foreach(line ${KHO_FUZZ_TARGETS})
     kho_cli_formats kho_bench_lib kho_node_driver PkgConfig::CMOCKA)
   list(APPEND KHO_FUZZ_PROGRAMS fuzz_${name})
 endforeach()
-target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/help.c)
 target_link_libraries(fuzz_archive PRIVATE kho_test_archive)
 target_sources(fuzz_archive PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/encryption/encrypted_file.c)
 target_sources(fuzz_point PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)

@@ -2,22 +2,21 @@
  * ranges or an error.
  *
  * Input: one byte that selects the program, then one argument per line. */
+#include <internal/program/args.h>
+
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <stdarg.h>
 
 #include "bench/engine/options.h"
 #include "bench/load/load_options.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
 
 enum { WORDS_MAX = 40 };
 
 static volatile uint64_t g_sink;
 static bool g_said;
 
-/* Replaces the function that prints error messages. */
-void report_message(const char *sentence, ...)
+__attribute__((format(printf, 1, 2))) static void report_message(const char *sentence, ...)
 {
     char text[1024];
     va_list arguments;
@@ -26,24 +25,6 @@ void report_message(const char *sentence, ...)
     va_end(arguments);
     KHO_ASSERT(len > 0);
     g_said = true;
-}
-
-/* The next two functions replace those of print.h. The option parser, and the code that suggests
- * corrections for mistyped options, need them in order to link. */
-void *exit_if_null(void *memory)
-{
-    if (memory == NULL)
-        abort();
-    return memory;
-}
-
-void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
-{
-    (void)file;
-    (void)column;
-    (void)indent;
-    (void)format;
-    abort(); /* Parsing never prints help. */
 }
 
 static void check_numbers(const struct args *args)
@@ -67,7 +48,10 @@ static void check_cli(int argc, char **argv)
                                                {"values", NULL, "print values"},
                                                {NULL, NULL, NULL}};
     static const struct command command = {.words = "ls", .options = specs};
-    struct args args = {.command = &command};
+    static const struct option_spec globals[] = {
+        {"deadline", "TIME", "time limit"}, {"help", NULL, "show the help"}, {NULL, NULL, NULL}};
+    static const struct program program = {"kho", globals, report_message};
+    struct args args = {.program = &program, .command = &command};
     g_said = false;
     bool good = args_parse_argv(&args, argc, argv, 1);
     KHO_ASSERT(good != g_said);

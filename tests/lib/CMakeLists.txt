@@ -4,7 +4,7 @@ add_library(kho_test_lib STATIC ${KHO_TEST_LIB} certs.c)
 target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_security)
 
 # The code of an audit archive that needs no cluster, and the imaginary site that fills one.
-set(KHO_ARCHIVE cli/audit/report.c cli/util/args.c cli/util/help.c
+set(KHO_ARCHIVE cli/audit/report.c
   cli/util/print.c)
 list(TRANSFORM KHO_ARCHIVE PREPEND ${PROJECT_SOURCE_DIR}/client/)
 file(GLOB KHO_ARCHIVE_CODE CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/client/cli/audit/archive/*.c)

@@ -120,7 +120,7 @@ target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)
 
 # What the monitor derives from snapshots.
 set(KHO_MONITOR_DATA monitor/events.c monitor/forecast.c monitor/history.c monitor/metrics.c
-  monitor/site.c cluster/node_table.c util/args.c util/help.c util/logger.c util/print.c)
+  monitor/site.c cluster/node_table.c util/print.c)
 list(TRANSFORM KHO_MONITOR_DATA PREPEND ${PROJECT_SOURCE_DIR}/client/cli/)
 target_sources(unit_monitor_data_test PRIVATE ${KHO_MONITOR_DATA})
 target_link_libraries(unit_monitor_data_test PRIVATE kho_cli_page Threads::Threads)

@@ -7,10 +7,10 @@
 #include <string.h>
 
 #include <internal/base/address.h>
+#include <internal/program/args.h>
+#include <internal/program/logger.h>
 #include <internal/security/credentials.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/logger.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/local_dir.h"
 
@@ -56,7 +56,7 @@ static char *find_local(const struct args *args, const char *dir, struct ops_err
     if (local == NULL && overrides_file)
         ops_fail(error, OPS_EUSAGE,
                  "./" LOCAL_DIR " overrides %s, but holds no local cluster; remove it, leave this "
-                                "directory, or use --cluster HOST:PORT,...",
+                 "directory, or use --cluster HOST:PORT,...",
                  args->cluster_file);
     else if (local == NULL)
         ops_fail(error, OPS_EUSAGE,
@@ -201,9 +201,9 @@ int role_check(const struct args *args, const char *option, unsigned roles, stru
         return 0;
     return ops_fail(
         error, KHO_EDENIED,
-        "%s: 'kho %s' needs the certificate of %s, but %s belongs to the %s %s; see 'kho "
+        "%s: '%s %s' needs the certificate of %s, but %s belongs to the %s %s; see 'kho "
         "help cert issue'",
-        args_source(args, option), args->command->words,
+        args_source(args, option), args->program->name, args->command->words,
         roles == ROLES_ADMIN ? "an admin" : "a monitor, an auditor or an admin", certs,
         kho_role_name(own.role), own.name);
 }

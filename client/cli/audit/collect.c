@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <internal/base/notify.h>
+#include <internal/program/logger.h>
 #include <internal/proto/map_signature.h>
 #include <internal/security/credentials.h>
 
@@ -17,7 +18,6 @@
 #include "client/cli/audit/commands.h"
 #include "client/cli/audit/report.h"
 #include "client/cli/util/daemon_config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 

@@ -13,12 +13,12 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include <internal/program/logger.h>
 #include <internal/proto/map_signature.h>
 #include <kho/audit.h>
 
 #include "client/cli/audit/archive/array.h"
 #include "client/cli/audit/report.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/progress.h"
 
 enum { STEP_MS = 25 };

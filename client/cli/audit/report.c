@@ -5,8 +5,9 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include <internal/program/args.h>
+
 #include "client/cli/audit/archive/files.h"
-#include "client/cli/util/args.h"
 #include "client/cli/util/print.h"
 
 char *node_text_escape(const void *bytes, size_t len)

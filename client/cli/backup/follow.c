@@ -18,6 +18,7 @@
 #include <internal/base/address.h>
 #include <internal/base/base.h>
 #include <internal/base/notify.h>
+#include <internal/program/logger.h>
 
 #include "client/cli/backup/copy.h"
 #include "client/cli/backup/mirror_state.h"
@@ -25,7 +26,6 @@
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/daemon_config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
@@ -481,7 +481,7 @@ static void target_args_init(struct args *target, const struct args *args)
     static const char *const shared[] = {"etcd-user", "etcd-password-file", "etcd-ca",
                                          "etcd-cert", "etcd-key",           NULL};
     const char *etcd = args_text(args, "to-etcd");
-    *target = (struct args){.command = args->command};
+    *target = (struct args){.program = args->program, .command = args->command};
     args_add_default(target, "etcd", etcd != NULL ? etcd : "", "--to-etcd");
     if (etcd != NULL)
         args_copy_defaults(target, args, shared);

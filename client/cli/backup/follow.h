@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_BACKUP_FOLLOW_H
 #define KHO_CLIENT_CLI_BACKUP_FOLLOW_H
 
-#include "client/cli/util/args.h"
+#include <internal/program/args.h>
 
 /* Mirrors the collection until SIGTERM or SIGINT, or with --once until the copy has caught up.
  * `args` has the options of `kho mirror`. Logs or prints any error, and returns an exit code. */

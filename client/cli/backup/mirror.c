@@ -8,13 +8,13 @@
 #include <errno.h>
 
 #include <internal/base/base.h>
+#include <internal/program/logger.h>
 
 #include "client/cli/backup/backup.h"
 #include "client/cli/backup/follow.h"
 #include "client/cli/backup/mirror_state.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/daemon_config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 /* Deletes the mirror's report, which would otherwise show an ever growing lag. */

@@ -9,14 +9,14 @@
 #include <unistd.h>
 
 #include <internal/base/address.h>
+#include <internal/program/logger.h>
 #include <internal/security/credentials.h>
 #include <kho/observe.h>
 
+#include "client/agent/common/kho_conf.h"
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/util/command.h"
-#include "client/cli/util/config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/rules.h"
 #include "client/ops/cluster/local_dir.h"
@@ -117,7 +117,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
 struct connection *connection_open_briefly(const struct args *args, const char *addresses,
                                            const char *dir, uint32_t deadline_ms, int *ret_status)
 {
-    struct args identity = {.command = args->command};
+    struct args identity = {.program = args->program, .command = args->command};
     args_copy_defaults(&identity, args, (const char *const[]){"certs", "purpose", NULL});
     struct connection *connection =
         connection_open_at(&identity, addresses, dir, deadline_ms, ret_status);

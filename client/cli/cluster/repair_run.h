@@ -4,9 +4,10 @@
 
 #include <jansson.h>
 
+#include <internal/program/args.h>
+
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/util/args.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/repair/repair_run.h"
 

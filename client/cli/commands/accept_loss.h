@@ -3,9 +3,8 @@
 #ifndef KHO_CLIENT_CLI_COMMANDS_ACCEPT_LOSS_H
 #define KHO_CLIENT_CLI_COMMANDS_ACCEPT_LOSS_H
 
+#include <internal/program/args.h>
 #include <kho/admin.h>
-
-#include "client/cli/util/args.h"
 
 /* Runs the command and returns its exit code. */
 int accept_loss_run(const struct args *args, const struct kho_repair_options *options);

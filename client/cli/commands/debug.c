@@ -17,6 +17,7 @@
 #include <xxhash.h>
 #include <zlib.h>
 
+#include "client/agent/common/kho_conf.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/map.h"
 #include "client/cli/health/snapshot.h"

@@ -15,6 +15,7 @@
 
 #include <internal/security/credentials.h>
 
+#include "client/agent/common/kho_conf.h"
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"
 #include "client/cli/cluster/etcd.h"
@@ -23,7 +24,6 @@
 #include "client/cli/health/health_store.h"
 #include "client/cli/local/local_process.h"
 #include "client/cli/security/ca.h"
-#include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 #include "client/ops/cluster/local_dir.h"
 

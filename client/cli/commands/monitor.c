@@ -1,8 +1,9 @@
 /* monitor.c: the command `kho monitor`. The directory monitor/ implements it. */
-#include "client/cli/monitor/monitor.h"
+#include <internal/program/logger.h>
+
 #include "client/cli/commands/commands.h"
 #include "client/cli/monitor/http.h"
-#include "client/cli/util/logger.h"
+#include "client/cli/monitor/monitor.h"
 
 static const struct option_spec monitor_options[] = {
     {"listen", "HOST:PORT", "Address of the HTTP server (default: " HTTP_LISTEN_DEFAULT ")."},

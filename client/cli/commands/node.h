@@ -3,8 +3,9 @@
 #ifndef KHO_CLIENT_CLI_COMMANDS_NODE_H
 #define KHO_CLIENT_CLI_COMMANDS_NODE_H
 
+#include <internal/program/args.h>
+
 #include "client/cli/cluster/connect.h"
-#include "client/cli/util/args.h"
 
 /* Hands the map authority from one node to the node that the first argument names. Prints the
  * result, closes the connection and returns an exit code. */

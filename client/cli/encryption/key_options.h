@@ -2,9 +2,8 @@
 #ifndef KHO_CLIENT_CLI_ENCRYPTION_KEY_OPTIONS_H
 #define KHO_CLIENT_CLI_ENCRYPTION_KEY_OPTIONS_H
 
+#include <internal/program/args.h>
 #include <internal/security/key_source.h>
-
-#include "client/cli/util/args.h"
 
 /* Entries for a command's table of options. `use` says what the command does with the keys. */
 #define KEY_OPTIONS(use)                                                                           \

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "client/cli/util/config.h"
+#include "client/agent/common/kho_conf.h"
 #include "client/cli/util/print.h"
 #include "client/ops/cluster/local_dir.h"
 

@@ -2,10 +2,9 @@
 #ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_REPORT_H
 #define KHO_CLIENT_CLI_ERASURE_RECEIPT_REPORT_H
 
+#include <internal/program/args.h>
 #include <jansson.h>
 #include <kho/erasure.h>
-
-#include "client/cli/util/args.h"
 
 #define RECEIPT_CA_OPTION                                                                          \
     {                                                                                              \

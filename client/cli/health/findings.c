@@ -4,8 +4,8 @@
 #include <stdarg.h>
 
 #include "client/cli/cluster/node_table.h"
-#include "client/cli/util/config.h"
 #include "client/cli/util/member.h"
+#include "client/ops/cluster/local_dir.h"
 
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */

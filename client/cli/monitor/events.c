@@ -5,9 +5,10 @@
 
 #include <stdarg.h>
 
+#include <internal/program/logger.h>
+
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/monitor/snapshot_node.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 enum { EVENT_MESSAGE_MAX = 400 };

@@ -22,10 +22,10 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include <internal/program/logger.h>
 #include <internal/security/certificate.h>
 #include <internal/security/pem_file.h>
 
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 /* A relay forwards one connection. There are fewer relays than the HTTP server allows connections,

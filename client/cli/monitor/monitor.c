@@ -12,6 +12,7 @@
 
 #include <internal/base/notify.h>
 #include <internal/base/signals.h>
+#include <internal/program/logger.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/health/findings.h"
@@ -22,7 +23,6 @@
 #include "client/cli/monitor/http.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/daemon_config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_MONITOR_MONITOR_H
 #define KHO_CLIENT_CLI_MONITOR_MONITOR_H
 
-#include "client/cli/util/args.h"
+#include <internal/program/args.h>
 
 /* Takes snapshots of the cluster and serves them over HTTP, until SIGTERM or SIGINT. SIGHUP reloads
  * the configuration. Returns an exit code. Only invalid options and an unusable --listen address

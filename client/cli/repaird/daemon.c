@@ -28,6 +28,7 @@
 #include <internal/base/address.h>
 #include <internal/base/notify.h>
 #include <internal/base/signals.h>
+#include <internal/program/logger.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/etcd.h"
@@ -43,7 +44,6 @@
 #include "client/cli/repaird/schedule.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/daemon_config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_REPAIRD_DAEMON_H
 #define KHO_CLIENT_CLI_REPAIRD_DAEMON_H
 
-#include "client/cli/util/args.h"
+#include <internal/program/args.h>
 
 /* Runs the daemon until SIGTERM or SIGINT. Returns an exit code. */
 int repaird_run(const struct args *command_line);

@@ -14,7 +14,8 @@
 
 #include "client/cli/security/cert_files.h"
 #include "client/cli/security/issue.h"
-#include "client/cli/util/args.h"
+
+#include "client/ops/base/text.h"
 
 #define CA_KEY       "ca-key.pem"
 #define CA_OLD_KEY   "ca-key.old.pem"

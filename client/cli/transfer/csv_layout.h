@@ -8,9 +8,10 @@
 #ifndef KHO_CLIENT_CLI_TRANSFER_CSV_LAYOUT_H
 #define KHO_CLIENT_CLI_TRANSFER_CSV_LAYOUT_H
 
+#include <internal/program/args.h>
+
 #include "client/cli/cluster/connect.h"
 #include "client/cli/transfer/format.h"
-#include "client/cli/util/args.h"
 
 struct csv_layout {
     struct csv_dialect dialect; /* `delimiter` is 0 if there is no layout */

@@ -13,10 +13,10 @@
 
 #include <internal/base/notify.h>
 #include <internal/base/signals.h>
+#include <internal/program/logger.h>
 
+#include "client/agent/common/kho_conf.h"
 #include "client/cli/util/command.h"
-#include "client/cli/util/config.h"
-#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 enum { WORDS_MAX = 2 * ARGS_OPTIONS_MAX };
@@ -87,7 +87,8 @@ bool daemon_config_read(const struct args *command_line, struct daemon_config *r
     const char *path = args_text(command_line, "config");
     struct args *args = &ret_config->args;
     struct words words = {.count = 0};
-    *ret_config = (struct daemon_config){.args = {.command = command_line->command}};
+    *ret_config = (struct daemon_config){
+        .args = {.program = command_line->program, .command = command_line->command}};
     if (path != NULL && (ret_config->text = file_read(path)) == NULL)
         return false;
     char *rest = ret_config->text, variable[32];
@@ -165,6 +166,17 @@ char *daemon_config_changes(const struct args *before, const struct args *after,
         change_print(list, "the ", "collection", before->words[0], after->words[0]);
     fclose(list);
     return exit_if_null(text);
+}
+
+bool logger_start(const struct args *args)
+{
+    uint64_t level = LEVEL_INFO;
+    if (!args_choice(args, "log-level", logger_levels, &level))
+        return false;
+    if (!logger_started())
+        logger_open(STDOUT_FILENO, status_code_name);
+    logger_configure((enum log_level)level, args_flag(args, "json") ? LOGGER_JSON : LOGGER_TEXT);
+    return true;
 }
 
 /* --- Signals ---------------------------------------------------------------------------------- */

@@ -3,7 +3,7 @@
 #ifndef KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
 #define KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
 
-#include "client/cli/util/args.h"
+#include <internal/program/args.h>
 
 struct daemon_config {
     struct args args; /* the file's options, overridden by those of the command line */
@@ -21,6 +21,9 @@ void daemon_config_fini(struct daemon_config *config);
  * frees the result. */
 char *daemon_config_changes(const struct args *before, const struct args *after,
                             const char *const *names, bool among);
+
+/* Starts the log as --json and --log-level say. Returns false after printing an error. */
+bool logger_start(const struct args *args);
 
 /* Installs the signal handlers of a daemon that does not reload its options (base/signals.h). */
 void daemon_signals_watch(void);

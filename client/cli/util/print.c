@@ -343,31 +343,6 @@ static size_t width_of(const char *text)
     return width;
 }
 
-void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
-{
-    char *text;
-    va_list list;
-    va_start(list, format);
-    int len = vasprintf(&text, format, list);
-    va_end(list);
-    char *rest = abort_if_null(len >= 0 ? text : NULL);
-    for (bool first = true; rest != NULL; first = false) {
-        const char *word = strsep(&rest, " ");
-        size_t width = width_of(word);
-        if (!first && column + 1 + width > PRINT_COLUMNS) {
-            fprintf(file, "\n%*s", (int)indent, "");
-            column = indent;
-        } else if (!first) {
-            fputc(' ', file);
-            column++;
-        }
-        fputs(word, file);
-        column += width;
-    }
-    fputc('\n', file);
-    free(text);
-}
-
 static void print_cell(const char *text, size_t width, bool right, bool last, const char *color)
 {
     size_t text_width = width_of(text);

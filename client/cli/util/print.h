@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include <internal/program/help.h>
 #include <jansson.h>
 #include <kho/admin.h>
 
@@ -49,13 +50,6 @@ bool print_colored(FILE *file);
  * as much of it as fits above one last line. That function returns false if it omitted lines. */
 void print_screen_begin(void);
 bool print_screen_end(void);
-
-/* The width that help texts and tables must fit in. */
-enum { PRINT_COLUMNS = 80 };
-/* Prints one paragraph and a newline, breaking lines at spaces. `column` is the number of
- * characters already on the first line, and further lines are indented by `indent`. */
-void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
 
 /* Writes to stdout, and remembers the first failure for print_flush(). */
 void print_bytes(const void *bytes, size_t len);

@@ -58,3 +58,14 @@ const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
         snprintf(text->text, sizeof text->text, "?");
     return text->text;
 }
+
+const char *period_text(uint32_t seconds, struct small_text *text)
+{
+    static const struct unit units[] = {
+        {"y", YEAR_S}, {"d", DAY_S}, {"h", 3600}, {"m", 60}, {"s", 1}};
+    const struct unit *unit = units;
+    while (seconds % unit->factor != 0)
+        unit++;
+    snprintf(text->text, sizeof text->text, "%u%s", (unsigned)(seconds / unit->factor), unit->name);
+    return text->text;
+}

@@ -30,4 +30,8 @@ const char *version_time(struct kho_version version, struct small_text *text);
 /* Formats milliseconds since 1970 as a local time: "12:00", or "2026-01-31 12:00:00". */
 const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text);
 
+enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
+/* Formats a duration exactly, in the largest unit that divides it: "90s", "36h", "5y". */
+const char *period_text(uint32_t seconds, struct small_text *text);
+
 #endif

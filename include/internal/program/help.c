@@ -1,15 +1,42 @@
 /* help.c: see help.h. Help texts contain no line breaks within a paragraph. They are wrapped here,
  * so that every line fits in PRINT_COLUMNS. */
-#include "client/cli/util/help.h"
+#include <internal/program/help.h>
 
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/print.h"
-
 enum { OPTION_COLUMN = 24, TERM_COLUMN = 16, NAME_LEN_MAX = 40 };
+
+void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
+{
+    char *text;
+    va_list list;
+    va_start(list, format);
+    int len = vasprintf(&text, format, list);
+    va_end(list);
+    if (len < 0)
+        abort();
+    for (char *rest = text; rest != NULL;) {
+        const char *word = strsep(&rest, " ");
+        size_t width = 0;
+        for (const char *at = word; *at != '\0'; at++)
+            width += ((uint8_t)*at & 0xC0) != 0x80; /* counts UTF-8 characters */
+        if (word != text && column + 1 + width > PRINT_COLUMNS) {
+            fprintf(file, "\n%*s", (int)indent, "");
+            column = indent;
+        } else if (word != text) {
+            fputc(' ', file);
+            column++;
+        }
+        fputs(word, file);
+        column += width;
+    }
+    fputc('\n', file);
+    free(text);
+}
 
 void help_print_entry(FILE *file, const char *term, const char *text, size_t column)
 {
@@ -25,7 +52,7 @@ void help_print_entry(FILE *file, const char *term, const char *text, size_t col
 
 void help_print_text(const char *text)
 {
-    char *copy = exit_if_null(strdup(text));
+    char *copy = strdupa(text);
     for (char *rest = copy, *line; (line = strsep(&rest, "\n")) != NULL;) {
         const char *first = strsep(&line, "\t");
         if (line != NULL)
@@ -33,7 +60,6 @@ void help_print_text(const char *text)
         else
             print_wrapped(stdout, 0, 0, "%s", first);
     }
-    free(copy);
 }
 
 void help_print_options(const char *title, const struct option_spec *specs)
@@ -47,10 +73,10 @@ void help_print_options(const char *title, const struct option_spec *specs)
     }
 }
 
-void help_print_command(const struct command *command)
+void help_print_command(const struct program *program, const struct command *command)
 {
-    printf("Usage: kho %s%s%s\n\n", command->words, *command->arguments != '\0' ? " " : "",
-           command->arguments);
+    printf("Usage: %s %s%s%s\n\n", program->name, command->words,
+           *command->arguments != '\0' ? " " : "", command->arguments);
     help_print_text(command->summary);
     if (command->details != NULL) {
         putchar('\n');
@@ -58,13 +84,13 @@ void help_print_command(const struct command *command)
     }
     if (command->options != NULL)
         help_print_options("Options", command->options);
-    printf("\nExamples:\n");
-    for (const char *line = command->examples; *line != '\0';) {
+    if (command->examples != NULL)
+        printf("\nExamples:\n");
+    for (const char *line = command->examples; line != NULL && *line != '\0';) {
         int len = (int)strcspn(line, "\n");
         printf("  %.*s\n", len, line);
         line += len + (line[len] == '\n');
     }
-    puts("\n'kho help' lists the global options, such as --cluster, --deadline and --json.");
 }
 
 /* Returns the number of insertions, deletions, substitutions and swaps of adjacent characters that

@@ -1,10 +1,17 @@
 /* help.h: prints the help of commands, and suggests a name for a mistyped one. */
-#ifndef KHO_CLIENT_CLI_UTIL_HELP_H
-#define KHO_CLIENT_CLI_UTIL_HELP_H
+#ifndef KHO_INTERNAL_PROGRAM_HELP_H
+#define KHO_INTERNAL_PROGRAM_HELP_H
 
 #include <stdio.h>
 
-#include "client/cli/util/command.h"
+#include <internal/program/args.h>
+
+/* The width that help texts and tables must fit in. */
+enum { PRINT_COLUMNS = 80 };
+/* Prints one paragraph and a newline, breaking lines at spaces. `column` is the number of
+ * characters already on the first line, and further lines are indented by `indent`. */
+void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
 
 /* Prints one entry of a list: `term`, and `text` wrapped in a second column at `column`. */
 void help_print_entry(FILE *file, const char *term, const char *text, size_t column);
@@ -12,7 +19,7 @@ void help_print_entry(FILE *file, const char *term, const char *text, size_t col
  * an entry of a list. */
 void help_print_text(const char *text);
 void help_print_options(const char *title, const struct option_spec *specs);
-void help_print_command(const struct command *command);
+void help_print_command(const struct program *program, const struct command *command);
 
 /* The search for the name that is closest to what the user typed. Zero it and set `typed`. */
 struct suggestion {

@@ -1,0 +1,205 @@
+/* kho_conf.c: reads the files named kho.conf, and decides which source supplies each global option.
+ *
+ * A later file overrides an earlier one. A file that does not exist is skipped, unless KHO_CONFIG
+ * names it. Any other failure is an error, because a command that ignored a file could use the
+ * wrong cluster. */
+#include "client/agent/common/kho_conf.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <unistd.h>
+
+#include <internal/base/address.h>
+#include <internal/program/config.h>
+
+#include "client/ops/cluster/local_dir.h"
+
+#define SYSTEM_FILE       "/etc/kho/kho.conf"
+#define UNREADABLE_REMEDY "make it readable, or name another file in KHO_CONFIG"
+
+const struct option_spec args_globals[] = {
+    {"cluster", "ADDRESSES",
+     "Seed nodes, as HOST:PORT,... (default: KHO_CLUSTER, the local cluster or kho.conf)."},
+    {"dir", "DIR", "Directory of the local cluster (default: ./kho-local)."},
+    {"certs", "DIR",
+     "Directory with cert.pem, key.pem and ca.pem (default: KHO_CERTS or kho.conf)."},
+    {"purpose", "NAME", "Use only the grants with this purpose (default: all grants)."},
+    {"deadline", "TIME", "Time limit of one operation (default: 10s)."},
+    {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD or kho.conf)."},
+    {"etcd-user", "NAME", "User name for etcd."},
+    {"etcd-password-file", "FILE", "File whose first line is that user's password."},
+    {"etcd-ca", "FILE",
+     "Trusted CA certificates for https endpoints, in PEM format (default: those of the system)."},
+    {"etcd-cert", "FILE", "Client certificate for etcd, in PEM format."},
+    {"etcd-key", "FILE", "Private key of that certificate, in PEM format."},
+    {"json", NULL, "Print results and errors as JSON."},
+    {"help", NULL, "Show the help of the command."},
+    {NULL, NULL, NULL},
+};
+
+/* The settings that choose the cluster, by their rank within one file. "node-config" is the one
+ * setting that is not a global option. It names a node's file, whose address is the seed. */
+static const char *const cluster_choices[] = {"dir", "cluster", "node-config", NULL};
+
+/* The settings of all files. */
+struct settings {
+    struct args values;
+    const struct args_default *choice; /* the setting that chooses the cluster, or NULL */
+    char choice_path[PATH_MAX];        /* its file, which is the last that has such a setting */
+};
+
+static bool read_file(struct settings *settings, const char *path, bool required)
+{
+    static const struct option_spec extra[] = {{"node-config", "FILE", NULL}, {NULL, NULL, NULL}};
+    static const struct command topic = {.words = "options", .options = extra};
+    const struct config_format format = {
+        .section = "kho",
+        /* These would change the output that scripts read. */
+        .command_line_only = (const char *const[]){"json", "help", NULL},
+        .paths_start_at_file = true,
+        .remedy = required ? "correct KHO_CONFIG, or unset it" : UNREADABLE_REMEDY,
+    };
+    struct args *values = &settings->values;
+    struct args file = {.program = values->program, .command = &topic, .error = values->error};
+    /* A service's user often cannot enter the home directory that it inherits. */
+    if (!required && access(path, F_OK) != 0)
+        return true;
+    bool good = config_read(&file, path, &format);
+    for (size_t i = 0; good && i < file.default_count; i++)
+        good = args_set_default(values, file.defaults[i].name, file.defaults[i].text,
+                                file.defaults[i].source);
+    for (const char *const *name = cluster_choices; *name != NULL; name++) {
+        if (args_flag(&file, *name)) {
+            settings->choice = args_default(values, *name);
+            snprintf(settings->choice_path, sizeof settings->choice_path, "%s", path);
+            break;
+        }
+    }
+    args_fini(&file);
+    return good;
+}
+
+static bool read_files(struct settings *settings)
+{
+    const char *only = args_environment("KHO_CONFIG");
+    if (only != NULL)
+        return read_file(settings, only, true);
+    /* The XDG Base Directory Specification says to ignore a relative path. */
+    const char *base = args_environment("XDG_CONFIG_HOME"), *home = args_environment("HOME");
+    char own[PATH_MAX] = "";
+    if (base != NULL && *base == '/')
+        snprintf(own, sizeof own, "%s/kho/kho.conf", base);
+    else if (home != NULL)
+        snprintf(own, sizeof own, "%s/.config/kho/kho.conf", home);
+    /* An installation with a prefix other than /usr has its own directory for configuration. */
+    return read_file(settings, SYSTEM_FILE, false) &&
+           read_file(settings, KHO_INSTALLED_CONF, false) && read_file(settings, own, false);
+}
+
+/* Reads the address and the data directory from a node's file, and ignores its other settings. */
+static bool read_node_file(struct args *node, const char *path)
+{
+    static const struct option_spec specs[] = {
+        {"listen", "HOST:PORT", NULL}, {"data", "DIR", NULL}, {NULL, NULL, NULL}};
+    static const struct command run = {.words = "run", .options = specs};
+    static const struct config_format format = {
+        .section = "node", .skip_unknown = true, .remedy = UNREADABLE_REMEDY};
+    node->command = &run;
+    return config_read(node, path, &format);
+}
+
+/* Makes the address on which a node listens the seed. */
+static bool add_seed(struct args *args, const struct args *node, const char *source)
+{
+    const char *listen = args_flag(node, "listen") ? args_text(node, "listen") : "127.0.0.1";
+    struct address address;
+    struct address_text text;
+    const char *problem = address_parse(listen, strlen(listen), &address);
+    if (problem != NULL)
+        return args_fail(args, "%s: cannot connect to '%s': %s", args_source(node, "listen"),
+                         listen, problem);
+    const char *host = address_scope(address.host) != ADDRESS_WILDCARD ? address.host
+                       : strchr(address.host, ':') != NULL             ? "::1"
+                                                                       : "127.0.0.1";
+    return args_add_default(args, "cluster", address_format(host, address.port, &text), source);
+}
+
+/* Makes the node on this machine the seed, if there is one. */
+static bool add_own_node(struct args *args, const struct args_default *setting)
+{
+    struct args node = {.program = args->program, .error = args->error};
+    bool good = access(setting->text, F_OK) != 0 ||
+                (read_node_file(&node, setting->text) && add_seed(args, &node, setting->source));
+    args_fini(&node);
+    return good;
+}
+
+/* Returns true if the file belongs to a real node. Installing kho creates the file on every
+ * machine, but not the data directory that it names. */
+static bool node_exists(const struct args *args, const char *node_file)
+{
+    char ignored[ARGS_ERROR_MAX];
+    struct args node = {.program = args->program, .error = ignored};
+    read_node_file(&node, node_file);
+    const char *data = args_text(&node, "data");
+    bool exists = access(data != NULL ? data : node_file, F_OK) == 0 || errno != ENOENT;
+    args_fini(&node);
+    return exists;
+}
+
+/* Adds "cluster" or "dir" unless the command line has chosen the cluster. */
+static bool choose_cluster(struct args *args, const struct args_default *choice,
+                           bool is_local_command)
+{
+    const char *seeds = args_environment("KHO_CLUSTER");
+    if (args_flag(args, "cluster") || args_flag(args, "dir"))
+        return true;
+    if (seeds != NULL && !is_local_command)
+        return args_add_default(args, "cluster", seeds, "KHO_CLUSTER");
+    /* The directory counts even if its cluster is damaged or half created. The command must then
+     * fail, and not continue on the cluster that the files name. */
+    if (choice == NULL || access(LOCAL_DIR, F_OK) == 0)
+        return true;
+    if (is_local_command && strcmp(choice->name, "dir") != 0)
+        return true;
+    if (strcmp(choice->name, "node-config") == 0)
+        return add_own_node(args, choice);
+    return args_add_default(args, choice->name, choice->text, choice->source);
+}
+
+static bool apply(struct args *args, const struct settings *settings)
+{
+    const struct args_default *choice = settings->choice;
+    bool is_local_command = strncmp(args->command->words, "local ", 6) == 0;
+    if (!choose_cluster(args, choice, is_local_command))
+        return false;
+    /* A local cluster has its own etcd and CA, and must not get the settings of another. */
+    bool is_local = is_local_command || (!args_flag(args, "cluster") &&
+                                         (args_flag(args, "dir") || access(LOCAL_DIR, F_OK) == 0));
+    if (!args_add_default(args, "etcd", is_local ? NULL : args_environment("KHO_ETCD"),
+                          "KHO_ETCD") ||
+        !args_add_default(args, "certs", args_environment("KHO_CERTS"), "KHO_CERTS"))
+        return false;
+    for (size_t i = 0; i < settings->values.default_count; i++) {
+        const struct args_default *setting = &settings->values.defaults[i];
+        const char *name = setting->name;
+        bool of_cluster = strncmp(name, "etcd", 4) == 0 || strcmp(name, "certs") == 0;
+        if (config_is_listed(cluster_choices, name) || (is_local && of_cluster))
+            continue;
+        if (!args_add_default(args, name, setting->text, setting->source))
+            return false;
+    }
+    if (choice == NULL || strcmp(choice->name, "dir") == 0 ||
+        (strcmp(choice->name, "node-config") == 0 && !node_exists(args, choice->text)))
+        return true;
+    args->cluster_file = strdup(settings->choice_path);
+    return args->cluster_file != NULL || args_fail(args, "out of memory");
+}
+
+bool config_load(struct args *args)
+{
+    struct settings settings = {.values = {.program = args->program, .error = args->error}};
+    bool good = read_files(&settings) && apply(args, &settings);
+    args_fini(&settings.values);
+    return good;
+}

@@ -1,0 +1,362 @@
+/* args.c: parses a command line according to the tables of options, and converts the options'
+ * values. An error names the option or the line that set it, the value and the allowed values. */
+#include <internal/program/args.h>
+
+#include <stdarg.h>
+
+#include <internal/base/base.h>
+#include <internal/base/units.h>
+#include <internal/program/help.h>
+
+#define HOUR_MS UINT64_C(3600000)
+#define DAY_MS  (24 * HOUR_MS)
+#define YEAR_MS (DAY_MS * 1461 / 4)
+
+bool args_fail(const struct args *args, const char *format, ...)
+{
+    char message[ARGS_ERROR_MAX];
+    va_list list;
+    va_start(list, format);
+    vsnprintf(message, sizeof message, format, list);
+    va_end(list);
+    if (args->error != NULL)
+        memcpy(args->error, message, strlen(message) + 1);
+    else if (args->program->report != NULL)
+        args->program->report("%s", message);
+    else
+        fprintf(stderr, "%s: %s\n", args->program->name, message);
+    return false;
+}
+
+/* --- The command line ------------------------------------------------------------------------- */
+
+const struct option_spec *args_spec_at(const struct args *args, size_t index)
+{
+    const struct option_spec *tables[] = {args->command != NULL ? args->command->options : NULL,
+                                          args->program->globals};
+    for (size_t i = 0; i < KHO_COUNT_OF(tables); i++)
+        for (const struct option_spec *spec = tables[i]; spec != NULL && spec->name != NULL; spec++)
+            if (index-- == 0)
+                return spec;
+    return NULL;
+}
+
+const struct option_spec *args_spec_find(const struct args *args, const char *name,
+                                         const char **ret_similar)
+{
+    struct suggestion suggestion = {.typed = name + strspn(name, "-")};
+    const struct option_spec *spec;
+    for (size_t i = 0; (spec = args_spec_at(args, i)) != NULL; i++) {
+        if (strcmp(spec->name, name) == 0)
+            return spec;
+        suggestion_consider(&suggestion, spec->name, spec->name);
+    }
+    *ret_similar = suggestion.best;
+    return NULL;
+}
+
+static bool is_global(const struct args *args, const struct option_spec *spec)
+{
+    for (const struct option_spec *at = args->program->globals; at != NULL && at->name != NULL;
+         at++)
+        if (at == spec)
+            return true;
+    return false;
+}
+
+bool args_parse_option(struct args *args, int argc, char **argv, int *at)
+{
+    const char *arg = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
+    const char *start = arg[1] == '-' ? arg + 2 : arg, *end = strchrnul(start, '=');
+    const char *similar = NULL;
+    char name[PRINT_COLUMNS];
+    snprintf(name, sizeof name, "%.*s", (int)(end - start), start);
+    const struct option_spec *spec = args_spec_find(args, name, &similar);
+    if (spec == NULL && similar != NULL)
+        return args_fail(args, "unknown option '%.200s'; did you mean '--%s'?", arg, similar);
+    if (spec == NULL)
+        return args_fail(args, "unknown option '%.200s'; see '%s help %s'", arg,
+                         args->program->name,
+                         args->command != NULL ? args->command->words : "options");
+    const char *text = *end == '=' ? end + 1 : NULL;
+    if (spec->value == NULL && text != NULL)
+        return args_fail(args, "--%s takes no value", name);
+    if (spec->value != NULL && text == NULL) {
+        if (*at + 1 >= argc)
+            return args_fail(args, "--%s needs a value: --%s %s", name, name, spec->value);
+        text = argv[++*at];
+    }
+    /* An empty value usually comes from an unset shell variable. Falling back to the default could
+     * then address the wrong cluster. */
+    if (spec->value != NULL && *text == '\0' && is_global(args, spec))
+        return args_fail(args, "--%s is empty; give a value or omit the option", name);
+    if (args->given_count == ARGS_OPTIONS_MAX)
+        return args_fail(args, "too many options; the limit is %d", ARGS_OPTIONS_MAX);
+    args->given[args->given_count].spec = spec;
+    args->given[args->given_count++].text = text != NULL ? text : "";
+    ++*at;
+    return true;
+}
+
+bool args_add_word(struct args *args, const char *word)
+{
+    const char **words = reallocarray(args->words, args->word_count + 2, sizeof *words);
+    if (words == NULL)
+        return args_fail(args, "out of memory");
+    words[args->word_count++] = word;
+    words[args->word_count] = NULL;
+    args->words = words;
+    return true;
+}
+
+bool args_parse_argv(struct args *args, int argc, char **argv, int at)
+{
+    args->words = calloc((size_t)argc + 1, sizeof *args->words);
+    if (args->words == NULL)
+        return args_fail(args, "out of memory");
+    bool words_only = false;
+    while (at < argc) {
+        const char *arg = argv[at];
+        if (!words_only && strcmp(arg, "--") == 0) {
+            words_only = true;
+            at++;
+        } else if (!words_only && arg[0] == '-' && arg[1] != '\0') {
+            if (!args_parse_option(args, argc, argv, &at))
+                return false;
+        } else {
+            args->words[args->word_count++] = arg;
+            at++;
+        }
+    }
+    return true;
+}
+
+bool args_check_words(const struct args *args, const struct command *command)
+{
+    bool too_few = args->word_count < (size_t)command->words_min;
+    bool too_many = command->words_max >= 0 && args->word_count > (size_t)command->words_max;
+    if (too_few || too_many)
+        return args_fail(args, "too %s arguments: %s %s %s", too_few ? "few" : "many",
+                         args->program->name, args->command->words, args->command->arguments);
+    return true;
+}
+
+void args_fini(struct args *args)
+{
+    free(args->words);
+    for (size_t i = 0; i < args->default_count; i++) {
+        free(args->defaults[i].text);
+        free(args->defaults[i].source);
+    }
+    free(args->file_words);
+    free(args->cluster_file);
+    *args = (struct args){.command = NULL};
+}
+
+bool args_mention(int argc, char **argv, const char *flag)
+{
+    for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++)
+        if (strcmp(argv[i], flag) == 0)
+            return true;
+    return false;
+}
+
+/* --- Defaults --------------------------------------------------------------------------------- */
+
+const struct args_default *args_default(const struct args *args, const char *name)
+{
+    for (size_t i = 0; i < args->default_count; i++)
+        if (strcmp(args->defaults[i].name, name) == 0)
+            return &args->defaults[i];
+    return NULL;
+}
+
+bool args_set_default(struct args *args, const char *name, const char *text, const char *source)
+{
+    const struct args_default *old = args_default(args, name);
+    size_t index = old != NULL ? (size_t)(old - args->defaults) : args->default_count++;
+    KHO_ASSERT(index < ARGS_OPTIONS_MAX);
+    struct args_default *entry = &args->defaults[index];
+    free(entry->text);
+    free(entry->source);
+    *entry = (struct args_default){name, text != NULL ? strdup(text) : NULL, strdup(source)};
+    if (entry->source == NULL || (text != NULL && entry->text == NULL))
+        return args_fail(args, "out of memory");
+    return true;
+}
+
+bool args_add_default(struct args *args, const char *name, const char *text, const char *source)
+{
+    return text == NULL || args_flag(args, name) || args_set_default(args, name, text, source);
+}
+
+void args_copy_defaults(struct args *args, const struct args *from, const char *const *names)
+{
+    for (; *names != NULL; names++)
+        args_add_default(args, *names, args_text(from, *names), args_source(from, *names));
+}
+
+const char *args_environment(const char *name)
+{
+    const char *value = getenv(name);
+    return value != NULL && *value != '\0' ? value : NULL;
+}
+
+/* --- Values ----------------------------------------------------------------------------------- */
+
+static const char *given_text(const struct args *args, const char *name)
+{
+    for (size_t i = args->given_count; i > 0; i--)
+        if (strcmp(args->given[i - 1].spec->name, name) == 0)
+            return args->given[i - 1].text;
+    return NULL;
+}
+
+bool args_given(const struct args *args, const char *name)
+{
+    return given_text(args, name) != NULL;
+}
+
+const char *args_source(const struct args *args, const char *name)
+{
+    static char option[PRINT_COLUMNS];
+    const struct args_default *entry = args_default(args, name);
+    if (entry != NULL && entry->source != NULL && !args_given(args, name))
+        return entry->source;
+    snprintf(option, sizeof option, "--%s", name);
+    return option;
+}
+
+const char *args_text(const struct args *args, const char *name)
+{
+    const struct args_default *entry = args_default(args, name);
+    const char *given = given_text(args, name);
+    return given != NULL || entry == NULL ? given : entry->text;
+}
+
+bool args_flag(const struct args *args, const char *name)
+{
+    return args_text(args, name) != NULL;
+}
+
+/* Fails because the option's value is not among those that `format` describes. */
+__attribute__((format(printf, 3, 4))) static bool refuse(const struct args *args, const char *name,
+                                                         const char *format, ...)
+{
+    char allowed[200];
+    va_list list;
+    va_start(list, format);
+    vsnprintf(allowed, sizeof allowed, format, list);
+    va_end(list);
+    return args_fail(args, "%s takes %s, not '%.200s'", args_source(args, name), allowed,
+                     args_text(args, name));
+}
+
+/* Returns true if `text` is NULL, or if it has stored its value, which is within the limits. */
+static bool convert(const char *text, bool (*parse)(const char *text, uint64_t *ret_value),
+                    uint64_t minimum, uint64_t maximum, uint64_t *ret_value)
+{
+    uint64_t value;
+    if (text == NULL)
+        return true;
+    if (!parse(text, &value) || value < minimum || value > maximum)
+        return false;
+    *ret_value = value;
+    return true;
+}
+
+bool args_number(const struct args *args, const char *name, uint64_t minimum, uint64_t maximum,
+                 uint64_t *ret_number)
+{
+    return convert(args_text(args, name), units_parse_count, minimum, maximum, ret_number) ||
+           refuse(args, name, "a number from %llu to %llu", (unsigned long long)minimum,
+                  (unsigned long long)maximum);
+}
+
+bool args_size(const struct args *args, const char *name, uint64_t *ret_size)
+{
+    return convert(args_text(args, name), units_parse_size, 0, UINT64_MAX, ret_size) ||
+           refuse(args, name, "a size such as 64K, 32M or 4G");
+}
+
+bool args_size_within(const struct args *args, const char *name, uint64_t minimum, uint64_t maximum,
+                      uint64_t *ret_size)
+{
+    char from[UNITS_TEXT_SIZE], to[UNITS_TEXT_SIZE];
+    return convert(args_text(args, name), units_parse_size, minimum, maximum, ret_size) ||
+           refuse(args, name, "a size from %s to %s (bytes, or with K, M, G, T)",
+                  units_format_size(minimum, from), units_format_size(maximum, to));
+}
+
+/* Formats a limit of a duration in the largest unit that divides it. */
+static const char *limit_text(uint64_t ms, char text[UNITS_TEXT_SIZE])
+{
+    static const struct unit units[] = {{"y", YEAR_MS}, {"d", DAY_MS}, {"h", HOUR_MS},
+                                        {"m", 60000},   {"s", 1000},   {"ms", 1}};
+    const struct unit *unit = units;
+    while (ms % unit->factor != 0)
+        unit++;
+    snprintf(text, UNITS_TEXT_SIZE, "%llu%s", (unsigned long long)(ms / unit->factor),
+             ms != 0 ? unit->name : "s");
+    return text;
+}
+
+bool args_duration_within(const struct args *args, const char *name, uint64_t minimum_ms,
+                          uint64_t maximum_ms, uint64_t *ret_ms)
+{
+    const char *text = args_text(args, name);
+    char from[UNITS_TEXT_SIZE], to[UNITS_TEXT_SIZE];
+    if (convert(text, units_parse_duration, minimum_ms, maximum_ms, ret_ms))
+        return true;
+    if (*text != '\0' && text[strspn(text, "0123456789")] == '\0')
+        return args_fail(args, "%s: '%s' has no unit; write for example %ss or %sm",
+                         args_source(args, name), text, text, text);
+    return refuse(args, name, "a duration from %s to %s", limit_text(minimum_ms, from),
+                  limit_text(maximum_ms, to));
+}
+
+bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
+{
+    uint64_t ms = 0;
+    if (!args_duration_within(args, name, 1, HOUR_MS, &ms))
+        return false;
+    if (args_flag(args, name))
+        *ret_ms = (uint32_t)ms;
+    return true;
+}
+
+bool args_long_duration(const struct args *args, const char *name, uint64_t *ret_ms)
+{
+    return args_duration_within(args, name, 1, 30 * DAY_MS, ret_ms);
+}
+
+bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s)
+{
+    uint64_t ms = 0;
+    if (!args_duration_within(args, name, minimum_s * UINT64_C(1000), 100 * YEAR_MS, &ms))
+        return false;
+    if (ms % 1000 != 0)
+        return refuse(args, name, "a duration in whole seconds");
+    if (args_flag(args, name))
+        *ret_s = (uint32_t)(ms / 1000);
+    return true;
+}
+
+bool args_choice(const struct args *args, const char *name, const char *const *choices,
+                 uint64_t *ret_index)
+{
+    const char *text = args_text(args, name);
+    char list[160] = "";
+    if (text == NULL)
+        return true;
+    for (size_t i = 0; choices[i] != NULL; i++) {
+        if (strcmp(text, choices[i]) == 0) {
+            *ret_index = i;
+            return true;
+        }
+        const char *separator = choices[i + 1] != NULL ? ", " : " or ";
+        size_t len = strlen(list);
+        snprintf(list + len, sizeof list - len, "%s%s", i > 0 ? separator : "", choices[i]);
+    }
+    return refuse(args, name, "%s", list);
+}

@@ -1,0 +1,144 @@
+/* config.c: reads a configuration file with inih; see config.h. */
+#include <internal/program/config.h>
+
+#include <errno.h>
+#include <ini.h>
+#include <limits.h>
+#include <stdarg.h>
+
+#include <internal/base/base.h>
+
+struct reader {
+    struct args *args;
+    const struct config_format *format;
+    const char *path;
+    FILE *file;
+    int line;
+    int error_line; /* the line of the first error, or 0 */
+    char cause[ARGS_ERROR_MAX / 2];
+};
+
+bool config_is_listed(const char *const *names, const char *name)
+{
+    for (; names != NULL && *names != NULL; names++)
+        if (strcmp(*names, name) == 0)
+            return true;
+    return false;
+}
+
+/* Records an error in the current line, if it is the first. Returns inih's code for an error. */
+__attribute__((format(printf, 2, 3))) static int refuse(struct reader *reader, const char *format,
+                                                        ...)
+{
+    va_list list;
+    if (reader->error_line != 0)
+        return 0;
+    reader->error_line = reader->line;
+    va_start(list, format);
+    vsnprintf(reader->cause, sizeof reader->cause, format, list);
+    va_end(list);
+    return 0;
+}
+
+/* Reads a line and strips its indentation, which inih would treat as a continuation of the previous
+ * value. inih would also split a long line in two, so only a comment may be longer than `size`. */
+static char *read_line(char *to, int size, void *arg)
+{
+    struct reader *reader = arg;
+    char *line = NULL;
+    size_t capacity = 0;
+    bool good = getline(&line, &capacity, reader->file) >= 0;
+    if (good) {
+        const char *start = line + strspn(line, " \t");
+        int len = *start == '#' || *start == ';' ? 0 : (int)strcspn(start, "\r\n");
+        reader->line++;
+        good = snprintf(to, (size_t)size, "%.*s\n", len, start) < size - 1;
+        if (!good)
+            refuse(reader, "the line has more than %d characters; shorten it", size - 3);
+    }
+    free(line);
+    return good ? to : NULL;
+}
+
+static int add_arguments(struct reader *reader, const char *value)
+{
+    char *old = reader->args->file_words, *all;
+    if (asprintf(&all, "%s %s", old != NULL ? old : "", value) < 0)
+        return refuse(reader, "out of memory");
+    reader->args->file_words = all;
+    free(old);
+    return 1;
+}
+
+static int set_option(struct reader *reader, const struct option_spec *spec, const char *value)
+{
+    static const char *const yes[] = {"yes", "true", "on", "1", NULL};
+    static const char *const no[] = {"no", "false", "off", "0", NULL};
+    static const char *const paths[] = {"FILE", "DIR", NULL};
+    char source[PATH_MAX + 100], path[2 * PATH_MAX];
+    const char *slash = strrchr(reader->path, '/');
+    if (spec->value == NULL) {
+        if (!config_is_listed(yes, value) && !config_is_listed(no, value))
+            return refuse(reader, "%s takes yes or no, not '%s'", spec->name, value);
+        value = config_is_listed(yes, value) ? "" : NULL;
+    } else if (reader->format->paths_start_at_file && config_is_listed(paths, spec->value) &&
+               *value != '/' && slash != NULL) {
+        snprintf(path, sizeof path, "%.*s/%s", (int)(slash - reader->path), reader->path, value);
+        value = path;
+    }
+    snprintf(source, sizeof source, "%s, line %d: %s", reader->path, reader->line, spec->name);
+    return args_set_default(reader->args, spec->name, value, source) ||
+           refuse(reader, "out of memory");
+}
+
+static int setting_cb(void *arg, const char *section, const char *name, const char *value)
+{
+    struct reader *reader = arg;
+    const struct config_format *format = reader->format;
+    const char *similar = NULL;
+    const struct option_spec *spec = args_spec_find(reader->args, name, &similar);
+    if (spec == NULL && format->skip_unknown)
+        return 1;
+    if (*section != '\0' && strcmp(section, format->section) != 0)
+        return refuse(reader, "unknown section [%s]; put the options in [%s]", section,
+                      format->section);
+    if (format->has_arguments && strcmp(name, "arguments") == 0)
+        return add_arguments(reader, value);
+    if (spec == NULL && similar != NULL)
+        return refuse(reader, "unknown option '%s'; did you mean '%s'?", name, similar);
+    if (spec == NULL)
+        return refuse(reader, "unknown option '%s'; see '%s help %s'", name,
+                      reader->args->program->name, reader->args->command->words);
+    if (config_is_listed(format->command_line_only, name))
+        return refuse(reader,
+                      "'%s' cannot be set in a file; remove the line, and give --%s on the command "
+                      "line",
+                      name, name);
+    if (*value == '\0')
+        return refuse(reader, "'%s' is empty; give a value or remove the line", name);
+    return set_option(reader, spec, value);
+}
+
+bool config_read(struct args *args, const char *path, const struct config_format *format)
+{
+    struct reader reader = {
+        .args = args, .format = format, .path = path, .file = fopen(path, "re")};
+    int line = reader.file != NULL ? ini_parse_stream(read_line, &reader, setting_cb, &reader) : 0;
+    int cause = errno;
+    bool complete = reader.file != NULL && feof(reader.file);
+    if (reader.file != NULL)
+        fclose(reader.file);
+    if (line > 0 && line != reader.error_line)
+        return args_fail(args, "%s, line %d: invalid syntax; write \"name = value\"", path, line);
+    if (reader.error_line != 0)
+        return args_fail(args, "%s, line %d: %s", path, reader.error_line, reader.cause);
+    if (!complete)
+        return args_fail(args, "cannot read the configuration file %s: %s; %s", path,
+                         strerror(cause), format->remedy);
+    for (char *rest = args->word_count == 0 ? args->file_words : NULL; rest != NULL;) {
+        const char *word = strsep(&rest, " \t");
+        if (*word != '\0' && !args_add_word(args, word))
+            return false;
+    }
+    return true;
+}

@@ -1,0 +1,31 @@
+/* config.h: reads the configuration files of all programs.
+ *
+ * A file has INI syntax: "name = value" lines, at the top level or in the program's section. The
+ * names are those of the options without the dashes, and a flag takes yes or no. A later line
+ * overrides an earlier one. A comment is a line that starts with "#" or ";", or the text after
+ * " ;". An unknown name is an error, because a mistyped limit would otherwise be ignored. */
+#ifndef KHO_INTERNAL_PROGRAM_CONFIG_H
+#define KHO_INTERNAL_PROGRAM_CONFIG_H
+
+#include <internal/program/args.h>
+
+struct config_format {
+    const char *section;
+    const char *const *command_line_only; /* the options that the file cannot set, ended by NULL */
+    bool paths_start_at_file; /* a relative FILE or DIR starts at the file's directory */
+    /* "arguments" lines list the positional arguments, separated by spaces. They apply if the
+     * command line has none. */
+    bool has_arguments;
+    bool skip_unknown;  /* the file belongs to another program, so unknown names are ignored */
+    const char *remedy; /* what to do if the file cannot be read */
+};
+
+/* Sets the defaults of `args` from a file. It fails through args_fail() with the first error and
+ * its line, and the valid lines are then set nevertheless. The values are checked later, by the
+ * functions that convert them. */
+bool config_read(struct args *args, const char *path, const struct config_format *format);
+
+/* Returns true if `names` contains `name`. It ends with NULL, or is NULL. */
+bool config_is_listed(const char *const *names, const char *name);
+
+#endif

@@ -1,0 +1,42 @@
+/* logger.h: the log of all long-running programs. Each event is one line, with the time, the level
+ * and a message. Any thread may log, and logging never blocks. The cores must not use it. */
+#ifndef KHO_INTERNAL_PROGRAM_LOGGER_H
+#define KHO_INTERNAL_PROGRAM_LOGGER_H
+
+#include <stdbool.h>
+
+#include <jansson.h>
+
+enum log_level { LEVEL_INFO, LEVEL_WARNING, LEVEL_ERROR };
+enum logger_format { LOGGER_TEXT, LOGGER_JSON };
+
+/* The names of the levels, ended by NULL. */
+extern const char *const logger_levels[];
+
+#define LOG_LEVEL_OPTION                                                                           \
+    {                                                                                              \
+        "log-level", "LEVEL", "Log only from this level up: info (default), warning or error."     \
+    }
+
+/* Prepares the logger, before other threads start. Text goes to stderr, and JSON to `json_fd`.
+ * `code_name` returns the stable name of a status; with NULL, JSON lines have no event or code. */
+void logger_open(int json_fd, const char *(*code_name)(int status));
+/* Returns true if logger_open() has been called, so the program has a log. */
+bool logger_started(void);
+/* Sets the lowest level that is logged, and the format. Other threads may be logging meanwhile. */
+void logger_configure(enum log_level level, enum logger_format format);
+
+/* Logs an event. Control characters in the message are replaced, and it is truncated to 1,000
+ * bytes. The next three parameters appear only in JSON. `event` is the stable name for programs, or
+ * NULL. `status` is the error that a named event reports, or 0, and becomes its "code". `facts`
+ * holds further members, and this function takes ownership of it; NULL is allowed. */
+void logger_event(enum log_level level, const char *event, int status, json_t *facts,
+                  const char *format, ...) __attribute__((format(printf, 5, 6)));
+/* Logs an event that has only a message. */
+#define logger_write(level, ...) logger_event(level, NULL, 0, NULL, __VA_ARGS__)
+
+/* Returns a new JSON string, or NULL if there is no memory. A message may quote a path that is not
+ * valid UTF-8, as JSON requires; all of its bytes beyond ASCII are then replaced. */
+json_t *logger_json_string(const char *text);
+
+#endif

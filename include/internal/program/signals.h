@@ -1,0 +1,30 @@
+/* signals.h: how the programs treat signals, so that none ends a daemon without a log line.
+ *
+ * SIGTERM and SIGINT request a clean stop. The signals that report a crash, and SIGQUIT, end the
+ * process after one log line. SIGPIPE and SIGXFSZ are ignored, because the system call that raises
+ * them also returns an error. Every other signal that would end the process is logged and ignored,
+ * except that a daemon with a configuration file reloads it on SIGHUP. */
+#ifndef KHO_INTERNAL_PROGRAM_SIGNALS_H
+#define KHO_INTERNAL_PROGRAM_SIGNALS_H
+
+#include <signal.h>
+#include <stdbool.h>
+
+/* Sets up the signals that end a daemon, and SIGPIPE and SIGXFSZ. SIGTERM and SIGINT are fatal
+ * until the caller blocks or catches them. A handler that a sanitizer installed stays in place. */
+void signals_init(void);
+/* Fills `ret_set` with the signals that must not end a daemon, including SIGHUP. */
+void signals_ignored(sigset_t *ret_set);
+/* Logs that the daemon ignores a signal. */
+void signals_log_ignored(int number);
+
+/* From now on, the signal only sets a mark. `flags` are those of sigaction(2). */
+void signals_catch(int number, int flags);
+/* Returns true if a caught signal has arrived since signals_take() last returned it. */
+bool signals_arrived(int number);
+/* Returns true once a caught SIGTERM or SIGINT has arrived. */
+bool signals_stop_requested(void);
+/* Returns another caught signal that has arrived and clears its mark, or returns 0. */
+int signals_take(void);
+
+#endif
