@@ -679,6 +679,9 @@ static void continue_shutdown(struct store *store, struct kho_now now)
             log_write_empty_commit(&store->log, now);
         if (log_idle(&store->log)) {
             checkpoint_finish(store);
+            /* A stopping store has no timers, so a map gets its one attempt immediately. */
+            if (store->map_install.awaiting_manifest)
+                store->manifest_retry_ns = 0;
             manifest_write(store, now);
             checkpoint_write(store, now);
         }

@@ -444,6 +444,29 @@ static void install(struct rig *rig, uint64_t epoch)
     assert_int_equal(rig_map_set(rig), 0);
 }
 
+/* Starts to install a map, and runs until the store waits or has crashed. */
+static void start_install(struct rig *rig, uint64_t epoch)
+{
+    bool done;
+    rig_map_build(rig, epoch, 0, 1);
+    assert_int_equal(store_map_set(rig->store, rig->map, rig->map_bytes, NULL, 0, rig->now, &done),
+                     0);
+    rig_run(rig);
+}
+
+static bool is_map_op(const struct op *op)
+{
+    return op->purpose == PURPOSE_ATOMIC_FILE && op->name.kind == FILE_MAP;
+}
+
+static void release_all(struct rig *rig)
+{
+    assert_true(rig->held_count > 0);
+    rig->holds = NULL;
+    rig_release(rig);
+    rig_run(rig);
+}
+
 /* A well-formed map is refused if it differs from the stored one, even if its epoch is higher. The
  * right map needs no tag, so another node's copy repairs the file. */
 static void a_changed_map_is_refused(void **state)
@@ -469,16 +492,13 @@ static void an_older_map_is_refused(void **state)
 {
     struct rig *rig = *state;
     uint8_t older[4096], newer[sizeof older];
-    bool interrupted = true, done;
+    bool interrupted = true;
     rig_ready(rig);
     for (uint64_t epoch = 2; interrupted; epoch++) {
         assert_int_equal(map_file(rig)->used, sizeof older);
         memcpy(older, map_file(rig)->data, sizeof older);
-        rig_map_build(rig, epoch, 0, 1);
         rig->crash_at = rig->disk.executed + epoch - 1;
-        assert_int_equal(
-            store_map_set(rig->store, rig->map, rig->map_bytes, NULL, 0, rig->now, &done), 0);
-        rig_run(rig);
+        start_install(rig, epoch);
         interrupted = rig->crashed;
         rig->crash_at = UINT64_MAX;
         if (interrupted) {
@@ -511,6 +531,44 @@ static void a_map_waits_for_the_manifest(void **state)
     install(rig, 3);
 }
 
+/* The first map is no exception: once its file is stored, the manifest keeps its cluster. */
+static void a_stored_first_map_is_not_undone(void **state)
+{
+    struct rig *rig = *state;
+    rig_start(rig);
+    rig->holds = is_map_op;
+    start_install(rig, 3);
+    rig->disk.manifest_error = -ENOSPC;
+    release_all(rig);
+    struct store_done done;
+    assert_true(store_next_done(rig->store, &done));
+    assert_int_equal(done.status, KHO_ENOSPACE);
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), KHO_EBUSY);
+    assert_int_equal(manifest_of(rig)->partitions, RIG_PARTITIONS);
+    rig->disk.manifest_error = 0;
+    pass_seconds(rig, 2);
+    rig_crash(rig);
+    assert_int_equal(store_map(rig->store)->epoch, 3);
+}
+
+/* A stopping store has no timers, so a map must not wait for the retry of a failed manifest. */
+static void a_map_does_not_delay_a_stop_on_a_full_disk(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_all(rig, 1);
+    rig->holds = is_map_op;
+    start_install(rig, 2);
+    rig->disk.manifest_error = -ENOSPC;
+    rig_stop(rig);
+    release_all(rig);
+    assert_int_equal(store_phase(rig->store), STORE_STOPPED);
+    rig->disk.manifest_error = 0;
+    rig_crash(rig);
+    check_all(rig, 1);
+}
+
 #define PLAIN(test)     cmocka_unit_test_setup_teardown(test, setup_plain, teardown)
 #define ENCRYPTED(test) cmocka_unit_test_setup_teardown(test, setup_with_key, teardown)
 
@@ -533,6 +591,8 @@ int main(void)
         ENCRYPTED(a_changed_map_is_refused),
         ENCRYPTED(an_older_map_is_refused),
         ENCRYPTED(a_map_waits_for_the_manifest),
+        ENCRYPTED(a_stored_first_map_is_not_undone),
+        ENCRYPTED(a_map_does_not_delay_a_stop_on_a_full_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
