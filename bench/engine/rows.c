@@ -1,7 +1,8 @@
 /* rows.c: computes medians and prints the table of results. */
 #include "bench/engine/rows.h"
 
-#include <assert.h>
+#include <internal/base/base.h>
+
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +17,7 @@ static int double_compare(const void *a, const void *b)
 double median(const double *values, size_t count)
 {
     double sorted[ROUNDS_MAX];
-    assert(count >= 1 && count <= ROUNDS_MAX);
+    KHO_ASSERT(count >= 1 && count <= ROUNDS_MAX);
     memcpy(sorted, values, count * sizeof *sorted);
     qsort(sorted, count, sizeof *sorted, double_compare);
     return (sorted[(count - 1) / 2] + sorted[count / 2]) / 2;
@@ -24,7 +25,7 @@ double median(const double *values, size_t count)
 
 void row_add(struct engine_row *row, double value)
 {
-    assert(row->rounds < ROUNDS_MAX);
+    KHO_ASSERT(row->rounds < ROUNDS_MAX);
     row->values[row->rounds++] = value;
 }
 

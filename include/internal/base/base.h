@@ -20,19 +20,15 @@
 #define KHO_ASSERT(condition)                                                                      \
     do {                                                                                           \
         if (__builtin_expect(!(condition), 0))                                                     \
-            kho_assert_failed(#condition, __FILE__, __LINE__);                                     \
+            __assert_fail(#condition, __FILE__, __LINE__, __func__);                               \
     } while (0)
 
-/* The cores must not do I/O, so a failed assertion aborts without printing. */
-_Noreturn static inline void kho_assert_failed(const char *condition, const char *file, int line)
-{
-    /* The volatile copies keep the condition and its source line visible in a core dump. */
-    const char *volatile where[2] = {condition, file};
-    volatile int at = line;
-    (void)where;
-    (void)at;
-    abort();
-}
+/* This function of the C library prints the condition and its place to standard error, and aborts.
+ * It never returns, so it is the only output that tests/lib/purity allows in the cores. It is
+ * declared here because <assert.h> hides it if NDEBUG is defined. */
+/* NOLINTNEXTLINE */
+_Noreturn void __assert_fail(const char *condition, const char *file, unsigned line,
+                             const char *function);
 
 #define KHO_COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 #define KHO_CONTAINER_OF(pointer, type, member)                                                    \

@@ -31,7 +31,7 @@ static const char *own_address(const char *line, const char *name)
 static bool is_signal_frame(const char *name)
 {
     return strstr(name, "frames_print") != NULL || strstr(name, "on_abort") != NULL ||
-           strstr(name, "kho_assert_failed") != NULL || name[0] == '?';
+           name[0] == '?';
 }
 
 void frames_resolve(char *text, size_t size)

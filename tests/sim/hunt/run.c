@@ -178,7 +178,7 @@ void subprocess_fini(struct subprocess *subprocess)
     subprocess->shared = NULL;
 }
 
-/* A failed assertion prints nothing, so print the stack trace for addr2line. */
+/* A failed assertion does not name its callers, so print the stack trace for addr2line. */
 static void on_abort(int number)
 {
     frames_print();
