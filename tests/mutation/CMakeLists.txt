@@ -1,16 +1,16 @@
 # kho-mutations: the simulator with a second build of both cores, which contains the deliberate bugs
-# of base/mutation.h. It is built without sanitizers, because a faster run tries more seeds.
+# of mutations.h. It is built without sanitizers, because a faster run tries more seeds.
 function(mutation_library name core)
   get_target_property(files ${core} SOURCES)
-  add_library(${name} STATIC ${files})
-  target_compile_definitions(${name} PUBLIC KHO_WITH_MUTATIONS)
+  add_library(${name} STATIC ${files} ${ARGN})
+  target_compile_options(${name} PUBLIC "SHELL:-include tests/mutation/mutations.h")
   target_compile_options(${name} PRIVATE -O2)
   target_link_libraries(${name} PRIVATE kho_flags_plain PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
 endfunction()
 
-mutation_library(kho_mutation_node kho_node_core)
+mutation_library(kho_mutation_node kho_node_core node_bugs.c)
 target_link_libraries(kho_mutation_node PUBLIC PkgConfig::ZSTD)
-mutation_library(kho_mutation_client kho_client_core)
+mutation_library(kho_mutation_client kho_client_core client_bugs.c)
 mutation_library(kho_mutation_sim kho_sim_lib)
 target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_client)
 

@@ -13,7 +13,7 @@
 #include "tests/mutation/scenarios.h"
 #include "tests/mutation/seeds.h"
 
-#include <internal/base/mutation.h>
+#include "tests/mutation/mutations.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -219,8 +219,7 @@ int main(int argc, char **argv)
         hunt_prepare(&hunts[count++], &o);
     }
     if (o.bug != NULL && (count == 0 || hunts[count - 1].bug == MUTATION_none)) {
-        fprintf(stderr,
-                "kho-mutations: unknown mutation '%s'; see include/internal/base/mutation.h\n",
+        fprintf(stderr, "kho-mutations: unknown mutation '%s'; see tests/mutation/mutations.h\n",
                 o.bug);
         return 2;
     }

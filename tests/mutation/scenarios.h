@@ -4,7 +4,7 @@
 #ifndef KHO_TESTS_MUTATION_SCENARIOS_H
 #define KHO_TESTS_MUTATION_SCENARIOS_H
 
-#include <internal/base/mutation.h>
+#include "tests/mutation/mutations.h"
 
 static const struct known_scenario {
     int bug;

@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_MUTATION_SEEDS_H
 #define KHO_TESTS_MUTATION_SEEDS_H
 
-#include <internal/base/mutation.h>
+#include "tests/mutation/mutations.h"
 
 #include <stdint.h>
 

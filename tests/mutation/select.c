@@ -1,6 +1,6 @@
 /* select.c: enables the mutation whose number is in the environment variable KHO_MUTATION. It is
  * linked into the scenario programs that run with the mutated cores. */
-#include <internal/base/mutation.h>
+#include "tests/mutation/mutations.h"
 
 #include <stdlib.h>
 

@@ -383,27 +383,11 @@ int cas_bind(struct client *client, struct kv_call *call, const struct map_colle
     return 0;
 }
 
-/* The mutations that carry a ballot into a new epoch. Returns true if one has done so. */
-static bool cas_mutation_keeps_ballot(struct client *client, struct key_op *key_op,
-                                      struct kho_now now)
-{
-    if (KHO_MUTATION(same_epoch) && proposer_of(key_op)->step == PROPOSER_PROPOSING &&
-        !proposer_of(key_op)->rewriting) {
-        ballot_propose(client, key_op, now);
-        return true;
-    }
-    if (!KHO_MUTATION(promises_of_one_epoch) || proposer_of(key_op)->step != PROPOSER_PREPARING)
-        return false;
-    key_op_set_phase(client, key_op, KEY_OP_QUERY);
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
-    return true;
-}
-
 /* Under a new map, the ballot of the old epoch is simply forgotten (R8.6). */
 void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (cas_mutation_keeps_ballot(client, key_op, now))
+    if (KHO_MUTATION_RUN(same_epoch, client, key_op, now) ||
+        KHO_MUTATION_RUN(promises_of_one_epoch, client, key_op, now))
         return;
     proposer_of(key_op)->step = PROPOSER_IDLE;
     proposer_of(key_op)->far_replicas = 0;

@@ -123,18 +123,6 @@ static void changes_write(struct request *request, const struct wire_list_entry 
     request->tally.entries += count;
 }
 
-#ifdef KHO_WITH_MUTATIONS
-/* A deliberate bug: removes the entries above the fence from a batch. */
-static void changes_drop_above_fence(const struct request *request, struct store_changes *changes)
-{
-    uint32_t kept = 0;
-    for (uint32_t i = 0; i < changes->count; i++)
-        if (changes->entries[i].version.counter < request->mark)
-            changes->entries[kept++] = changes->entries[i];
-    changes->count = kept;
-}
-#endif
-
 /* Lists one batch of the partition at the cursor. Returns true if the partition has more, and has
  * then advanced the cursor's fingerprint. */
 static bool changes_list_batch(struct server *server, struct request *request)
@@ -152,10 +140,7 @@ static bool changes_list_batch(struct server *server, struct request *request)
     struct store_changes changes;
     store_changes(server->store, cursor->collection, cursor->partition_from, cursor->fingerprint,
                   request->after, &changes);
-#ifdef KHO_WITH_MUTATIONS
-    if (KHO_MUTATION(feed_unbounded))
-        changes_drop_above_fence(request, &changes);
-#endif
+    (void)KHO_MUTATION_RUN(feed_unbounded, &changes, request->mark);
     uint32_t count = (uint32_t)kho_min(changes.count, cursor->limit - request->page_entries);
     changes_write(request, changes.entries, count);
     server->work_units_left -= (uint32_t)kho_min(server->work_units_left, count);

@@ -566,8 +566,7 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
                         .len = c->length};
     state_push_op(log->shared, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
     add_commit_to_footer(log, c);
-    if (KHO_MUTATION(index_before_durable))
-        log_apply_early(log, c);
+    (void)KHO_MUTATION_RUN(index_before_durable, log, c);
     if (footer_due(&log->shared->pending_footer, log->position))
         footer_start(log);
     return true;

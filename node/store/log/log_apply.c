@@ -35,9 +35,7 @@ static void apply_copy(struct log *log, const struct commit *c, const struct pen
 
 static const uint64_t APPLY_RETRY_NS = 100000000ull;
 
-/* Enters a written record into the index. Returns false without changing anything if there is no
- * memory. */
-static bool apply_entry(struct log *log, const struct commit *c, const struct pending_record *p)
+bool log_apply_entry(struct log *log, const struct commit *c, const struct pending_record *p)
 {
     struct index_entry old, entry = {.fingerprint = p->fingerprint,
                                      .version = p->version,
@@ -67,19 +65,6 @@ static bool apply_entry(struct log *log, const struct commit *c, const struct pe
         index_unreserve(log->index, 1);
     return true;
 }
-
-#ifdef KHO_WITH_MUTATIONS
-/* A deliberate bug: enters the records of a commit into the index before they are durable. */
-void log_apply_early(struct log *log, struct commit *c)
-{
-    for (uint32_t i = 0; i < c->entry_count; i++) {
-        if (c->entries[i].copy || c->entries[i].dead)
-            continue;
-        (void)apply_entry(log, c, &c->entries[i]);
-        c->entries[i].reserved = false;
-    }
-}
-#endif
 
 /* Prefetches what applying the next INDEX_GROUP entries of the commit will touch. Returns the
  * position of the first entry that was not prefetched. */
@@ -120,7 +105,7 @@ static bool apply_commit(struct log *log, struct commit *c)
             apply_copy(log, c, p);
             continue;
         }
-        if (!apply_entry(log, c, p))
+        if (!log_apply_entry(log, c, p))
             return false;
         log->records_applied++;
     }

@@ -13,9 +13,8 @@ void log_completed(struct log *log, struct op *op, struct kho_now now);
 void log_apply_retry(struct log *log, bool final_attempt, struct kho_now now);
 /* Handles the completion of a footer's write. */
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now);
-
-/* A deliberate bug for the simulator to find: applies a commit before it is durable. It exists only
- * in mutation builds (base/mutation.h). */
-void log_apply_early(struct log *log, struct commit *commit);
+/* Enters a written record into the index. Returns false without changing anything if there is no
+ * memory. */
+bool log_apply_entry(struct log *log, const struct commit *c, const struct pending_record *p);
 
 #endif

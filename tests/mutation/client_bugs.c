@@ -1,0 +1,25 @@
+/* client_bugs.c: the mutations of the client that need more than a changed condition. */
+#include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proposer.h"
+#include "client/lib/kv/replica_op.h"
+
+/* Proposes the ballot of the old epoch in the new one. */
+bool mutation_same_epoch(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (proposer_of(key_op)->step != PROPOSER_PROPOSING || proposer_of(key_op)->rewriting)
+        return false;
+    ballot_propose(client, key_op, now);
+    return true;
+}
+
+/* Continues to collect promises for the ballot of the old epoch. */
+bool mutation_promises_of_one_epoch(struct client *client, struct key_op *key_op,
+                                    struct kho_now now)
+{
+    if (proposer_of(key_op)->step != PROPOSER_PREPARING)
+        return false;
+    key_op_set_phase(client, key_op, KEY_OP_QUERY);
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
+    return true;
+}

@@ -1,0 +1,284 @@
+/* mutations.h: the list of mutations, which are deliberate bugs that each break one of kho's
+ * guarantees. kho-mutations enables them one at a time, and checks that a test detects each.
+ *
+ * The compiler includes this header first in every file of the mutated cores. It replaces the empty
+ * hooks of <internal/base/mutation.h>. */
+#ifndef KHO_TESTS_MUTATION_MUTATIONS_H
+#define KHO_TESTS_MUTATION_MUTATIONS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* X(name, description of the bug). */
+#define KHO_MUTATIONS(X)                                                                           \
+    X(ack_before_durable, "a write is acknowledged before its commit is durable")                  \
+    X(commit_not_synced, "a commit is written without RWF_DSYNC")                                  \
+    X(directory_not_synced, "a new manifest takes effect before its directory is synced")          \
+    X(index_before_durable, "a record enters the index when its commit is submitted")              \
+    X(applied_out_of_order, "a commit is applied before earlier commits are durable")              \
+    X(failed_write_acked, "a commit is applied although its write failed")                         \
+    X(failed_write_retried, "a shard retries a failed write and continues")                        \
+    X(failed_sync_ignored, "a replaced file takes effect although its sync failed")                \
+    X(start_without_sync, "recovery serves data from unsealed segments without syncing them")      \
+    X(footer_trusted, "recovery trusts a footer whose commits may not be durable")                 \
+    X(footer_buffer_reused, "a footer is encoded into a buffer that is still being written")       \
+    X(corruption_ignored, "recovery skips corruption without setting a damage marker")             \
+    X(corruption_truncated, "recovery treats corruption below the durable end as a torn tail")     \
+    X(checkpoint_ignored, "recovery does not compare the end of the log with the checkpoint")      \
+    X(checkpoint_only_at_stop, "a running shard does not update its checkpoint")                   \
+    X(stop_without_checkpoint, "a clean stop does not record the durable sequence")                \
+    X(damaged_metadata_votes,                                                                      \
+      "a replica votes although recovery found a damaged header or footer")                        \
+    X(torn_tail_accepted, "recovery treats a torn last commit as complete")                        \
+    X(unsealed_after_cut, "the log continues in the segment whose tail recovery discarded")        \
+    X(deletes_not_restored, "recovery skips tombstones")                                           \
+    X(sequence_reused,                                                                             \
+      "after a restart, sequences continue from the last complete commit instead of the last "     \
+      "one seen")                                                                                  \
+    X(damage_as_absent, "a record with a damaged value is reported as absent")                     \
+    X(damage_without_marker, "records lose their values, but no damage marker is set")             \
+    X(damaged_partition_votes, "a partition that may have lost versions votes with what remains")  \
+    X(delete_absent, "a deleted key is reported as never written")                                 \
+    X(readmitted_without_marker, "a wiped node votes as soon as it is readmitted")                 \
+    X(older_map_accepted, "a node accepts a map with an older epoch")                              \
+    X(lower_replaces, "a lower version replaces a higher one")                                     \
+    X(compact_repoints_blindly,                                                                    \
+      "compaction repoints the index although the record was overwritten meanwhile")               \
+    X(compact_drops_deletes, "compaction drops tombstones")                                        \
+    X(compact_frees_early, "compaction frees a segment before its copies are durable")             \
+    X(recycled_not_zeroed, "a segment file is reused with its old blocks still in it")             \
+    X(padding_counted_live,                                                                        \
+      "padding and the unused end of a segment count as live, so they are never reclaimed")        \
+    X(reclaim_before_manifest,                                                                     \
+      "a segment file is removed before the manifest that omits it is durable")                    \
+    X(digest_not_updated, "an overwrite leaves the old version in the digest")                     \
+    X(retry_acked_early,                                                                           \
+      "a duplicate write is acknowledged while the original is still in flight")                   \
+    X(wrong_shard, "clients send every request to the first shard, which serves it")               \
+    X(write_quorum_one, "one acknowledgement is enough for a write")                               \
+    X(read_quorum_one, "one vote is enough for a read")                                            \
+    X(older_record_returned,                                                                       \
+      "a read returns the first record received, although another replica has a newer version")    \
+    X(version_from_client_clock, "a version takes its time from the client's clock")               \
+    X(promise_quorum_one, "one promise is enough for a proposal")                                  \
+    X(unknown_votes, "a replica that responds with unknown counts as a vote for absent")           \
+    X(in_doubt_as_not_applied, "a write that may be stored is reported as not applied")            \
+    X(token_gets_new_version, "a write that is retried with a token gets a new version")           \
+    X(restart_gets_new_version, "a write that restarts in a new epoch gets a new version")         \
+    X(deadline_missed, "a call ends a second after its deadline")                                  \
+    X(order_swapped, "one client sends two puts of the same key concurrently")                     \
+    X(read_chosen, "a get returns the highest version that it hears")                              \
+    X(write_back_chosen, "a get writes back a version that is not chosen")                         \
+    X(condition_chosen, "a condition fails against a version that is not chosen")                  \
+    X(same_epoch, "a proposal is sent again in a new epoch")                                       \
+    X(promises_of_one_epoch, "promises of two epochs count together")                              \
+    X(both_placements, "promises of the old placement are enough")                                 \
+    X(ballot_unique, "two proposals of one client can get the same ballot")                        \
+    X(unprepared_in_rebalance, "an append skips its promises during a rebalance")                  \
+    X(unprepared_despite_damage, "a replica that cannot vote stores an append without promises")   \
+    X(verdict_above, "a write in doubt is judged by a version below its ballot")                   \
+    X(verdict_parent, "a write in doubt that the record does not name is called not applied")      \
+    X(verdict_watermark, "a write in doubt below the purge watermark is called not applied")       \
+    X(no_relay, "clients do not relay a committed map to a node that is behind")                   \
+    X(relay_uncommitted, "clients relay a map without evidence that it is committed")              \
+    X(forced_map_abandoned, "clients do not finish a forced map change that blocks a quorum")      \
+    X(map_unsigned_follows, "an unsigned map may follow a signed one")                             \
+    X(map_unsigned_first, "a party with a certificate accepts an unsigned first map")              \
+    X(map_first_from_anyone, "any client may give a node without a map an outdated one")           \
+    X(map_signature_ignored, "a map with an invalid signature is accepted")                        \
+    X(map_signer_any_role, "any certificate may sign a map")                                       \
+    X(map_signer_revoked, "an admin that the held map revokes may sign a map")                     \
+    X(map_signer_revokes_itself, "a map may revoke its own signer")                                \
+    X(map_signer_expired, "a node accepts a backdated map from an expired admin")                  \
+    X(map_signer_forgotten, "a client accepts a rival map from an admin that expired long ago")    \
+    X(map_time_decreases, "the time of a signed map may decrease")                                 \
+    X(map_time_unbounded, "a node accepts a signed map with any time")                             \
+    X(map_revocation_dropped, "a map may drop the revocation of a valid certificate")              \
+    X(map_any_shard, "every shard accepts signed maps, although it may lack a revocation")         \
+    X(map_base_unconfirmed, "an admin signs a successor of a backdated map from one node")         \
+    X(map_own_clock, "an admin dates a map by its own clock and one node's")                       \
+    X(epoch_claim_believed, "a node that claims a newer epoch without a map restarts calls")       \
+    X(repair_raises_version, "a repair copies a record under a new version")                       \
+    X(repair_takes_first, "a repair copies the first version reported instead of the highest")     \
+    X(peer_plaintext, "a client with a certificate uses a connection without TLS")                 \
+    X(peer_any_role, "a client accepts a certificate of any role from a node")                     \
+    X(peer_any_name, "a client accepts the certificate of any node for an endpoint")               \
+    X(peer_revoked, "a client accepts a node's revoked certificate")                               \
+    X(peer_expired, "a client accepts a node's expired certificate")                               \
+    X(peer_checked_once, "a client does not check its peers against a new map")                    \
+    X(located_any_name, "a client relocates a node to a peer with another name")                   \
+    X(session_not_renewed, "a client keeps connections that use old certificates")                 \
+    X(receipt_map_unchecked, "a receipt is accepted with a map that no admin has signed")          \
+    X(receipt_scheme, "a receipt may locate its keys differently from its map")                    \
+    X(receipt_signature, "the signatures of a receipt's statements are not checked")               \
+    X(receipt_node_key, "any key may sign the statements of a receipt")                            \
+    X(receipt_other_shard, "a statement counts for any shard of its node")                         \
+    X(receipt_subject, "a statement counts for any keys and any boundaries")                       \
+    X(receipt_text_unbound, "the boundaries do not cover the groups and the time of a receipt")    \
+    X(receipt_epoch, "a receipt is complete with the progress of different epochs")                \
+    X(receipt_generation, "a boundary stays valid after its shard's generation has risen")         \
+    X(receipt_segment, "a receipt is complete before the rewrites have ended")                     \
+    X(receipt_absent_shard, "a receipt is complete without the statements of some shard")          \
+    X(receipt_lost_directory, "a receipt is complete although a data directory is lost")           \
+    X(receipt_late_keys, "the keys of a group that only an absent node had are not erased")        \
+    X(receipt_deletes_newer, "advancing a receipt deletes records from after the erasure")         \
+    X(receipt_unsigned_deletes, "a receipt that no node has signed can make its checker delete")   \
+    X(repair_skips_deletes, "a repair does not copy tombstones")                                   \
+    X(feed_fences, "the feed sets no fence")                                                       \
+    X(feed_waits, "a shard lists its changes although an earlier write is in flight")              \
+    X(feed_unbounded, "a shard does not list the versions above the fence")                        \
+    X(feed_settles, "the feed delivers the highest listed version although it is not chosen")      \
+    X(feed_at_least, "the feed accepts a read below the highest listed version")                   \
+    X(feed_both_placements, "the feed needs a quorum only in the old placement")                   \
+    X(feed_expires, "the feed serves a cursor below the purge watermark")                          \
+    X(feed_damaged_votes, "a partition with a damage marker lists its remaining changes")          \
+    X(list_returns_unchosen, "a listing returns a version that too few replicas have")             \
+    X(repair_copies_unchosen, "listings and repairs copy a version that is not chosen")            \
+    X(repair_below_listed, "a replica counts as repaired below the highest version listed")        \
+    X(backfill_copies_unchosen, "a backfill copies versions that only its source has")             \
+    X(backfill_any_partition, "a backfill forwards records that its source does not hold")         \
+    X(backfill_after_digests, "a backfill copies what its source stored after the digests")        \
+    X(marker_cleared_without_fence, "a repair clears a marker without passing on the promises")    \
+    X(moved_without_fence, "a repair finishes a rebalance without passing on the promises")        \
+    X(loss_not_recorded, "a repair accepts a loss without recording that in the map")              \
+    X(purge_ignores_keep_deletes, "tombstones are purged earlier than a collection allows")        \
+    X(requests_unchecked, "a node does not check who may send a type of request")                  \
+    X(first_entry_decides, "the rights on the first collection of a frame apply to all of it")     \
+    X(grant_any_role, "a service's grants apply to every role with the same name")                 \
+    X(purpose_ignored, "a grant applies to every purpose")                                         \
+    X(grant_never_ends, "a grant stays valid after its end")                                       \
+    X(rights_outlive_map, "a connection keeps its rights after the map has changed")               \
+    X(job_outlives_grant, "a request that has begun continues after its grant has ended")          \
+    X(read_by_fingerprint, "the right to read is enough to read by fingerprint")                   \
+    X(erase_puts, "the right to erase is enough for a put")                                        \
+    X(erase_sees_hash, "the right to erase reveals content hashes")                                \
+    X(plaintext_served, "a secured node admits plaintext connections")                             \
+    X(node_as_client, "a node admits a client with a node's certificate")                          \
+    X(revoked_served, "a node admits a revoked certificate")                                       \
+    X(expired_served, "a node serves an expired certificate")                                      \
+    X(refused_stays_open, "a connection stays open although the new map refuses it")               \
+    X(reserve_by_flag, "any client can claim the admins' connections with a flag")                 \
+    X(connections_unfair, "a principal keeps all connections while others are refused")            \
+    X(memory_unfair, "a principal keeps all buffer memory while others wait")                      \
+    X(limit_ignored, "a node ignores the rate limits of the map")                                  \
+    X(limit_refilled, "a new connection refills the token buckets of its service")                 \
+    X(lost_not_listed, "a data directory leaves a signed map without being listed as lost")        \
+    X(quota_ignored, "a node ignores the quotas of collections")                                   \
+    X(tombstones_unbounded, "a collection with a quota may have any number of tombstones")         \
+    X(data_unlimited, "a rate limit does not pause DATA frames that belong to no request")         \
+    X(relays_unbounded, "a node checks any number of relayed maps in one step")                    \
+    X(boundary_before_commits, "an erasure boundary ignores the commits in flight")                \
+    X(boundary_before_copies, "compaction writes buffered copies of deleted records later")        \
+    X(boundary_not_durable, "an erasure boundary is signed before it is durable")                  \
+    X(boundary_without_tombstone, "a replica signs a boundary although it lacks a tombstone")      \
+    X(boundary_despite_damage, "a replica signs a boundary although it has a damage marker")       \
+    X(generation_ignores_damage, "damage does not raise the erasure generation")                   \
+    X(generation_ignores_gain, "a new partition does not raise the erasure generation")            \
+    X(stored_before_generation, "an old version is stored before the generation is durable")       \
+    X(stored_below_tombstone, "an old version is stored below a damaged tombstone")                \
+    X(oldest_ignores_reclaimed, "a file counts as erased before its removal is durable")           \
+    X(oldest_ignores_strays, "an erasure ignores files that the manifest does not list")           \
+    X(erasure_period_ignored, "every erasure starts a rewrite at once")                            \
+    X(erase_now_by_anyone, "a service may start a rewrite at once")                                \
+    X(group_lists_others, "the listing of a group includes keys of other groups")                  \
+    X(group_lists_values, "the listing of a group includes values")                                \
+    X(held_overwritten, "a record under a legal hold can be overwritten or deleted")               \
+    X(held_erased, "a collection under a legal hold can be erased")                                \
+    X(held_dropped, "a collection under a legal hold can be dropped")                              \
+    X(tag_ignored, "a node uses encrypted bytes whose tag does not match")                         \
+    X(header_unauthenticated, "the tag of an encrypted block or footer does not cover its header") \
+    X(commit_unauthenticated, "a node does not check the tag of a commit's header")                \
+    X(plaintext_block_accepted, "an encrypted segment may contain an unencrypted block")           \
+    X(footer_unencrypted, "the footers of an encrypted segment are not encrypted")                 \
+    X(nonce_repeats, "a nonce consists only of the offset, which repeats after a crash")           \
+    X(data_key_shared, "all segments are encrypted with the same data key")                        \
+    X(manifest_unauthenticated, "the manifest's envelope does not cover the rest of the file")     \
+    X(plaintext_accepted, "a node with a master key accepts unencrypted files")                    \
+    X(stored_map_trusted, "a secured node does not authenticate its stored map")                   \
+    X(stored_map_older, "a secured node starts from a map that it has replaced")                   \
+    X(rotation_skipped, "the manifest stays encrypted with the old master key")                    \
+    X(audit_probe_unlogged, "a PROBE is not written to the audit log")                             \
+    X(audit_read_unlogged, "a READ that waits for the disk is not written to the audit log")       \
+    X(audit_write_unlogged, "a write is not written to the audit log")                             \
+    X(audit_range_unlogged, "a listing is not written to the audit log")                           \
+    X(audit_map_unlogged, "a new map is not written to the audit log")                             \
+    X(audit_fails_open, "a shard serves audited requests although its log is full")                \
+    X(audit_window_ignored, "a shard serves audited requests while its log is stalled")            \
+    X(audit_not_synced, "an audit block is written without RWF_DSYNC")                             \
+    X(audit_gap_hidden, "the first audit block after a crash has no flag")                         \
+    X(audit_tail_served, "an auditor gets blocks that the state file does not cover")              \
+    X(audit_freed_early, "audit blocks are freed once one auditor has them")                       \
+    X(audit_removal_frees, "removing an auditor frees the blocks that it lacks")                   \
+    X(audit_ack_unbounded, "an auditor may acknowledge blocks that do not exist yet")              \
+    X(audit_admin_reads, "an admin may read the audit log")                                        \
+    X(audit_unfair, "one service may use up the audit log of all")                                 \
+    X(audit_no_reserve, "services may use the part of the audit log that is for admins")           \
+    X(audit_key_reused, "a restarted shard continues with the data key of its last audit file")    \
+    X(footer_searched, "compaction and streams look for blocks inside footers")                    \
+    X(copy_unbounded, "a node accepts a copy with any counter")                                    \
+    X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
+    X(epoch_unbounded, "a node accepts a map with any epoch")                                      \
+    X(watermark_unbounded, "a node accepts a map with any purge watermark")                        \
+    X(lease_unbounded, "a node grants a lease of any length")                                      \
+    X(fresh_tombstone_purged,                                                                      \
+      "a node purges every tombstone at or below the map's watermark on request")                  \
+    X(write_below_promise, "a node accepts a first-hand write below the key's promise")            \
+    X(promise_ignores_write_in_flight, "a node promises while a write of the key is in flight")    \
+    X(restart_forgets_promises, "a restarted node ignores its promise mark")                       \
+    X(promise_before_mark, "a node reports a promise before its promise mark is durable")          \
+    X(copy_unattested, "a node stores a copy from a service without an attestation")               \
+    X(attestation_signature, "a node does not check the signature of an attestation")              \
+    X(attestation_key, "a node accepts an attestation by a key that is not in the map")            \
+    X(attestation_replica, "a node accepts an attestation by a node that is not a replica")        \
+    X(attestation_epoch, "an attestation stays valid in later epochs")                             \
+    X(attestation_value, "an attestation does not cover the value of its record")                  \
+    X(attestation_kind, "the attestation of a record counts as a promise")                         \
+    X(attested_copy, "a node stores an attested copy")                                             \
+    X(attested_large, "a node does not check the attestations of a large value")                   \
+    X(rewrite_quorum, "one signed promise is enough for a rewrite")                                \
+    X(rewrite_distinct, "the signed promise of one replica counts twice")                          \
+    X(rewrite_suspects, "the signed promise of a suspect counts as a vote")                        \
+    X(rewrite_both_placements, "signed promises of the new placement are enough")                  \
+    X(rewrite_unattested, "a node signs a promise for a record that nobody has attested")          \
+    X(rewrite_older, "a node signs a promise for a record below its own version")                  \
+    X(rewrite_below_record, "a node signs a ballot that is not above the named record")            \
+    X(ballot_promised_twice, "a node of a secured cluster promises one ballot twice")              \
+    X(clone_signs, "a node signs with the key in another node's data directory")                   \
+    X(reader_holds, "a signed promise makes writers wait")                                         \
+    X(reader_overtakes, "readers may overtake a writer again and again")                           \
+    X(promises_shared, "the collections of a secured cluster share promises")                      \
+    X(clock_not_adopted, "a shard ignores the logical clocks that a client relays")                \
+    X(clock_unsigned, "a shard adopts logical clocks without checking their signature")            \
+    X(clock_follows_lead, "the lead of a service's ballot raises the limit clock")                 \
+    X(ballot_unbounded, "a service may use a ballot that is a day ahead")                          \
+    X(purge_without_watermark, "old tombstones are purged without raising the purge watermark")
+
+enum kho_mutation {
+    MUTATION_none,
+#define KHO_MUTATION_ENUM(name, sentence) MUTATION_##name,
+    KHO_MUTATIONS(KHO_MUTATION_ENUM)
+#undef KHO_MUTATION_ENUM
+        MUTATION_COUNT
+};
+
+/* The mutation that is currently enabled. */
+extern enum kho_mutation kho_mutation;
+#define KHO_MUTATION(name)          (kho_mutation == MUTATION_##name)
+#define KHO_MUTATION_RUN(name, ...) (KHO_MUTATION(name) && mutation_##name(__VA_ARGS__))
+
+struct client;
+struct commit;
+struct key_op;
+struct kho_now;
+struct log;
+struct store_changes;
+
+/* The mutations that have code of their own, in node_bugs.c and client_bugs.c. Each returns true if
+ * it has acted. */
+bool mutation_index_before_durable(struct log *log, struct commit *commit);
+bool mutation_feed_unbounded(struct store_changes *changes, uint64_t fence);
+bool mutation_same_epoch(struct client *client, struct key_op *key_op, struct kho_now now);
+bool mutation_promises_of_one_epoch(struct client *client, struct key_op *key_op,
+                                    struct kho_now now);
+
+#endif
