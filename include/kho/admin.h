@@ -344,7 +344,7 @@ KHO_API int kho_verify_deep(struct kho *client, const struct kho_verify_deep_opt
 /* A key for which two replicas have different records under one version. */
 struct kho_value_conflict {
     char collection[65];
-    uint8_t key[1024];
+    uint8_t key[KHO_KEY_MAX];
     size_t key_len;
     struct kho_version version; /* as a get from the first node would report it */
     char nodes[2][33];

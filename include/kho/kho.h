@@ -39,6 +39,7 @@
 #include <stdint.h>
 
 #include <kho/error.h>
+#include <kho/limits.h>
 #include <kho/observe.h>
 #include <kho/options.h>
 
@@ -90,9 +91,9 @@ enum kho_condition {
  * key, or pass a 16-byte key that an earlier append returned. */
 struct kho_item {
     const void *key;
-    size_t key_len;                /* 1 to 1,024 */
+    size_t key_len;                /* 1 to KHO_KEY_MAX */
     const void *value;             /* for put and append */
-    size_t value_len;              /* 0 to 16,777,216 bytes */
+    size_t value_len;              /* 0 to KHO_VALUE_MAX */
     const struct kho_token *token; /* the token of an in-doubt put, del or append, or NULL */
     enum kho_condition condition;  /* for put and del */
     /* For put and append: when the record expires, in seconds since 1970, or 0 for never. It stays
@@ -182,9 +183,10 @@ KHO_API void kho_cancel(struct kho *client, kho_call_id call);
 /* kho_put stores records, and kho_del deletes them. Deleting an absent key succeeds, and writes a
  * tombstone.
  *
- * Each of the five calls in this section takes `count` items (1 to 65,536) of one collection. The
- * callback receives one result per item. If ret_call is not NULL, it receives the call's id. A
- * collection that another client has created may be unknown to this one for up to a second.
+ * Each of the five calls in this section takes `count` items (1 to KHO_BATCH_MAX) of one
+ * collection. The callback receives one result per item. If ret_call is not NULL, it receives the
+ * call's id. A collection that another client has created may be unknown to this one for up to a
+ * second.
  *
  * Errors of the call: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ETOKEN, KHO_ECLOSED,
  * -ENOMEM, -EINVAL, and KHO_EBUSY if the option inflight_bytes_max is reached (wait with
@@ -263,7 +265,7 @@ KHO_API int kho_list(struct kho *client, const char *collection, const struct kh
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);
 
-/* Works like kho_list, but returns only the group of `key` (1 to 1,024 bytes, copied). That is the
+/* Works like kho_list, but returns only the group of `key` (which is copied). That is the
  * records whose keys equal `key` up to the collection's separator. With the separator '/', the key
  * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
  * separator, every key is a group by itself. Pass the same key for every page.

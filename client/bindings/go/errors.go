@@ -23,8 +23,8 @@ const (
 	ErrCanceled         Code = C.ABI_ECANCELED         // It also matches context.Canceled.
 	ErrInDoubt          Code = C.ABI_EINDOUBT          // Every InDoubtError matches it.
 	ErrDamaged          Code = C.ABI_EDAMAGED          // No replica has an intact copy.
-	ErrKeySize          Code = C.ABI_EKEYSIZE          // A key must have 1 to 1,024 bytes.
-	ErrValueSize        Code = C.ABI_EVALUESIZE        // A value may have at most 16 MiB.
+	ErrKeySize          Code = C.ABI_EKEYSIZE          // A key must have 1 to MaxKeySize bytes.
+	ErrValueSize        Code = C.ABI_EVALUESIZE        // A value may have at most MaxValueSize bytes.
 	ErrCollectionName   Code = C.ABI_ECOLLECTIONNAME   // A name has 1 to 64 of a-z 0-9 . _ -
 	ErrNoCollection     Code = C.ABI_ENOCOLLECTION     // The collection does not exist.
 	ErrCollectionExists Code = C.ABI_ECOLLECTIONEXISTS // A collection already has this name.

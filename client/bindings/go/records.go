@@ -14,8 +14,8 @@ import (
 
 // An Item is a record to be written. Name the fields in literals, because more may be added.
 type Item struct {
-	Key   []byte // 1 to 1,024 bytes
-	Value []byte // 0 to 16 MiB
+	Key   []byte // 1 to MaxKeySize bytes
+	Value []byte // 0 to MaxValueSize bytes
 
 	If Condition
 	// Expires is when the record expires, rounded up to seconds. The zero value is never, and any

@@ -16,7 +16,7 @@
 #include "client/lib/io/etcd_http.h"
 #include "client/lib/io/secure.h"
 
-enum { ITEMS_MAX = 65536, CALLBACKS_KEPT = 1024 };
+enum { CALLBACKS_KEPT = 1024 };
 
 /* --- The pool of callbacks -------------------------------------------------------------------- */
 
@@ -424,7 +424,7 @@ int async_records(struct kho *client, enum client_verb verb, const char *collect
                   const struct kho_item *items, size_t count, uint32_t deadline_ms,
                   kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
-    bool valid = collection != NULL && items != NULL && count >= 1 && count <= ITEMS_MAX;
+    bool valid = collection != NULL && items != NULL && count >= 1 && count <= KHO_BATCH_MAX;
     struct submission s =
         submission_begin(client, valid, (struct callback){.records = cb, .arg = arg});
     if (s.error == 0)
@@ -497,7 +497,7 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
 {
     static const struct kho_cursor start = {{0}};
     bool valid =
-        collection != NULL && limit >= 1 && limit <= ITEMS_MAX && flags <= KHO_LIST_WITH_VALUES;
+        collection != NULL && limit >= 1 && limit <= KHO_BATCH_MAX && flags <= KHO_LIST_WITH_VALUES;
     struct submission s =
         submission_begin(client, valid, (struct callback){.list = cb, .arg = arg});
     if (s.error == 0)

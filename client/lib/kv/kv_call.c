@@ -25,7 +25,6 @@
 
 #include <internal/proto/value_codec.h>
 
-#define KV_CALL_COUNT_MAX          65536u
 #define KV_CALL_GENERATED_KEY_SIZE 16u                 /* length of a key that append generates */
 #define KV_CALL_POLL_NS            (50 * CLIENT_MS_NS) /* how often to check for a map */
 #define KV_CALL_ARENA_MIN          (4u << 10)
@@ -123,7 +122,7 @@ int client_records_check(enum client_verb verb, const char *collection,
 {
     uint64_t bytes = 0;
     bool values = verb == CLIENT_PUT || verb == CLIENT_APPEND;
-    if (verb < CLIENT_PUT || verb > CLIENT_STAT || count < 1 || count > KV_CALL_COUNT_MAX ||
+    if (verb < CLIENT_PUT || verb > CLIENT_STAT || count < 1 || count > KHO_BATCH_MAX ||
         items == NULL || collection == NULL)
         return -EINVAL;
     if (!key_name_valid(collection, strlen(collection)))

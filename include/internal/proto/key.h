@@ -22,9 +22,8 @@
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 #include <internal/base/sha256.h>
+#include <kho/limits.h>
 
-#define KHO_KEY_MAX        1024u
-#define KHO_VALUE_MAX      (16u << 20)
 #define KHO_NAME_MAX       64u
 #define KHO_NO_SEPARATOR   0xFFFFu
 #define KHO_PARTITIONS_MAX (1u << 13)

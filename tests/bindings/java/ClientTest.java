@@ -108,6 +108,9 @@ final class ClientTest {
                 }
             }
         }
+        for (Field limit : kho.Limits.class.getFields()) {
+            source.append("_Static_assert(KHO_" + limit.getName() + " == " + limit.get(null) + ", \"\");\n");
+        }
         check(source.indexOf("kho_item, expires_s") > 0, "the offsets were found");
         String include = System.getProperty("kho.include");
         shell("cc -fsyntax-only -I'" + include + "' -xc - <<END\n" + source + "END");

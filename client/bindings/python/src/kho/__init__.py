@@ -8,8 +8,8 @@ connect() returns a Client, whose calls block. connect_async() returns an
 AsyncClient, which has the same calls for asyncio. These rules apply to both:
 
 - Keys and values are bytes-like objects, or strings, which are stored as
-  UTF-8. Reads return bytes. A key has 1 to 1,024 bytes, a value has at most
-  16 MiB, and a batch has at most 65,536 records.
+  UTF-8. Reads return bytes. A key has 1 to KEY_MAX bytes, a value has at most
+  VALUE_MAX bytes, and a batch has at most BATCH_MAX records.
 - `timeout` is the deadline of a call, in seconds from now and at most a day.
   None selects the option deadline_ms. If it is not positive, the call fails
   with EDEADLINE and sends nothing.
@@ -36,6 +36,7 @@ from ._errors import (
     InDoubtError,
     interrupted_results,
 )
+from ._native import BATCH_MAX, KEY_MAX, VALUE_MAX
 from ._sync import Client, Feed, Pages, connect
 from ._types import (
     Collection,
@@ -48,6 +49,9 @@ from ._types import (
 )
 
 __all__ = [
+    "BATCH_MAX",
+    "KEY_MAX",
+    "VALUE_MAX",
     "AsyncClient",
     "AsyncFeed",
     "AsyncPages",

@@ -28,8 +28,8 @@ import kho.Libkho.Op;
  * begins later returns that write or a newer one. These rules apply to all calls:
  *
  * <ul>
- *   <li><b>Limits.</b> A key has 1 to 1,024 bytes, a value at most 16 MiB, and a batch at most
- *       65,536 records. A batch is not atomic. Its results are in the order of its arguments. The
+ *   <li><b>Limits.</b> A key has 1 to {@value Limits#KEY_MAX} bytes, a value at most {@value
+ *       Limits#VALUE_MAX} bytes, and a batch at most {@value Limits#BATCH_MAX} records. A batch is not atomic. Its results are in the order of its arguments. The
  *       caller may reuse its arrays as soon as a method returns.
  *   <li><b>Errors.</b> A failure is a {@link KhoException}, such as {@code ENOCOLLECTION}, {@code
  *       EUNAVAILABLE}, {@code EDEADLINE} or {@code ECLOSED}. Even an asynchronous call throws at
