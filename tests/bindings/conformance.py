@@ -91,7 +91,7 @@ class Data:
     """The named bytes and series of the suite, and the records and cursors that steps saved."""
 
     def __init__(self, suite):
-        self.retryable = suite["retryable"]
+        self.errors = suite["errors"]
         self.bytes = {name: encode(self._generate(**how)) for name, how in suite["bytes"].items()}
         self.series = {name: [(encode(b"k%d" % i), encode(b"v%d" % i)) for i in range(count)]
                        for name, count in suite["series"].items()}
@@ -211,7 +211,7 @@ class Step:
             self.check_table(lines)
         else:
             self.check_records(self.records(lines), "OK")
-        message = " ".join(final[3:])
+        message = " ".join(final[4:])
         for text in self.step.get("mentions", ()):
             if text not in message:
                 raise Mismatch(f"the message '{message}' does not mention '{text}'")
@@ -223,9 +223,11 @@ class Step:
         errors = self.step.get("error")
         if errors is None:
             return expect("the last line", line, "ok")
-        if len(final) < 4 or final[1] not in (errors if isinstance(errors, list) else [errors]):
+        if len(final) < 5 or final[1] not in (errors if isinstance(errors, list) else [errors]):
             raise Mismatch(f"the last line is '{line:.300}', but should be the error {errors}")
-        expect("the retryable flag", final[2], str(int(self.data.retryable[final[1]])))
+        known = self.data.errors[final[1]]
+        expect("the retryable flag", final[2], str(int(known["retryable"])))
+        expect("the class", final[3], str(known["class"]))
 
     @staticmethod
     def records(lines):

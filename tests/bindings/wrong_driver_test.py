@@ -41,7 +41,7 @@ def never_retries(send, command):
 
 def hides_doubt_after_cancelling(send, command):
     lines = send(command)
-    return [["error", "ECANCELED", "0", "cancelled"]] if command[0] == "cancel" else lines
+    return [["error", "ECANCELED", "0", "8", "cancelled"]] if command[0] == "cancel" else lines
 
 
 def resolves_without_the_token(send, command):

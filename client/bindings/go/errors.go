@@ -63,10 +63,50 @@ const (
 // Error returns the general description of the code.
 func (c Code) Error() string { return "kho: " + describe(c).Message }
 
+// A Class groups the codes that a caller handles in the same way. It is a target for [errors.Is].
+// Handle an [InDoubtError] first, and treat a class that you do not know as ClassOther.
+type Class int
+
+// These are the classes of errors.
+const (
+	// The record or the collection does not exist. Create it, or continue without it.
+	ClassNotFound Class = C.ABI_CLASS_NOT_FOUND
+	// An argument is invalid. Correct the call.
+	ClassInvalid Class = C.ABI_CLASS_INVALID
+	// The call assumed a state that does not hold. Read the state again, and make a new call.
+	ClassConflict Class = C.ABI_CLASS_CONFLICT
+	// The client is short of a resource, or a concurrent event interrupted the call. Retry soon.
+	ClassTransient Class = C.ABI_CLASS_TRANSIENT
+	// Nodes are unreachable or overloaded. Retry with growing pauses.
+	ClassUnavailable Class = C.ABI_CLASS_UNAVAILABLE
+	// The write may be stored. Resolve it with its token, and never repeat it as a new write.
+	ClassInDoubt Class = C.ABI_CLASS_IN_DOUBT
+	// Later writes hide whether the write was applied. Read the record, and decide from its value.
+	ClassUndecidable Class = C.ABI_CLASS_UNDECIDABLE
+	// The program has cancelled the call or closed the client. Stop the work.
+	ClassCanceled Class = C.ABI_CLASS_CANCELED
+	// A right is missing, or a certificate is refused. Ask an admin for a grant or a certificate.
+	ClassDenied Class = C.ABI_CLASS_DENIED
+	// A condition such as a full disk, a quota or a legal hold prevents the call. Retry after an
+	// admin has ended it.
+	ClassBlocked Class = C.ABI_CLASS_BLOCKED
+	// An address, a key, a clock or another part of the setup is wrong. Correct what the message
+	// names.
+	ClassMisconfigured Class = C.ABI_CLASS_MISCONFIGURED
+	// Data is corrupt or lost. Repair it, or use another copy.
+	ClassDamaged Class = C.ABI_CLASS_DAMAGED
+	// The failure is unexpected, and has no general remedy. Report its message.
+	ClassOther Class = C.ABI_CLASS_OTHER
+)
+
+// Error returns the number of the class. No call returns a Class as its error.
+func (c Class) Error() string { return fmt.Sprintf("kho: error class %d", int(c)) }
+
 // An Error describes the failure of a call, or of one record of a call.
 type Error struct {
 	Code      Code
 	Name      string // the stable name of the code, such as "ENOTFOUND"
+	Class     Class  // what to do about the error
 	Retryable bool   // whether the same call may succeed after a pause
 	Message   string // for people: the call, the cause, and the nodes to blame
 }
@@ -84,9 +124,10 @@ func (e *Error) Error() string { return "kho: " + e.Message }
 // Unwrap returns the code.
 func (e *Error) Unwrap() error { return e.Code }
 
-// Is reports whether target is the error of package context that corresponds to the code.
+// Is reports whether target is the error's class, or the corresponding error of package context.
 func (e *Error) Is(target error) bool {
-	return e.Code == ErrCanceled && target == context.Canceled ||
+	return target == e.Class ||
+		e.Code == ErrCanceled && target == context.Canceled ||
 		e.Code == ErrDeadline && target == context.DeadlineExceeded
 }
 

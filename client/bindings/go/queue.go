@@ -64,7 +64,8 @@ func loadLibrary() error {
 // describe returns what libkho knows about a code.
 func describe(code Code) Error {
 	if loadLibrary() != nil {
-		return Error{Code: code, Message: fmt.Sprintf("error %d (libkho is not loaded)", int(code))}
+		return Error{Code: code, Class: ClassMisconfigured,
+			Message: fmt.Sprintf("error %d (libkho is not loaded)", int(code))}
 	}
 	library.Lock()
 	defer library.Unlock()
@@ -73,6 +74,7 @@ func describe(code Code) Error {
 		err = Error{
 			Code:      code,
 			Name:      C.GoString(C.shim_strerror_name(C.int(code))),
+			Class:     Class(C.shim_error_classify(C.int(code))),
 			Retryable: C.shim_error_is_retryable(C.int(code)) != 0,
 			Message:   C.GoString(C.shim_strerror(C.int(code))),
 		}

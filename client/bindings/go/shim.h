@@ -20,6 +20,7 @@
 #define SHIM_FUNCTIONS(X)                                                                          \
     X(const char *, strerror, (int code), (code))                                                  \
     X(const char *, strerror_name, (int code), (code))                                             \
+    X(int, error_classify, (int code), (code))                                                     \
     X(int, error_is_retryable, (int code), (code))                                                 \
     X(int, feed_cursor_init, (int start, unsigned part, unsigned parts, void *ret),                \
       (start, part, parts, ret))                                                                   \

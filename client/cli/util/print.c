@@ -114,72 +114,46 @@ void exit_out_of_memory(void)
     exit(EXIT_OTHER);
 }
 
+static int exit_code_for_class(enum kho_error_class error_class)
+{
+    switch (error_class) {
+    case KHO_CLASS_NOT_FOUND:
+        return EXIT_NO_RECORD;
+    case KHO_CLASS_INVALID:
+        return EXIT_USAGE;
+    case KHO_CLASS_UNAVAILABLE:
+        return EXIT_UNAVAILABLE;
+    case KHO_CLASS_IN_DOUBT:
+    case KHO_CLASS_UNDECIDABLE:
+        return EXIT_IN_DOUBT;
+    case KHO_CLASS_DENIED:
+        return EXIT_DENIED;
+    case KHO_CLASS_DAMAGED:
+        return EXIT_DAMAGE;
+    default:
+        return EXIT_OTHER;
+    }
+}
+
 int exit_code_for_status(int status)
 {
     switch (status) {
     case 0:
         return EXIT_OK;
-    case KHO_ENOTFOUND:
-        return EXIT_NO_RECORD;
     case KHO_ENOCOLLECTION:
     case OPS_ENONODE:
     case OPS_ENOLOCAL:
         return EXIT_NO_TARGET;
     case OPS_EUSAGE:
-    case KHO_EKEYSIZE:
-    case KHO_EVALUESIZE:
-    case KHO_ECOLLECTIONNAME:
-    case KHO_ETOKEN:
-    case KHO_EADDRESS:
-    case KHO_ENOEXPIRY:
-    case -EINVAL:
         return EXIT_USAGE;
-    case KHO_EUNAVAILABLE:
-    case KHO_EDEADLINE:
-    case KHO_ESTOPPING:
-    case KHO_ECONNLIMIT:
-    case KHO_ENODEBUSY:
-    case KHO_EAUDIT:
-    case KHO_EETCDUNREACHABLE:
-    case KHO_EAUTHORITYUNREACHABLE:
     case KHO_ERESOLVE:
-    case KHO_ERESOLVER:
-    case KHO_ETLS:
-    case -ECONNREFUSED:
-    case -ECONNRESET:
-    case -ETIMEDOUT:
-    case -EHOSTUNREACH:
-    case -ENETUNREACH:
         return EXIT_UNAVAILABLE;
-    case KHO_EINDOUBT:
-    case KHO_EUNDECIDABLE:
-        return EXIT_IN_DOUBT;
     case KHO_ECHANGED:
         return EXIT_CHANGED;
-    case KHO_EDENIED:
-    case KHO_ECERTEXPIRED:
-    case KHO_ECERTISSUER:
-    case KHO_ECERTNAME:
-    case KHO_ECERTREVOKED:
-    case KHO_ENODEEXPIRED:
-    case KHO_ENODEISSUER:
-    case KHO_ENODENAME:
-    case KHO_EPLAINTEXT:
-    case KHO_ENOTLS:
-    case KHO_EUNSIGNED:
-        return EXIT_DENIED;
     case OPS_EUNHEALTHY:
         return EXIT_DEGRADED;
-    case KHO_ERECEIPT:
-    case KHO_EDAMAGED:
-    case KHO_EUNKNOWN:
-    case KHO_ECHECKSUM:
-    case KHO_EDAMAGEMARKER:
-    case KHO_EOVERLAP:
-    case KHO_ECOLLISION:
-        return EXIT_DAMAGE;
     default:
-        return EXIT_OTHER;
+        return exit_code_for_class(kho_error_classify(status));
     }
 }
 

@@ -105,6 +105,7 @@ Functions return 0 or a count on success, and a negative code on failure. A code
 is either a negated _errno_ value or one of those in _<kho/error.h>_.
 *kho_strerror*() describes any code, *kho_strerror_name*() returns its stable
 name, and *kho_error_is_retryable*() tells whether a retry may succeed.
+*kho_error_classify*() returns the class of a code, which tells what to do.
 
 # SEE ALSO
 

@@ -1,4 +1,5 @@
-/* strings.c: the library's version, and the descriptions of error codes and statistics. */
+/* strings.c: the library's version, the classes of error codes, and the descriptions of error codes
+ * and statistics. */
 #include <errno.h>
 #include <string.h>
 
@@ -29,38 +30,40 @@ const char *kho_strerror_name(int code)
     return name != NULL ? name : "EUNRECOGNISED";
 }
 
+enum kho_error_class kho_error_classify(int code)
+{
+    static const struct {
+        int code;
+        enum kho_error_class error_class;
+    } classes[] = {{-EINVAL, KHO_CLASS_INVALID},
+                   {-EAGAIN, KHO_CLASS_TRANSIENT},
+                   {-ENOMEM, KHO_CLASS_TRANSIENT},
+                   {-ECONNABORTED, KHO_CLASS_TRANSIENT},
+                   {-EPIPE, KHO_CLASS_TRANSIENT},
+                   {-ECONNREFUSED, KHO_CLASS_UNAVAILABLE},
+                   {-ECONNRESET, KHO_CLASS_UNAVAILABLE},
+                   {-ETIMEDOUT, KHO_CLASS_UNAVAILABLE},
+                   {-EHOSTUNREACH, KHO_CLASS_UNAVAILABLE},
+                   {-ENETUNREACH, KHO_CLASS_UNAVAILABLE},
+                   {-ENOSPC, KHO_CLASS_BLOCKED},
+                   {-EDQUOT, KHO_CLASS_BLOCKED},
+#define CLASS(name, number, error_class, sentence) {number, KHO_CLASS_##error_class},
+                   KHO_ERRORS(CLASS)
+#undef CLASS
+    };
+    if (code >= 0)
+        return KHO_CLASS_NONE;
+    for (size_t i = 0; i < KHO_COUNT_OF(classes); i++)
+        if (classes[i].code == code)
+            return classes[i].error_class;
+    return KHO_CLASS_OTHER;
+}
+
 int kho_error_is_retryable(int code)
 {
-    switch (code) {
-    case KHO_EUNAVAILABLE:
-    case KHO_EDEADLINE:
-    case KHO_EINDOUBT:
-    case KHO_EBUSY:
-    case KHO_ECONNLIMIT:
-    case KHO_ENODEBUSY:
-    case KHO_EAUDIT:
-    case KHO_ESTOPPING:
-    case KHO_EEPOCHOLD:
-    case KHO_EBEHIND:
-    case KHO_EPURGED:
-    case KHO_ECOLLECTIONGONE:
-    case KHO_EAUTHORITYUNREACHABLE:
-    case KHO_EETCDUNREACHABLE:
-    case KHO_ERESOLVER:
-    case KHO_ETLS:
-    case -ECONNREFUSED:
-    case -ECONNRESET:
-    case -ECONNABORTED:
-    case -EPIPE:
-    case -ETIMEDOUT:
-    case -EHOSTUNREACH:
-    case -ENETUNREACH:
-    case -EAGAIN:
-    case -ENOMEM:
-        return 1;
-    default:
-        return 0;
-    }
+    enum kho_error_class error_class = kho_error_classify(code);
+    return error_class == KHO_CLASS_TRANSIENT || error_class == KHO_CLASS_UNAVAILABLE ||
+           error_class == KHO_CLASS_IN_DOUBT;
 }
 
 const char *kho_stat_description(const char *name)

@@ -163,8 +163,8 @@ static void print_final(int status, const char *detail)
     if (status >= 0)
         puts("ok");
     else
-        printf("error %s %d %s: %s\n", kho_strerror_name(status), kho_error_is_retryable(status),
-               kho_strerror(status), detail != NULL ? detail : "");
+        printf("error %s %d %d %s: %s\n", kho_strerror_name(status), kho_error_is_retryable(status),
+               (int)kho_error_classify(status), kho_strerror(status), detail != NULL ? detail : "");
 }
 
 /* Prints the whole response to a call with one record, and releases the completion. */

@@ -13,6 +13,15 @@ import (
 	"kho.example/kho"
 )
 
+func TestErrorMatchesOnlyItsClass(t *testing.T) {
+	client, collection := setUp(t)
+	err := errorOf(client.Delete(background, collection, make([]byte, kho.MaxKeySize+1)))
+	expect(t, err, kho.ErrKeySize, kho.ClassInvalid)
+	if errors.Is(err, kho.ClassUnavailable) {
+		t.Fatalf("the error '%v' matches another class", err)
+	}
+}
+
 func TestEndedContextWritesNothing(t *testing.T) {
 	client, collection := setUp(t)
 	expired, cancel := context.WithTimeout(background, 0)

@@ -111,6 +111,9 @@ final class ClientTest {
         for (Field limit : kho.Limits.class.getFields()) {
             source.append("_Static_assert(KHO_" + limit.getName() + " == " + limit.get(null) + ", \"\");\n");
         }
+        for (kho.ErrorClass known : kho.ErrorClass.values()) {
+            source.append("_Static_assert(KHO_CLASS_" + known + " == 1 + " + known.ordinal() + ", \"\");\n");
+        }
         check(source.indexOf("kho_item, expires_s") > 0, "the offsets were found");
         String include = System.getProperty("kho.include");
         shell("cc -fsyntax-only -I'" + include + "' -xc - <<END\n" + source + "END");

@@ -78,7 +78,7 @@ final class Driver {
                 printFailure(bytes(words[2]), e);
             }
             out.println("error " + e.name() + (e.isRetryable() ? " 1 " : " 0 ")
-                    + e.getMessage().replaceAll("\\R", " "));
+                    + (e.errorClass().ordinal() + 1) + " " + e.getMessage().replaceAll("\\R", " "));
         }
         out.flush();
     }

@@ -144,6 +144,7 @@ class PackageTest(unittest.TestCase):
             for name, value in vars(_native).items()
             if isinstance(value, int) and not name.endswith("_SIZE")
         ]
+        facts += [f"KHO_CLASS_{c.name} == {c.value}" for c in kho.ErrorClass]
         for name in ffi.list_types()[1]:
             struct = f"struct {name}"
             if fields := ffi.typeof(struct).fields:

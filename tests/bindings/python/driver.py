@@ -223,7 +223,8 @@ async def main():
             elif not isinstance(error, kho.Error):
                 error = kho.Error(-errno.EINVAL, str(error))
             assert isinstance(error, kho.DeniedError) == (error.name == "EDENIED")
-            print("error", error.name, int(error.retryable), error, flush=True)
+            print("error", error.name, int(error.retryable),
+                  error.error_class.value, error, flush=True)
     await driver.close()
 
 

@@ -34,7 +34,7 @@ func main() {
 			if cause.Retryable {
 				retryable = 1
 			}
-			fmt.Fprintln(d.out, "error", cause.Name, retryable, err)
+			fmt.Fprintln(d.out, "error", cause.Name, retryable, int(cause.Class), err)
 		}
 		d.out.Flush()
 	}

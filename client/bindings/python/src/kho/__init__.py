@@ -33,6 +33,7 @@ from ._errors import (
     ChangedError,
     DeniedError,
     Error,
+    ErrorClass,
     InDoubtError,
     interrupted_results,
 )
@@ -63,6 +64,7 @@ __all__ = [
     "Data",
     "DeniedError",
     "Error",
+    "ErrorClass",
     "Feed",
     "FeedPage",
     "InDoubtError",

@@ -1,5 +1,6 @@
 """The exceptions, and the results that an interruption carries."""
 
+import enum
 from collections.abc import Sequence
 from typing import Any, Literal, TypeAlias
 
@@ -16,8 +17,58 @@ OPERATION_CODES: dict[Operation, int] = {
 }
 
 
+class ErrorClass(enum.Enum):
+    """A group of error codes that a caller handles in the same way.
+
+    Attributes:
+        NOT_FOUND: The record or the collection does not exist. Create it, or
+            continue without it.
+        INVALID: An argument is invalid. Correct the call.
+        CONFLICT: The call assumed a state that does not hold. Read the state
+            again, and make a new call.
+        TRANSIENT: The client is short of a resource, or a concurrent event
+            interrupted the call. Retry soon.
+        UNAVAILABLE: Nodes are unreachable or overloaded. Retry with growing
+            pauses.
+        IN_DOUBT: The write may be stored. Resolve it with its token, and never
+            repeat it as a new write.
+        UNDECIDABLE: Later writes hide whether the write was applied. Read the
+            record, and decide from its value.
+        CANCELED: The program has cancelled the call or closed the client. Stop
+            the work.
+        DENIED: A right is missing, or a certificate is refused. Ask an admin
+            for a grant or a certificate.
+        BLOCKED: A condition such as a full disk, a quota or a legal hold
+            prevents the call. Retry after an admin has ended it.
+        MISCONFIGURED: An address, a key, a clock or another part of the setup
+            is wrong. Correct what the message names.
+        DAMAGED: Data is corrupt or lost. Repair it, or use another copy.
+        OTHER: The failure is unexpected, and has no general remedy. Report its
+            message.
+    """
+
+    NOT_FOUND = 1
+    INVALID = 2
+    CONFLICT = 3
+    TRANSIENT = 4
+    UNAVAILABLE = 5
+    IN_DOUBT = 6
+    UNDECIDABLE = 7
+    CANCELED = 8
+    DENIED = 9
+    BLOCKED = 10
+    MISCONFIGURED = 11
+    DAMAGED = 12
+    OTHER = 13
+
+    @classmethod
+    def _missing_(cls, value: object) -> "ErrorClass":
+        """A newer libkho may have more classes."""
+        return cls.OTHER
+
+
 class Error(Exception):
-    """A call has failed. Programs should compare `name`, never the message.
+    """A call has failed. Compare `error_class` or `name`, never the message.
 
     Attributes:
         code: The negative error code, from kho/error.h or -errno.
@@ -33,6 +84,11 @@ class Error(Exception):
     def name(self) -> str:
         """The stable name of the code, such as "EUNAVAILABLE"."""
         return from_c_string(library().kho_strerror_name(self.code))
+
+    @property
+    def error_class(self) -> ErrorClass:
+        """What to do about the code. Handle an InDoubtError first."""
+        return ErrorClass(library().kho_error_classify(self.code))
 
     @property
     def retryable(self) -> bool:

@@ -125,6 +125,7 @@ struct kho_completion {
 
 const char *kho_strerror(int);
 const char *kho_strerror_name(int);
+int kho_error_classify(int);
 int kho_error_is_retryable(int);
 int kho_feed_cursor_init(int, unsigned, unsigned, char *);
 

@@ -93,7 +93,8 @@ static void error_messages(void **state)
 static void error_names(void **state)
 {
     (void)state;
-#define CHECK_NAME(name, code, sentence) assert_string_equal(kho_strerror_name(code), #name);
+#define CHECK_NAME(name, code, error_class, sentence)                                              \
+    assert_string_equal(kho_strerror_name(code), #name);
     KHO_ERRORS(CHECK_NAME)
 #undef CHECK_NAME
     assert_string_equal(kho_strerror_name(0), "OK");
@@ -104,6 +105,33 @@ static void error_names(void **state)
         assert_string_equal(kho_strerror_name(unknown[i]), "EUNRECOGNISED");
         assert_false(kho_error_is_retryable(unknown[i]));
     }
+}
+
+/* Every code has a class, including errno values and codes that the library does not know. */
+static void error_classes(void **state)
+{
+    (void)state;
+    assert_int_equal(kho_error_classify(0), KHO_CLASS_NONE);
+    assert_int_equal(kho_error_classify(ENOMEM), KHO_CLASS_NONE);
+    assert_int_equal(kho_error_classify(KHO_ENOTFOUND), KHO_CLASS_NOT_FOUND);
+    assert_int_equal(kho_error_classify(KHO_EKEYSIZE), KHO_CLASS_INVALID);
+    assert_int_equal(kho_error_classify(KHO_ECHANGED), KHO_CLASS_CONFLICT);
+    assert_int_equal(kho_error_classify(KHO_EBUSY), KHO_CLASS_TRANSIENT);
+    assert_int_equal(kho_error_classify(KHO_EUNAVAILABLE), KHO_CLASS_UNAVAILABLE);
+    assert_int_equal(kho_error_classify(KHO_EINDOUBT), KHO_CLASS_IN_DOUBT);
+    assert_int_equal(kho_error_classify(KHO_EUNDECIDABLE), KHO_CLASS_UNDECIDABLE);
+    assert_int_equal(kho_error_classify(KHO_ECANCELED), KHO_CLASS_CANCELED);
+    assert_int_equal(kho_error_classify(KHO_EDENIED), KHO_CLASS_DENIED);
+    assert_int_equal(kho_error_classify(KHO_EFULL), KHO_CLASS_BLOCKED);
+    assert_int_equal(kho_error_classify(KHO_EVERSION), KHO_CLASS_MISCONFIGURED);
+    assert_int_equal(kho_error_classify(KHO_ERECEIPT), KHO_CLASS_DAMAGED);
+    assert_int_equal(kho_error_classify(KHO_EMALFORMED), KHO_CLASS_OTHER);
+    assert_int_equal(kho_error_classify(-EINVAL), KHO_CLASS_INVALID);
+    assert_int_equal(kho_error_classify(-ENOMEM), KHO_CLASS_TRANSIENT);
+    assert_int_equal(kho_error_classify(-ETIMEDOUT), KHO_CLASS_UNAVAILABLE);
+    assert_int_equal(kho_error_classify(-ENOSPC), KHO_CLASS_BLOCKED);
+    assert_int_equal(kho_error_classify(-EIO), KHO_CLASS_OTHER);
+    assert_int_equal(kho_error_classify(INT_MIN), KHO_CLASS_OTHER);
 }
 
 /* An error is retryable if it can pass without anybody's help (client/doc/outcomes.md). */
@@ -475,6 +503,7 @@ int main(void)
         cmocka_unit_test(appended_keys_are_random),
         cmocka_unit_test(error_messages),
         cmocka_unit_test(error_names),
+        cmocka_unit_test(error_classes),
         cmocka_unit_test(errors_retryable),
         cmocka_unit_test(options_refused),
         cmocka_unit_test(deadlines_kept),

@@ -193,7 +193,7 @@ static void test_errors(void **state)
 {
     (void)state;
     static const int codes[] = {
-#define CODE(name, code, sentence) code,
+#define CODE(name, code, error_class, sentence) code,
         KHO_ERRORS(CODE)
 #undef CODE
     };

@@ -2,7 +2,7 @@ package kho;
 
 /**
  * The failure of a call or of one record. The message names the call, the cause, the remedy and the
- * nodes to blame. Programs should read {@link #name} instead.
+ * nodes to blame. Programs should read {@link #errorClass} or {@link #name} instead.
  *
  * <p>A write that fails with exactly this class, {@link ChangedException} or {@link
  * DeniedException} is not stored, and never will be.
@@ -17,6 +17,8 @@ public sealed class KhoException extends RuntimeException
     private final int code;
     /** The code's name. */
     private final String name;
+    /** The code's class. */
+    private final ErrorClass errorClass;
     /** Whether a retry may succeed. */
     private final boolean retryable;
 
@@ -29,6 +31,7 @@ public sealed class KhoException extends RuntimeException
         super(message);
         this.code = code;
         this.name = Libkho.kho_strerror_name(code);
+        this.errorClass = ErrorClass.of(code);
         this.retryable = Libkho.kho_error_is_retryable(code) != 0;
     }
 
@@ -40,6 +43,11 @@ public sealed class KhoException extends RuntimeException
     /** Returns the code's stable name, such as {@code "ENOCOLLECTION"} or {@code "EDEADLINE"}. */
     public String name() {
         return name;
+    }
+
+    /** Returns what to do about the code. Handle an {@link InDoubtException} first. */
+    public ErrorClass errorClass() {
+        return errorClass;
     }
 
     /**

@@ -135,6 +135,8 @@ final class Libkho {
 
     static native String kho_strerror_name(int code);
 
+    static native int kho_error_classify(int code);
+
     static native int kho_error_is_retryable(int code);
 
     static native int kho_feed_cursor_init(int start, int part, int parts, byte[] retCursor);
