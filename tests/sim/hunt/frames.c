@@ -34,6 +34,20 @@ static bool is_signal_frame(const char *name)
            name[0] == '?';
 }
 
+/* Copies the end of the line in which a failed assertion names its condition, if `text` has one.
+ * Returns the length. */
+static size_t assertion_copy(const char *text, char *to)
+{
+    const char *message = strstr(text, "Assertion `");
+    const char *end = message != NULL ? strchr(message, '\n') : NULL;
+    if (end == NULL)
+        return 0;
+    while (message > text && strchr("/\n", message[-1]) == NULL)
+        message--; /* The file's name, the line and the function come first. */
+    memcpy(to, message, (size_t)(end + 1 - message));
+    return (size_t)(end + 1 - message);
+}
+
 void frames_resolve(char *text, size_t size)
 {
     char program[512], command[2048];
@@ -56,7 +70,7 @@ void frames_resolve(char *text, size_t size)
     snprintf(command + at, sizeof command - (size_t)at, " 2>/dev/null");
     FILE *names = popen(command, "re");
     char name[256], *resolved = calloc(1, size);
-    size_t len = 0;
+    size_t len = resolved != NULL ? assertion_copy(text, resolved) : 0;
     while (names != NULL && resolved != NULL && fgets(name, sizeof name, names) != NULL) {
         const char *inlined = " (inlined by) ";
         bool skip = strncmp(name, inlined, strlen(inlined)) == 0;
