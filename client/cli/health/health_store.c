@@ -10,11 +10,6 @@
 /* A larger record is not parsed. Any client of the cluster can write these records. */
 enum { RECORD_BYTES_MAX = 256 << 10 };
 
-bool collection_is_reserved(const char *name)
-{
-    return strncmp(name, "kho.", strlen("kho.")) == 0;
-}
-
 bool refuse_reserved_collection(const char *name)
 {
     if (collection_is_reserved(name))
@@ -23,12 +18,6 @@ bool refuse_reserved_collection(const char *name)
                      "and can only be read; use another name",
                      name);
     return collection_is_reserved(name);
-}
-
-size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
-{
-    snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);
-    return strlen(ret_key);
 }
 
 uint64_t health_now_ms(void)

@@ -15,23 +15,9 @@
 #include <jansson.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/ops/health/job_record.h"
+#include "client/ops/health/reserved.h"
 
-#define HEALTH_KEY_DOWN       "nodes/down"
-#define HEALTH_KEY_REPAIR_JOB "job/repair"
-#define HEALTH_PREFIX_BACKUP  "backup/"
-#define HEALTH_PREFIX_MIRROR  "mirror/"
-
-enum { HEALTH_KEY_SIZE = 80 };
-/* Makes the key of a collection's report, and returns its length. */
-size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
-
-/* The owner of a job rewrites its record at least every HEALTH_JOB_REFRESH_MS, even while it is
- * idle. A record whose "updated_at_ms" is more than HEALTH_JOB_STALE_MS in the past is
- * reported as stale. So is one that far in the future, which would otherwise hide a dead daemon. */
-enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
-
-/* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
-bool collection_is_reserved(const char *name);
 /* Prints an error and returns true if the collection is reserved. A command that would change the
  * collection then exits with EXIT_USAGE. */
 bool refuse_reserved_collection(const char *name);

@@ -1,0 +1,137 @@
+/* job_record.c: see job_record.h. Any client with the right grant can write these records, so a
+ * decoder trusts nothing in them. */
+#include "client/ops/health/job_record.h"
+
+#include <string.h>
+
+#include <jansson.h>
+
+#include <internal/base/base.h>
+
+#include "client/ops/base/memory.h"
+
+const char *const job_state_names[] = {
+    [JOB_IDLE] = "idle", [JOB_RUNNING] = "running", [JOB_FAILED] = "failed"};
+
+/* The name and the place of a record's uint64_t member. A NULL name ends a list. */
+struct number {
+    const char *name;
+    size_t offset;
+};
+#define NUMBER(type, member) .name = #member, .offset = offsetof(struct type, member)
+
+static const struct number repair_numbers[] = {
+    {NUMBER(repair_record, updated_at_ms)},   {NUMBER(repair_record, partitions)},
+    {NUMBER(repair_record, partitions_done)}, {NUMBER(repair_record, records_copied)},
+    {NUMBER(repair_record, bytes_copied)},    {NUMBER(repair_record, finished_at_ms)},
+    {NUMBER(repair_record, expiry_at_ms)},    {NUMBER(repair_record, records_expired)},
+    {NUMBER(repair_record, expiry_failures)}, {.name = NULL}};
+static const struct number backup_numbers[] = {
+    {NUMBER(backup_record, point)}, {NUMBER(backup_record, started_at_ms)}, {.name = NULL}};
+static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at_ms)},
+                                               {NUMBER(mirror_record, copied_until_ms)},
+                                               {.name = NULL}};
+
+/* Takes ownership of `json`, which has the members that are not numbers. */
+static char *encode(json_t *json, const struct number *numbers, const void *record)
+{
+    for (; numbers->name != NULL; numbers++) {
+        json_int_t value;
+        memcpy(&value, (const char *)record + numbers->offset, sizeof value);
+        json_object_set_new(json, numbers->name, json_integer(value));
+    }
+    char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
+    json_decref(json);
+    return text;
+}
+
+static bool decode_numbers(json_t *json, const struct number *numbers, void *record)
+{
+    for (; numbers->name != NULL; numbers++) {
+        json_int_t value;
+        if (json_unpack(json, "{s:I}", numbers->name, &value) != 0 || value < 0)
+            return false;
+        memcpy((char *)record + numbers->offset, &value, sizeof value);
+    }
+    return true;
+}
+
+/* Returns the text if it is short and in printable ASCII, and "" otherwise. */
+static const char *printable(const char *text)
+{
+    size_t len = 0;
+    while (text[len] >= ' ' && text[len] <= '~')
+        len++;
+    return len < JOB_TEXT_SIZE && text[len] == '\0' ? text : "";
+}
+
+char *repair_record_encode(const struct repair_record *record)
+{
+    return encode(json_pack("{s:s, s:s, s:s}", "holder", printable(record->holder), "state",
+                            job_state_names[record->state], "code", printable(record->code)),
+                  repair_numbers, record);
+}
+
+bool repair_record_decode(const void *bytes, size_t len, struct repair_record *ret_record)
+{
+    json_t *json = json_loadb(bytes, len, 0, NULL);
+    struct repair_record record = {.state = JOB_IDLE};
+    const char *holder, *state, *code;
+    bool valid = decode_numbers(json, repair_numbers, &record) &&
+                 json_unpack(json, "{s:s, s:s, s:s}", "holder", &holder, "state", &state, "code",
+                             &code) == 0;
+    while (valid && strcmp(state, job_state_names[record.state]) != 0)
+        valid = ++record.state < JOB_STATES;
+    if (valid) {
+        snprintf(record.holder, sizeof record.holder, "%s", printable(holder));
+        snprintf(record.code, sizeof record.code, "%s", printable(code));
+        *ret_record = record;
+    }
+    json_decref(json);
+    return valid;
+}
+
+char *backup_record_encode(const struct backup_record *record)
+{
+    return encode(json_object(), backup_numbers, record);
+}
+
+bool backup_record_decode(const void *bytes, size_t len, struct backup_record *ret_record)
+{
+    json_t *json = json_loadb(bytes, len, 0, NULL);
+    bool valid = decode_numbers(json, backup_numbers, ret_record);
+    json_decref(json);
+    return valid;
+}
+
+char *mirror_record_encode(const struct mirror_record *record)
+{
+    return encode(json_pack("{s:s, s:b}", "role", record->is_target ? "target" : "source",
+                            "filling", record->filling),
+                  mirror_numbers, record);
+}
+
+bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *ret_record)
+{
+    json_t *json = json_loadb(bytes, len, 0, NULL);
+    const char *role;
+    int filling;
+    bool valid = decode_numbers(json, mirror_numbers, ret_record) &&
+                 json_unpack(json, "{s:s, s:b}", "role", &role, "filling", &filling) == 0;
+    if (valid) {
+        ret_record->is_target = strcmp(role, "target") == 0;
+        ret_record->filling = filling;
+    }
+    json_decref(json);
+    return valid;
+}
+
+uint64_t job_age_s(uint64_t at_ms, uint64_t now_ms)
+{
+    return (kho_max(at_ms, now_ms) - kho_min(at_ms, now_ms) + 999) / 1000;
+}
+
+bool job_is_stale(uint64_t updated_at_ms, uint64_t now_ms)
+{
+    return job_age_s(updated_at_ms, now_ms) > HEALTH_JOB_STALE_MS / 1000;
+}

@@ -1,0 +1,63 @@
+/* job_record.h: what the long-lived jobs report about themselves in the reserved collection
+ * (reserved.h). A record is stored as a JSON object with the members of its struct. Times are in
+ * milliseconds since 1970. */
+#ifndef KHO_CLIENT_OPS_HEALTH_JOB_RECORD_H
+#define KHO_CLIENT_OPS_HEALTH_JOB_RECORD_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* The repair job and the mirror rewrite their records at least every HEALTH_JOB_REFRESH_MS, even
+ * while they are idle. */
+enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
+enum { JOB_TEXT_SIZE = 129 };
+
+enum job_state { JOB_IDLE, JOB_RUNNING, JOB_FAILED, JOB_STATES };
+extern const char *const job_state_names[JOB_STATES];
+
+struct repair_record {
+    /* A text that is not printable ASCII is stored and read as "". */
+    char holder[JOB_TEXT_SIZE]; /* the process that holds the repair lease */
+    char code[JOB_TEXT_SIZE];   /* status_code_name() of the last repair's result */
+    enum job_state state;
+    uint64_t updated_at_ms;
+    /* These describe the running repair, or else the last one that found work. */
+    uint64_t partitions, partitions_done, records_copied, bytes_copied;
+    uint64_t finished_at_ms; /* when that last one ended, or 0 */
+    /* The last expiry pass that succeeded: when it ended, or 0, and how many records it deleted. */
+    uint64_t expiry_at_ms, records_expired;
+    uint64_t expiry_failures; /* the passes that have failed since then */
+};
+
+/* The latest complete backup of a collection. */
+struct backup_record {
+    uint64_t point, started_at_ms;
+};
+
+/* The mirror of a collection writes this to both its source and its target cluster. */
+struct mirror_record {
+    bool is_target; /* this cluster holds the copy */
+    bool filling;   /* all records are being copied */
+    uint64_t updated_at_ms;
+    uint64_t copied_until_ms; /* the copy has every write from before this time; 0 if unknown */
+};
+
+/* These return the stored form, for the caller to free. */
+char *repair_record_encode(const struct repair_record *record);
+char *backup_record_encode(const struct backup_record *record);
+char *mirror_record_encode(const struct mirror_record *record);
+
+/* These return false if a member is missing, has the wrong type or is negative. The record is then
+ * undefined. */
+bool repair_record_decode(const void *bytes, size_t len, struct repair_record *ret_record);
+bool backup_record_decode(const void *bytes, size_t len, struct backup_record *ret_record);
+bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *ret_record);
+
+/* Returns the age of a time in a record, rounded up. A time in the future counts like one in the
+ * past, because it would otherwise hide a job that has stopped. */
+uint64_t job_age_s(uint64_t at_ms, uint64_t now_ms);
+/* Returns true if a record is older than HEALTH_JOB_STALE_MS in that sense. */
+bool job_is_stale(uint64_t updated_at_ms, uint64_t now_ms);
+
+#endif

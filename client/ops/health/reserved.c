@@ -1,0 +1,46 @@
+/* reserved.c: see reserved.h. */
+#include "client/ops/health/reserved.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
+{
+    snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);
+    return strlen(ret_key);
+}
+
+bool collection_is_reserved(const char *name)
+{
+    return strncmp(name, "kho.", strlen("kho.")) == 0;
+}
+
+int reserved_check(const char *name, struct ops_error *error)
+{
+    if (!collection_is_reserved(name))
+        return 0;
+    return ops_fail(error, OPS_EUSAGE,
+                    "%s: collections whose names start with 'kho.' are reserved for kho itself, "
+                    "and can only be read; use another name",
+                    name);
+}
+
+static void ignore_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    (void)client;
+    (void)results;
+    (void)count;
+    (void)arg;
+}
+
+int reserved_put(struct connection *connection, const char *key, char *value)
+{
+    const struct kho_item item = {
+        .key = key, .key_len = strlen(key), .value = value, .value_len = strlen(value)};
+    int rc = KHO_ENOCOLLECTION;
+    if (connection_has_collection(connection, HEALTH_COLLECTION))
+        rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     ignore_cb, NULL, NULL);
+    free(value);
+    return rc;
+}

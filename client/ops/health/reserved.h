@@ -1,0 +1,36 @@
+/* reserved.h: the reserved collection kho.health, in which kho's own programs keep small
+ * records about the cluster. The first probe creates it. Its keys are:
+ *
+ *   probe/N      a record that probes overwrite and read back; see probe.h
+ *   nodes/down   since when each node is down; see downtime.h
+ *   job/repair   the state of the repair job; see job_record.h, also for the next two
+ *   backup/NAME  the latest backup of the collection NAME
+ *   mirror/NAME  the state of its mirror
+ *
+ * All records are advisory. A reader must tolerate a record that is missing or malformed. */
+#ifndef KHO_CLIENT_OPS_HEALTH_RESERVED_H
+#define KHO_CLIENT_OPS_HEALTH_RESERVED_H
+
+#include "client/ops/cluster/connection.h"
+
+#define HEALTH_KEY_DOWN       "nodes/down"
+#define HEALTH_KEY_REPAIR_JOB "job/repair"
+#define HEALTH_PREFIX_BACKUP  "backup/"
+#define HEALTH_PREFIX_MIRROR  "mirror/"
+
+enum { HEALTH_KEY_SIZE = 80 };
+/* Makes the key of a collection's record, and returns its length. */
+size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
+
+/* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
+bool collection_is_reserved(const char *name);
+/* Fails with OPS_EUSAGE if the collection is reserved, so that users may only read it. */
+int reserved_check(const char *name, struct ops_error *error);
+
+/* Starts to write the text `value` under `key`, and frees it. It does not wait for the outcome, so
+ * it may be called from a callback. Returns 0, KHO_ENOCOLLECTION if the client's map lacks the
+ * collection, or an error of kho_put(). To create the collection, call
+ * connection_create_collection(). */
+int reserved_put(struct connection *connection, const char *key, char *value);
+
+#endif
