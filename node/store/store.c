@@ -630,10 +630,15 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
     shared->disk_free = op->offset;
     shared->disk_total = op->total_bytes;
     store_memory_check(store, now);
-    /* Allow another attempt to create a segment, even after ENOSPC, because space may have been
-     * freed since. */
-    if (shared->no_space && segment_affordable(store))
-        shared->no_space = false;
+    if (!shared->no_space || !segment_affordable(store))
+        return;
+    /* Space may have been freed since the last ENOSPC. The shard no longer reports a full disk, so
+     * it retries the manifest now, and promises wait for the result instead of failing. */
+    shared->no_space = false;
+    if (store->mark.error == KHO_ENOSPACE) {
+        store->mark.error = 0;
+        store->manifest_retry_ns = now.mono_ns;
+    }
 }
 
 /* --- Steps ------------------------------------------------------------------------------------ */

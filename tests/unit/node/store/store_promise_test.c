@@ -403,6 +403,22 @@ static void mark_cannot_be_stored(void **state)
     assert_int_equal(store_mark_status(rig->store, T0 + 120 * SECOND), KHO_EREADONLY);
 }
 
+/* A shard that reports free space again gives promises at once, whenever its next retry was due. */
+static void mark_is_stored_once_there_is_space(void **state)
+{
+    struct rig *rig = *state;
+    cas_ready(rig);
+    rig_pass(rig, 700);
+    rig->disk.manifest_error = -ENOSPC;
+    assert_int_equal(prepare(rig, 1, T0), WIRE_PROMISED);
+    rig_run(rig);
+    assert_int_equal(store_mark_status(rig->store, T0 + 1), KHO_ENOSPACE);
+    rig->disk.manifest_error = 0;
+    rig_pass(rig, 300);
+    assert_false(rig->store->shared.no_space);
+    assert_int_equal(store_mark_status(rig->store, T0 + 1), 0);
+}
+
 /* A shard without memory for the table still gives promises, and keeps them when it gets one. */
 static void no_memory_for_table(void **state)
 {
@@ -493,6 +509,7 @@ int main(void)
         STORE_TEST(clean_stop),
         STORE_TEST(wrong_clock),
         STORE_TEST(mark_cannot_be_stored),
+        STORE_TEST(mark_is_stored_once_there_is_space),
         STORE_TEST(no_memory_for_table),
         STORE_TEST(lineage_conflict),
         STORE_TEST(lineage_survives),
