@@ -32,7 +32,11 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 set(CMAKE_LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
 set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
-set(CMAKE_C_FLAGS_RELEASE "-O2 -g")
+set(CMAKE_C_FLAGS_RELEASE -O2)
+if(CMAKE_BUILD_TYPE STREQUAL Release)
+  # Line tables suffice for stack traces and profiles, and build faster. CFLAGS=-g adds the rest.
+  string(PREPEND CMAKE_C_FLAGS "-g1 ")
+endif()
 
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
