@@ -12,4 +12,5 @@ add_library(kho_test_archive STATIC archive_site.c ${KHO_ARCHIVE_CODE} ${KHO_ARC
 target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_agent)
 
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})
-set_tests_properties(layering PROPERTIES LABELS layering TIMEOUT 120)
+add_test(NAME layering.rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering-test ${CMAKE_C_COMPILER})
+set_tests_properties(layering layering.rules PROPERTIES LABELS layering TIMEOUT 120)
