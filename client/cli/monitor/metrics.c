@@ -156,6 +156,7 @@ static const struct metric stat_metrics[] = {
     {"writes_stalled_ms", "writes_stalled_seconds", MILLI, NULL},
     {"clock_behind_ms", "clock_behind_seconds", MILLI, NULL},
     {"clock_ahead_ms", "clock_ahead_seconds", MILLI, NULL},
+    {"version_lead_ms", "version_lead_seconds", MILLI, NULL},
     {"clients_refused_ms", "clients_refused_seconds", MILLI, NULL},
     {"uptime_ms", "uptime_seconds", MILLI, "The time since the node started."},
     {"commit_p99_us", "recent_commit_p99_seconds", MICRO,

@@ -112,7 +112,8 @@ static bool status_is_node_wide(uint32_t stat)
            stat == STAT_clock_ahead_ms || stat == STAT_epochs_behind ||
            stat == STAT_clients_refused_ms || stat == STAT_uptime_ms || stat == STAT_disk_total ||
            stat == STAT_commit_p99_us || stat == STAT_disk_reserve || stat == STAT_cpu_us ||
-           stat == STAT_resident_bytes || stat == STAT_uring_refused;
+           stat == STAT_resident_bytes || stat == STAT_uring_refused ||
+           stat == STAT_version_lead_ms;
 }
 
 static void status_frame(struct client *client, struct request *request,

@@ -563,6 +563,7 @@ enum wire_marker_kind {
     X(cpu_us, "CPU time of the node's process since start, including its I/O workers")             \
     X(resident_bytes, "resident memory of the node's process")                                     \
     X(uring_refused, "1 if the kernel refuses io_uring, so that the node uses the posix engine")   \
+    X(version_lead_ms, "how far new versions are ahead of the clock, if more than 60 s")           \
     X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")
 
 enum wire_stat {

@@ -41,6 +41,9 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_throttled_ms] = server->shared.accounts.throttled_ns / 1000000u;
     stats[STAT_writes_over_quota] = server->writes_over_quota;
     stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;
+    uint64_t lead_ms =
+        store_time(server->store, LOGICAL_VERSION, server->shared.now) - server->shared.now.wall_ms;
+    stats[STAT_version_lead_ms] = lead_ms > KHO_CLOCK_SKEW_MAX_MS ? lead_ms : 0;
     auditing_stats(server, stats);
     health_stats(server, stats);
 }
