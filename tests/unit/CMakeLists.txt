@@ -72,12 +72,7 @@ target_sources(unit_encrypted_file_test PRIVATE
 target_link_libraries(unit_archive_test PRIVATE kho_test_archive)
 target_link_libraries(unit_search_test PRIVATE kho_test_archive)
 
-# The expiry pass runs on a stand-in for the library.
-target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/expiry.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-target_link_libraries(unit_expiry_test PRIVATE PkgConfig::UV)
-
-# So does the splitting of an erasure into parts.
+# The splitting of an erasure into parts.
 target_sources(unit_receipt_call_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/erasure/receipt_call.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
@@ -86,17 +81,6 @@ target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
 target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
   ${PROJECT_SOURCE_DIR}/client/cli/transfer/key_set.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-
-# The scheduling decisions of the repair daemon.
-target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
-  ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-
-# The job record of the repair daemon, and its description of map changes.
-target_sources(unit_map_diff_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/map_diff.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-target_sources(unit_job_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/job.c
-  ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-target_link_libraries(unit_job_test PRIVATE PkgConfig::UV)
 
 # These tests make the N-th allocation fail.
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)

@@ -9,8 +9,8 @@
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/commands/accept_loss.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/repaird/daemon.h"
-#include "client/cli/repaird/expiry.h"
+#include "client/agent/repair/repair.h"
+#include "client/ops/repair/expiry.h"
 #include "client/cli/util/print.h"
 
 /* Returns true, after printing an error, if an option lacks another that it needs, or conflicts

@@ -1,5 +1,5 @@
 /* auto_replace.c: see auto_replace.h. */
-#include "client/cli/repaird/auto_replace.h"
+#include "client/ops/repair/auto_replace.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "client/cli/health/health_store.h"
-#include "client/cli/repaird/job.h"
+#include "client/agent/repair/record.h"
 
 static const struct kho_repair_result progress = {.partitions = 9, .records_copied = 5};
 

@@ -1,8 +1,8 @@
 /* job.c: see job.h. */
-#include "client/cli/repaird/job.h"
+#include "client/agent/repair/record.h"
 
 #include "client/cli/health/health_store.h"
-#include "client/cli/repaird/schedule.h"
+#include "client/agent/repair/schedule.h"
 #include "client/cli/util/print.h"
 
 void job_progress(struct job *job, const struct kho_repair_result *result)

@@ -3,8 +3,8 @@
  *
  * Each delete is on condition of the version that was found to be expired (R8), so a record that is
  * written meanwhile stays. A pass may therefore be interrupted, and several may run at once. */
-#ifndef KHO_CLIENT_CLI_REPAIRD_EXPIRY_H
-#define KHO_CLIENT_CLI_REPAIRD_EXPIRY_H
+#ifndef KHO_CLIENT_OPS_REPAIR_EXPIRY_H
+#define KHO_CLIENT_OPS_REPAIR_EXPIRY_H
 
 #include <jansson.h>
 

@@ -4,8 +4,8 @@
  * The record is an ordinary write, so it must be rare. A replica that misses it needs a repair, and
  * a shard that receives it makes repairs yield for a second. The record therefore describes only
  * repairs that found work, and its progress is written only every JOB_PROGRESS_MS. */
-#ifndef KHO_CLIENT_CLI_REPAIRD_JOB_H
-#define KHO_CLIENT_CLI_REPAIRD_JOB_H
+#ifndef KHO_CLIENT_AGENT_REPAIR_RECORD_H
+#define KHO_CLIENT_AGENT_REPAIR_RECORD_H
 
 #include <stdbool.h>
 

@@ -1,5 +1,5 @@
 /* schedule.c: see schedule.h. */
-#include "client/cli/repaird/schedule.h"
+#include "client/agent/repair/schedule.h"
 
 #define PAUSE_FACTOR 20u /* ratio of the pause to the duration of a repair that found nothing */
 

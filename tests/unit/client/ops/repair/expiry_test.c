@@ -1,6 +1,6 @@
 /* expiry_test.c: tests which records an expiry pass deletes. This file stands in for the library:
  * every collection has the same two pages of records, and the nodes' time is NOW_S. */
-#include "client/cli/repaird/expiry.h"
+#include "client/ops/repair/expiry.h"
 #include "tests/lib/unit.h"
 
 #include <string.h>

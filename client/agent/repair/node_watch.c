@@ -1,6 +1,6 @@
 /* health.c: see health.h. Nodes are identified by name. The state of a node that has left the map
  * is discarded. */
-#include "client/cli/repaird/health.h"
+#include "client/agent/repair/node_watch.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -7,7 +7,7 @@
  *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
  * page fails, the pass continues with the next collection. */
-#include "client/cli/repaird/expiry.h"
+#include "client/ops/repair/expiry.h"
 
 #include <errno.h>
 #include <stdlib.h>

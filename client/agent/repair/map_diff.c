@@ -1,5 +1,5 @@
 /* map_diff.c: see map_diff.h. Nodes are matched by name, and collections by id. */
-#include "client/cli/repaird/map_diff.h"
+#include "client/agent/repair/map_diff.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* daemon.h: the repair daemon (`kho repair --watch`), which keeps the replicas in sync. */
-#ifndef KHO_CLIENT_CLI_REPAIRD_DAEMON_H
-#define KHO_CLIENT_CLI_REPAIRD_DAEMON_H
+#ifndef KHO_CLIENT_AGENT_REPAIR_REPAIR_H
+#define KHO_CLIENT_AGENT_REPAIR_REPAIR_H
 
 #include <internal/program/args.h>
 

@@ -6,8 +6,8 @@
  * If a repair cannot fix a problem (for example, too many replicas are damaged), the next one
  * cannot either. The problem is logged once, and retried with exponential backoff until something
  * changes. */
-#ifndef KHO_CLIENT_CLI_REPAIRD_SCHEDULE_H
-#define KHO_CLIENT_CLI_REPAIRD_SCHEDULE_H
+#ifndef KHO_CLIENT_AGENT_REPAIR_SCHEDULE_H
+#define KHO_CLIENT_AGENT_REPAIR_SCHEDULE_H
 
 #include <stdbool.h>
 #include <stdint.h>

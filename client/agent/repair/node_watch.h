@@ -1,7 +1,7 @@
 /* health.h: tracks which nodes this daemon can reach, and for how long the others have been
  * unreachable. It does no I/O: daemon.c supplies the status responses and the time. */
-#ifndef KHO_CLIENT_CLI_REPAIRD_HEALTH_H
-#define KHO_CLIENT_CLI_REPAIRD_HEALTH_H
+#ifndef KHO_CLIENT_AGENT_REPAIR_NODE_WATCH_H
+#define KHO_CLIENT_AGENT_REPAIR_NODE_WATCH_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -18,7 +18,7 @@
  * Killing the daemon is always safe: copied records remain, and the next daemon continues from
  * there. SIGTERM cancels the current work, and SIGHUP reloads the configuration (daemon_config.h).
  */
-#include "client/cli/repaird/daemon.h"
+#include "client/agent/repair/repair.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -36,12 +36,12 @@
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/health/health_store.h"
-#include "client/cli/repaird/auto_replace.h"
-#include "client/cli/repaird/expiry.h"
-#include "client/cli/repaird/health.h"
-#include "client/cli/repaird/job.h"
-#include "client/cli/repaird/map_diff.h"
-#include "client/cli/repaird/schedule.h"
+#include "client/ops/repair/auto_replace.h"
+#include "client/ops/repair/expiry.h"
+#include "client/agent/repair/node_watch.h"
+#include "client/agent/repair/record.h"
+#include "client/agent/repair/map_diff.h"
+#include "client/agent/repair/schedule.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/print.h"

@@ -9,7 +9,7 @@
 
 #include <internal/proto/map.h>
 
-#include "client/cli/repaird/map_diff.h"
+#include "client/agent/repair/map_diff.h"
 
 /* A map with one partition, which is on the first node. */
 struct fixture {

@@ -1,7 +1,7 @@
 /* schedule_test.c: tests what the repair daemon logs, how long it waits between repairs, and how it
  * tracks the health of nodes. */
-#include "client/cli/repaird/health.h"
-#include "client/cli/repaird/schedule.h"
+#include "client/agent/repair/node_watch.h"
+#include "client/agent/repair/schedule.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* map_diff.h: describes the difference between two cluster maps, for the log. */
-#ifndef KHO_CLIENT_CLI_REPAIRD_MAP_DIFF_H
-#define KHO_CLIENT_CLI_REPAIRD_MAP_DIFF_H
+#ifndef KHO_CLIENT_AGENT_REPAIR_MAP_DIFF_H
+#define KHO_CLIENT_AGENT_REPAIR_MAP_DIFF_H
 
 #include <kho/admin.h>
 
