@@ -110,6 +110,9 @@ if(KHO_CLI)
     DESTINATION ${CMAKE_INSTALL_DATADIR}/kho)
 endif()
 
+add_executable(kho-agent agent/main.c)
+target_link_libraries(kho-agent PRIVATE kho_flags kho_agent)
+
 # Example services, which the tests run.
 file(GLOB KHO_EXAMPLES RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/examples CONFIGURE_DEPENDS examples/*.c)
 foreach(source ${KHO_EXAMPLES})

@@ -256,6 +256,7 @@ int job_run(const struct job_type *type, const struct args *command_line, void *
                       .command_line = command_line,
                       .watchdog_ms = notify_watchdog_interval_ms()};
     logger_open(STDOUT_FILENO, status_code_name);
+    logger_configure(LEVEL_INFO, args_flag(command_line, "json") ? LOGGER_JSON : LOGGER_TEXT);
     int rc = configure(&job, &job.started, error);
     if (rc == 0) {
         catch_signals();

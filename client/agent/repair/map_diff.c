@@ -7,8 +7,10 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/util/print.h"
-#include "client/cli/util/rules.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/rules.h"
 
 __attribute__((format(printf, 2, 3))) static void add(FILE *line, const char *format, ...)
 {
@@ -202,7 +204,7 @@ char *map_diff(const struct kho_map *before, const struct kho_map *after)
     char *text = NULL;
     size_t len;
     struct small_text count;
-    FILE *line = exit_if_null(open_memstream(&text, &len));
+    FILE *line = abort_if_null(open_memstream(&text, &len));
     diff_nodes(line, before, after);
     diff_collections(line, before, after);
     diff_authority(line, before, after);
@@ -220,5 +222,5 @@ char *map_diff(const struct kho_map *before, const struct kho_map *after)
         add(line, "rebalancing %s partition%s", human_count(after->partitions_rebalancing, &count),
             after->partitions_rebalancing == 1 ? "" : "s");
     fclose(line);
-    return exit_if_null(text);
+    return abort_if_null(text);
 }

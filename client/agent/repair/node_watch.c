@@ -1,18 +1,19 @@
-/* health.c: see health.h. Nodes are identified by name. The state of a node that has left the map
- * is discarded. */
+/* node_watch.c: see node_watch.h. Nodes are identified by name. The state of a node that has left
+ * the map is discarded. */
 #include "client/agent/repair/node_watch.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/cli/cluster/node_table.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/node_conditions.h"
 
-bool health_is_unreachable(int status)
+bool node_watch_is_unreachable(int status)
 {
     return status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
 }
 
-static const struct health_node *find_node(const struct health *health, const char *name)
+static const struct watched_node *find_node(const struct node_watch *health, const char *name)
 {
     for (size_t i = 0; i < health->count; i++)
         if (strcmp(health->nodes[i].name, name) == 0)
@@ -24,20 +25,20 @@ static const struct health_node *find_node(const struct health *health, const ch
  * them. */
 static bool same_status(int a, int b)
 {
-    return a == b || (health_is_unreachable(a) && health_is_unreachable(b));
+    return a == b || (node_watch_is_unreachable(a) && node_watch_is_unreachable(b));
 }
 
 /* Returns the node's state after a check. If `timer_continues` is false, the node's outage timer
  * restarts. */
-static struct health_node update_node(const struct health *health,
-                                      const struct kho_node_status *node, bool timer_continues,
-                                      uint64_t now_ms)
+static struct watched_node update_node(const struct node_watch *health,
+                                       const struct kho_node_status *node, bool timer_continues,
+                                       uint64_t now_ms)
 {
-    const struct health_node *before = find_node(health, node->name);
-    struct health_node after = {.status = node->status,
-                                .since_ms = now_ms,
-                                .outage_start_ms = now_ms,
-                                .markers = node_stat(node, "damage_markers")};
+    const struct watched_node *before = find_node(health, node->name);
+    struct watched_node after = {.status = node->status,
+                                 .since_ms = now_ms,
+                                 .outage_start_ms = now_ms,
+                                 .markers = node_stat(node, "damage_markers")};
     strncpy(after.name, node->name, sizeof after.name - 1);
     strncpy(after.zone, node->zone, sizeof after.zone - 1);
     memcpy(after.incarnation, node->incarnation, sizeof after.incarnation);
@@ -66,18 +67,18 @@ static struct health_node update_node(const struct health *health,
     return after;
 }
 
-bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
-                   uint64_t now_ms)
+bool node_watch_update(struct node_watch *health, const struct kho_node_status *nodes, size_t count,
+                       uint64_t now_ms)
 {
-    struct health_node *after = exit_if_null(calloc(count + 1, sizeof *after));
+    struct watched_node *after = abort_if_null(calloc(count + 1, sizeof *after));
     bool different = count != health->count;
     size_t responding = 0;
     for (size_t i = 0; i < count; i++)
-        responding += !health_is_unreachable(nodes[i].status);
+        responding += !node_watch_is_unreachable(nodes[i].status);
     health->majority = 2 * responding > count;
     bool timer_continues = health->majority && now_ms - health->checked_ms <= HEALTH_GAP_MS;
     for (size_t i = 0; i < count; i++) {
-        const struct health_node *before = find_node(health, nodes[i].name);
+        const struct watched_node *before = find_node(health, nodes[i].name);
         after[i] = update_node(health, &nodes[i], timer_continues, now_ms);
         different |= before == NULL || after[i].changed || after[i].ended != 0 ||
                      (nodes[i].status == 0 && after[i].markers > before->markers);
@@ -92,34 +93,34 @@ bool health_update(struct health *health, const struct kho_node_status *nodes, s
 /* Returns true if the node's zone has other nodes and none of them responds. A node that the daemon
  * has already tried and failed to replace is not counted, because its outage is a separate, earlier
  * event. For example, `node` may be the standby that failed while replacing it. */
-static bool zone_is_unreachable(const struct health *health, const struct health_node *node)
+static bool zone_is_unreachable(const struct node_watch *health, const struct watched_node *node)
 {
     size_t others = 0;
     for (size_t i = 0; i < health->count; i++) {
-        const struct health_node *other = &health->nodes[i];
+        const struct watched_node *other = &health->nodes[i];
         if (other == node || node->zone[0] == '\0' || strcmp(other->zone, node->zone) != 0 ||
             other->replace_status != 0)
             continue;
-        if (!health_is_unreachable(other->status))
+        if (!node_watch_is_unreachable(other->status))
             return false;
         others++;
     }
     return others > 0;
 }
 
-static bool is_replaced_before(const struct health_node *node, const struct health_node *other)
+static bool is_replaced_before(const struct watched_node *node, const struct watched_node *other)
 {
     return node->replace_attempt_ms != other->replace_attempt_ms
                ? node->replace_attempt_ms < other->replace_attempt_ms
                : node->outage_start_ms < other->outage_start_ms;
 }
 
-const struct health_node *health_node_to_replace(const struct health *health, uint64_t after_ms)
+const struct watched_node *node_watch_to_replace(const struct node_watch *health, uint64_t after_ms)
 {
-    const struct health_node *lost = NULL;
+    const struct watched_node *lost = NULL;
     for (size_t i = 0; health->majority && i < health->count; i++) {
-        const struct health_node *node = &health->nodes[i];
-        if (!health_is_unreachable(node->status) ||
+        const struct watched_node *node = &health->nodes[i];
+        if (!node_watch_is_unreachable(node->status) ||
             health->checked_ms - node->outage_start_ms < after_ms ||
             (lost != NULL && !is_replaced_before(node, lost)) || zone_is_unreachable(health, node))
             continue;
@@ -128,11 +129,11 @@ const struct health_node *health_node_to_replace(const struct health *health, ui
     return lost;
 }
 
-void health_record_replace_attempt(struct health *health, const char *name, int status,
-                                   uint64_t now_ms)
+void node_watch_record_replace_attempt(struct node_watch *health, const char *name, int status,
+                                       uint64_t now_ms)
 {
     for (size_t i = 0; i < health->count; i++) {
-        struct health_node *node = &health->nodes[i];
+        struct watched_node *node = &health->nodes[i];
         if (strcmp(node->name, name) == 0) {
             node->replace_status = status;
             node->replace_attempt_ms = now_ms;
@@ -142,8 +143,8 @@ void health_record_replace_attempt(struct health *health, const char *name, int 
     }
 }
 
-void health_fini(struct health *health)
+void node_watch_fini(struct node_watch *health)
 {
     free(health->nodes);
-    *health = (struct health){.nodes = NULL};
+    *health = (struct node_watch){.nodes = NULL};
 }

@@ -1,5 +1,5 @@
-/* health.h: tracks which nodes this daemon can reach, and for how long the others have been
- * unreachable. It does no I/O: daemon.c supplies the status responses and the time. */
+/* node_watch.h: tracks which nodes this daemon can reach, and for how long the others have been
+ * unreachable. It does no I/O: repair.c supplies the status responses and the time. */
 #ifndef KHO_CLIENT_AGENT_REPAIR_NODE_WATCH_H
 #define KHO_CLIENT_AGENT_REPAIR_NODE_WATCH_H
 
@@ -9,7 +9,7 @@
 
 #include <kho/admin.h>
 
-struct health_node {
+struct watched_node {
     char name[33];
     uint8_t incarnation[16];
     int status;        /* 0, or the error of the status request */
@@ -38,8 +38,8 @@ struct health_node {
 };
 
 /* The caller initialises this to zero. */
-struct health {
-    struct health_node *nodes;
+struct node_watch {
+    struct watched_node *nodes;
     size_t count;
     uint64_t checked_ms; /* time of the last check, or 0 */
     bool majority;       /* a majority of the nodes responded at that check */
@@ -51,11 +51,11 @@ struct health {
 
 /* Returns true if `status` means that the node did not respond at all, as opposed to returning an
  * error. */
-bool health_is_unreachable(int status);
+bool node_watch_is_unreachable(int status);
 /* Records the nodes that kho_health() reported. Returns true if something has changed, so that a
  * new repair may find more work than the last one did. */
-bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
-                   uint64_t now_ms);
+bool node_watch_update(struct node_watch *health, const struct kho_node_status *nodes, size_t count,
+                       uint64_t now_ms);
 /* Returns a node that has been unreachable for at least `after_ms` and should be replaced, or NULL.
  * Among several, it picks the one whose last replacement attempt is oldest, and then the one that
  * was lost first.
@@ -63,11 +63,12 @@ bool health_update(struct health *health, const struct kho_node_status *nodes, s
  * It returns NULL unless a majority of the nodes respond, because the daemon itself may be cut off.
  * It also skips a zone of several nodes that is entirely unreachable. Such an outage suggests a
  * power or network failure, and the zone holds too much data to move. */
-const struct health_node *health_node_to_replace(const struct health *health, uint64_t after_ms);
+const struct watched_node *node_watch_to_replace(const struct node_watch *health,
+                                                 uint64_t after_ms);
 /* Records an attempt to replace a node, so that other lost nodes are tried before it is retried.
  * After a success, all nodes can be tried again immediately. */
-void health_record_replace_attempt(struct health *health, const char *name, int status,
-                                   uint64_t now_ms);
-void health_fini(struct health *health);
+void node_watch_record_replace_attempt(struct node_watch *health, const char *name, int status,
+                                       uint64_t now_ms);
+void node_watch_fini(struct node_watch *health);
 
 #endif

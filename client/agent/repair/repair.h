@@ -1,10 +1,33 @@
-/* daemon.h: the repair daemon (`kho repair --watch`), which keeps the replicas in sync. */
+/* repair.h: the repair job, which `kho-agent repair` and `kho repair --watch` run. */
 #ifndef KHO_CLIENT_AGENT_REPAIR_REPAIR_H
 #define KHO_CLIENT_AGENT_REPAIR_REPAIR_H
 
-#include <internal/program/args.h>
+#include "client/agent/common/job.h"
+#include "client/ops/repair/expiry.h"
 
-/* Runs the daemon until SIGTERM or SIGINT. Returns an exit code. */
-int repaird_run(const struct args *command_line);
+extern const struct job_type repair_job;
+
+/* Parses --max-rate ("20M" or "unlimited") into the form of kho_repair_options.bytes_per_second.
+ * Returns false after args_fail(). */
+bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
+#define MAX_RATE_OPTION                                                                            \
+    {                                                                                              \
+        "max-rate", "SIZE",                                                                        \
+            "Bytes copied per second, or 'unlimited' (default: 64M). Unless it is unlimited, the " \
+            "rate is lowered while the nodes respond slowly."                                      \
+    }
+
+/* The options that only a repair which keeps running has. */
+#define REPAIR_JOB_OPTIONS                                                                         \
+    {"interval", "TIME", "Time between checks (default: 5s)."},                                    \
+        {"auto-replace", "TIME",                                                                   \
+         "Replace a node that has been unreachable for this long, at least 6 times --interval "    \
+         "(default: never)."},                                                                     \
+        {"standby", "ADDRESSES",                                                                   \
+         "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},    \
+        JOB_OPTIONS
+
+/* Returns the counts as a JSON object, which the caller owns. */
+json_t *expiry_result_json(const struct expiry_result *result);
 
 #endif

@@ -1,5 +1,5 @@
 /* schedule.h: decides whether a repair of the daemon is worth logging, and how long to pause before
- * the next one. It does no I/O: daemon.c supplies the results and the times.
+ * the next one. It does no I/O: repair.c supplies the results and the times.
  *
  * Even a repair that finds nothing costs the nodes work, because they must report their digests. If
  * such a repair is slow, the nodes are busy, so the pause after it grows to 20 times its duration.

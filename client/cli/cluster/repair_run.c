@@ -106,17 +106,3 @@ void repair_run_show(const struct args *args, const struct repair_run *run)
         repair_run_print(run);
     repair_run_report(run);
 }
-
-bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second)
-{
-    const char *text = args_text(args, "max-rate");
-    if (text != NULL && strcmp(text, "unlimited") == 0) {
-        *ret_bytes_per_second = KHO_RATE_UNLIMITED;
-        return true;
-    }
-    if (text == NULL || units_parse_size(text, ret_bytes_per_second))
-        return true;
-    report_message("--max-rate takes a size such as 64K, 32M or 4G, or 'unlimited', not '%s'",
-                   text);
-    return false;
-}

@@ -6,6 +6,7 @@
 
 #include <internal/program/args.h>
 
+#include "client/agent/repair/repair.h"
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/util/progress.h"
@@ -19,15 +20,5 @@ void repair_run_print(const struct repair_run *run);
 void repair_run_report(const struct repair_run *run);
 /* Prints the counters in the format that the arguments select, and then the warnings and error. */
 void repair_run_show(const struct args *args, const struct repair_run *run);
-
-/* Parses --max-rate ("20M" or "unlimited") into the form of kho_repair_options.bytes_per_second.
- * Returns false after printing an error. */
-bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
-#define MAX_RATE_OPTION                                                                            \
-    {                                                                                              \
-        "max-rate", "SIZE",                                                                        \
-            "Bytes copied per second, or 'unlimited' (default: 64M). Unless it is unlimited, the " \
-            "rate is lowered while the nodes respond slowly."                                      \
-    }
 
 #endif

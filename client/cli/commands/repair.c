@@ -1,17 +1,15 @@
 /* repair.c: `kho repair` makes the replicas equal and clears damage markers. It runs once, as a
- * daemon (repaird/daemon.c), or to accept a loss (accept_loss.c). `kho expire` runs the daemon's
- * other job, the deletion of expired records (repaird/expiry.c), once. */
+ * daemon (agent/repair/), or to accept a loss (accept_loss.c). `kho expire` runs the daemon's
+ * other job, the deletion of expired records (ops/repair/expiry.h), once. */
 #include <errno.h>
 #include <string.h>
 
-#include <internal/program/logger.h>
-
+#include "client/agent/repair/repair.h"
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/commands/accept_loss.h"
 #include "client/cli/commands/commands.h"
-#include "client/agent/repair/repair.h"
-#include "client/ops/repair/expiry.h"
 #include "client/cli/util/print.h"
+#include "client/ops/repair/expiry.h"
 
 /* Returns true, after printing an error, if an option lacks another that it needs, or conflicts
  * with one. */
@@ -43,15 +41,16 @@ static int repair_command(const struct args *args)
         .struct_size = sizeof options,
         .collection = args->word_count > 0 ? args->words[0] : NULL,
     };
+    struct ops_error error;
     int code;
     if (has_option_conflict(args))
         return EXIT_USAGE;
     if (args_flag(args, "watch"))
-        return repaird_run(args);
+        return job_run(&repair_job, args, NULL, &error) == 0 ? EXIT_OK : report_failure(&error);
     if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
-    if (!certs_role_check(args, "certs", ROLES_ADMIN))
-        return EXIT_DENIED;
+    if (role_check(args, "certs", ROLES_ADMIN, &error) != 0)
+        return report_failure(&error);
     if (args_flag(args, "accept-loss"))
         return accept_loss_run(args, &options);
     struct connection *connection = connection_open(args, &code);
@@ -68,19 +67,10 @@ static int repair_command(const struct args *args)
 
 static const struct option_spec repair_options[] = {
     MAX_RATE_OPTION,
-    {"watch", NULL, "Run as a daemon until SIGTERM, and repair differences as they appear."},
-    {"interval", "TIME", "With --watch: time between checks (default: 5s)."},
-    {"auto-replace", "TIME",
-     "With --watch: replace a node that has been unreachable for this long, at least 6 times "
-     "--interval (default: never)."},
-    {"standby", "ADDRESSES",
-     "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},
-    {"config", "FILE",
-     "With --watch: read KHO_CLUSTER, KHO_ETCD and KHO_REPAIR (further options) from FILE. SIGHUP "
-     "reloads it."},
-    LOG_LEVEL_OPTION,
     {"accept-loss", NULL, "List what is or may be lost, and continue with the remaining data."},
     {"yes", NULL, "With --accept-loss: do not ask for confirmation."},
+    {"watch", NULL, "Repair differences as they appear, until SIGTERM. The options below need it."},
+    REPAIR_JOB_OPTIONS,
     {NULL, NULL, NULL},
 };
 
@@ -93,14 +83,7 @@ const struct command command_repair = {
         "hold an older one. It then clears the damage markers, with which a node notes that it may "
         "have lost data. It is safe to run at any time, and to repeat. The exit code is 3 if a "
         "replica was unreachable, and 5 if records are lost.\n\n"
-        "--watch compares the digests (checksums) of all replicas periodically. It logs a line "
-        "when a repair "
-        "starts and when it ends; with --json each line is an object. If several daemons run, only "
-        "the lease holder repairs. It also deletes expired records once per hour, as 'kho expire' "
-        "does.\n\n"
-        "--auto-replace moves the partitions of a lost node to a standby node or, if there is "
-        "none, to the other nodes. Its timer restarts when the daemon starts, and whenever the "
-        "daemon cannot reach a majority of the nodes.\n\n"
+        "--watch runs the repair job in the foreground; see 'kho-agent help repair'.\n\n"
         "--accept-loss is the last resort if too many replicas were lost at once. It lists what is "
         "or may be lost, asks for confirmation, and continues with the remaining data.",
     .examples = "kho repair\n"
@@ -173,11 +156,12 @@ static int expire_command(const struct args *args)
                             .dry_run = args_flag(args, "dry-run"),
                             .report = expire_progress,
                             .owner = &progress};
+    struct ops_error error;
     int code;
     if (!parse_max_rate(args, &expiry.bytes_per_second))
         return EXIT_USAGE;
-    if (!certs_role_check(args, "certs", ROLES_ADMIN))
-        return EXIT_DENIED;
+    if (role_check(args, "certs", ROLES_ADMIN, &error) != 0)
+        return report_failure(&error);
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;

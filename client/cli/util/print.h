@@ -11,6 +11,7 @@
 #include <jansson.h>
 #include <kho/admin.h>
 
+#include "client/agent/common/exit_code.h"
 #include "client/agent/common/json.h"
 #include "client/ops/base/error.h"
 #include "client/ops/base/escape.h"
@@ -36,8 +37,6 @@ void print_set_error(int status, const char *message);
 int report_no_collection(const char *name);
 int report_no_node(const char *name);
 
-/* Returns the exit code for a status: 0, a code of kho/error.h, an enum ops_status or -errno. */
-int exit_code_for_status(int status);
 /* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, denied,
  * other, degraded, usage, no such collection or node, a false condition, no such record or
  * grant. */

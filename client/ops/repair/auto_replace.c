@@ -8,7 +8,6 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/util/print.h"
 #include "client/ops/cluster/topology.h"
 
 enum { NAME_MAX_LEN = 32, NUMBER_MAX = 1000000 };

@@ -1,6 +1,5 @@
 /* auto_replace.h: moves the replicas of a lost node to a standby node or to the remaining nodes,
- * and then removes it from the map. health_node_to_replace() and daemon.c decide when that happens.
- */
+ * and then removes it from the map. The repair job decides when that happens. */
 #ifndef KHO_CLIENT_OPS_REPAIR_AUTO_REPLACE_H
 #define KHO_CLIENT_OPS_REPAIR_AUTO_REPLACE_H
 

@@ -15,7 +15,7 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 enum {
     SCAN_MEMORY_MAX = 128 << 20,
@@ -123,7 +123,7 @@ static void on_deleted(struct kho *client, const struct kho_result *results, siz
 static void delete_expired(struct expiry *expiry, const struct kho_collection_info *settings,
                            const struct kho_result *results, size_t count)
 {
-    struct kho_item *items = exit_if_null(calloc(count + 1, sizeof *items));
+    struct kho_item *items = abort_if_null(calloc(count + 1, sizeof *items));
     size_t expired = 0;
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *record = &results[i];
@@ -250,13 +250,4 @@ void expiry_cancel(struct expiry *expiry)
         kho_cancel(expiry->connection->client, expiry->call);
     else
         uv_timer_start(&expiry->timer, on_timer, 0, 0);
-}
-
-json_t *expiry_result_json(const struct expiry_result *result)
-{
-    return exit_if_null(json_pack(
-        "{s:I, s:I, s:I, s:I, s:I, s:I, s:f}", "collections", (json_int_t)result->collections,
-        "records", (json_int_t)result->records, "expired", (json_int_t)result->expired, "deleted",
-        (json_int_t)result->deleted, "changed", (json_int_t)result->changed, "failed",
-        (json_int_t)result->failed, "seconds", result->seconds));
 }

@@ -6,9 +6,7 @@
 #ifndef KHO_CLIENT_OPS_REPAIR_EXPIRY_H
 #define KHO_CLIENT_OPS_REPAIR_EXPIRY_H
 
-#include <jansson.h>
-
-#include "client/cli/cluster/connect.h"
+#include "client/ops/cluster/connection.h"
 
 struct expiry_result {
     int status;           /* 0, or the first error */
@@ -57,8 +55,5 @@ void expiry_fini(struct expiry *expiry);
 int expiry_start(struct expiry *expiry);
 /* Makes a running pass end soon, with KHO_ECANCELED. */
 void expiry_cancel(struct expiry *expiry);
-
-/* Returns the counts as a JSON object, which the caller owns. */
-json_t *expiry_result_json(const struct expiry_result *result);
 
 #endif

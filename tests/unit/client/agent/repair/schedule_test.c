@@ -85,41 +85,41 @@ static struct kho_node_status node(const char *name, int status)
 static void test_nodes(void **state)
 {
     (void)state;
-    struct health health = {.count = 0};
+    struct node_watch health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0)};
-    assert_true(health_update(&health, nodes, 2, 1000));
+    assert_true(node_watch_update(&health, nodes, 2, 1000));
     assert_false(health.nodes[0].changed || health.nodes[1].changed);
-    assert_false(health_update(&health, nodes, 2, 3000));
+    assert_false(node_watch_update(&health, nodes, 2, 3000));
     nodes[1] = node("b", KHO_EDEADLINE);
-    assert_true(health_update(&health, nodes, 2, 5000));
+    assert_true(node_watch_update(&health, nodes, 2, 5000));
     assert_true(health.nodes[1].changed);
     nodes[1] = node("b", KHO_EUNAVAILABLE);
-    assert_false(health_update(&health, nodes, 2, 7000));
+    assert_false(node_watch_update(&health, nodes, 2, 7000));
     assert_false(health.nodes[1].changed);
     assert_int_equal(health.nodes[1].since_ms, 5000);
     nodes[1] = node("b", KHO_EINCARNATION); /* it was reinitialised */
-    assert_true(health_update(&health, nodes, 2, 8000));
+    assert_true(node_watch_update(&health, nodes, 2, 8000));
     assert_true(health.nodes[1].changed);
     nodes[1] = node("b", 0);
-    assert_true(health_update(&health, nodes, 2, 9000));
+    assert_true(node_watch_update(&health, nodes, 2, 9000));
     assert_true(health.nodes[1].changed);
     assert_int_equal(health.nodes[1].previous_status_ms, 1000);
     /* New damage triggers a repair immediately. The repair reports it, so the node is not marked as
      * changed. */
     nodes[0].stats = (const uint64_t[]){1};
-    assert_true(health_update(&health, nodes, 2, 11000));
+    assert_true(node_watch_update(&health, nodes, 2, 11000));
     assert_false(health.nodes[0].changed);
-    assert_false(health_update(&health, nodes, 2, 13000));
-    assert_true(health_update(&health, nodes, 1, 15000));
-    health_fini(&health);
+    assert_false(node_watch_update(&health, nodes, 2, 13000));
+    assert_true(node_watch_update(&health, nodes, 1, 15000));
+    node_watch_fini(&health);
 }
 
 /* Runs a health check every two seconds from `from_ms` to `to_ms`. */
-static void check_health(struct health *health, const struct kho_node_status *nodes, size_t count,
-                         uint64_t from_ms, uint64_t to_ms)
+static void check_health(struct node_watch *health, const struct kho_node_status *nodes,
+                         size_t count, uint64_t from_ms, uint64_t to_ms)
 {
     for (uint64_t ms = from_ms; ms <= to_ms; ms += 2000)
-        health_update(health, nodes, count, ms);
+        node_watch_update(health, nodes, count, ms);
 }
 
 /* A node counts as lost after it has been continuously unreachable for the given time. The node
@@ -127,62 +127,62 @@ static void check_health(struct health *health, const struct kho_node_status *no
 static void test_lost(void **state)
 {
     (void)state;
-    struct health health = {.count = 0};
+    struct node_watch health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", 0), node("d", 0),
                                       node("e", 0)};
     check_health(&health, nodes, 5, 2000, 10000);
     nodes[3].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 5, 12000, 18000);
-    assert_null(health_node_to_replace(&health, 10000));
+    assert_null(node_watch_to_replace(&health, 10000));
     nodes[1].status = KHO_EDEADLINE;
     check_health(&health, nodes, 5, 20000, 22000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "d");
     check_health(&health, nodes, 5, 24000, 40000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "d");
     /* If replacing one lost node is blocked, the daemon tries to replace another, whose loss may be
      * the cause. */
-    health_record_replace_attempt(&health, "d", KHO_EREBALANCING, 40000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "b");
-    health_record_replace_attempt(&health, "b", KHO_EREBALANCING, 41000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
-    assert_int_equal(health_node_to_replace(&health, 10000)->replace_status, KHO_EREBALANCING);
-    health_record_replace_attempt(&health, "b-2", 0, 41500);
-    assert_int_equal(health_node_to_replace(&health, 10000)->replace_attempt_ms, 0);
+    node_watch_record_replace_attempt(&health, "d", KHO_EREBALANCING, 40000);
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "b");
+    node_watch_record_replace_attempt(&health, "b", KHO_EREBALANCING, 41000);
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "d");
+    assert_int_equal(node_watch_to_replace(&health, 10000)->replace_status, KHO_EREBALANCING);
+    node_watch_record_replace_attempt(&health, "b-2", 0, 41500);
+    assert_int_equal(node_watch_to_replace(&health, 10000)->replace_attempt_ms, 0);
     nodes[3].status = 0; /* reachable for one check */
     check_health(&health, nodes, 5, 42000, 42000);
     nodes[3].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 5, 44000, 44000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "b");
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "b");
     /* A wiped node is reachable, so it is not lost. An admin must readmit it. */
     nodes[1].status = KHO_EINCARNATION;
     check_health(&health, nodes, 5, 46000, 46000);
-    assert_null(health_node_to_replace(&health, 10000));
-    health_fini(&health);
+    assert_null(node_watch_to_replace(&health, 10000));
+    node_watch_fini(&health);
 }
 
 /* No node counts as lost if the daemon has just started, was paused, or may itself be cut off. */
 static void test_not_lost(void **state)
 {
     (void)state;
-    struct health health = {.count = 0};
+    struct node_watch health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", KHO_EDEADLINE)};
     check_health(&health, nodes, 3, 100000, 108000);
-    assert_null(health_node_to_replace(&health, 10000));
+    assert_null(node_watch_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 110000, 110000);
-    assert_non_null(health_node_to_replace(&health, 10000));
+    assert_non_null(node_watch_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 112000 + HEALTH_GAP_MS, 112000 + HEALTH_GAP_MS);
-    assert_null(health_node_to_replace(&health, 10000));
+    assert_null(node_watch_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 150000, 180000);
-    assert_non_null(health_node_to_replace(&health, 10000));
+    assert_non_null(node_watch_to_replace(&health, 10000));
     nodes[1].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 3, 182000, 300000);
-    assert_null(health_node_to_replace(&health, 10000));
+    assert_null(node_watch_to_replace(&health, 10000));
     nodes[1].status = 0; /* the other nodes return first */
     check_health(&health, nodes, 3, 302000, 308000);
-    assert_null(health_node_to_replace(&health, 10000));
+    assert_null(node_watch_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 310000, 310000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "c");
-    health_fini(&health);
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "c");
+    node_watch_fini(&health);
 }
 
 /* Node c is lost, and then so is its replacement c-2, the only other node in its zone. The daemon
@@ -192,22 +192,22 @@ static void test_lost_successor(void **state)
     (void)state;
     struct kho_node_status nodes[4] = {node("a", 0), node("b", 0), node("c", KHO_EUNAVAILABLE),
                                        node("c-2", KHO_EUNAVAILABLE)};
-    struct health health = {.nodes = NULL};
+    struct node_watch health = {.nodes = NULL};
     for (size_t i = 0; i < 4; i++)
         nodes[i].zone = i < 2 ? nodes[i].name : "c";
     nodes[3].status = 0;
-    health_update(&health, nodes, 4, 1000);
-    health_update(&health, nodes, 4, 11000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "c");
-    health_record_replace_attempt(&health, "c", KHO_EUNAVAILABLE, 11000);
+    node_watch_update(&health, nodes, 4, 1000);
+    node_watch_update(&health, nodes, 4, 11000);
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "c");
+    node_watch_record_replace_attempt(&health, "c", KHO_EUNAVAILABLE, 11000);
     nodes[3].status = KHO_EUNAVAILABLE;
     nodes[1].zone = "a";
     struct kho_node_status five[5] = {nodes[0], nodes[1], nodes[2], nodes[3], node("d", 0)};
     five[4].zone = "d";
-    health_update(&health, five, 5, 12000);
-    health_update(&health, five, 5, 22000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "c-2");
-    health_fini(&health);
+    node_watch_update(&health, five, 5, 12000);
+    node_watch_update(&health, five, 5, 22000);
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "c-2");
+    node_watch_fini(&health);
 }
 
 /* If a whole zone is unreachable, the daemon assumes a power or network outage and replaces no
@@ -215,18 +215,18 @@ static void test_lost_successor(void **state)
 static void test_lost_zone(void **state)
 {
     (void)state;
-    struct health health = {.count = 0};
+    struct node_watch health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", 0), node("d", 0),
                                       node("e", 0)};
     for (int i = 0; i < 5; i++)
         nodes[i].zone = i < 2 ? "north" : "south";
     nodes[0].status = nodes[1].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 5, 2000, 60000);
-    assert_null(health_node_to_replace(&health, 10000));
+    assert_null(node_watch_to_replace(&health, 10000));
     nodes[1].status = 0;
     check_health(&health, nodes, 5, 62000, 62000);
-    assert_string_equal(health_node_to_replace(&health, 10000)->name, "a");
-    health_fini(&health);
+    assert_string_equal(node_watch_to_replace(&health, 10000)->name, "a");
+    node_watch_fini(&health);
 }
 
 int main(void)

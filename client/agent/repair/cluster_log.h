@@ -1,0 +1,25 @@
+/* cluster_log.h: logs how the cluster changes between the checks of the repair job. A job that is
+ * not `active` follows the changes, but leaves the logging to the lease holder. */
+#ifndef KHO_CLIENT_AGENT_REPAIR_CLUSTER_LOG_H
+#define KHO_CLIENT_AGENT_REPAIR_CLUSTER_LOG_H
+
+#include "client/agent/repair/node_watch.h"
+#include "client/ops/cluster/connection.h"
+
+/* The owner zeroes it, sets `connection`, and finally frees `map_bytes`. */
+struct cluster_log {
+    struct connection *connection;
+    uint64_t unavailable_since_ms; /* when unavailable partitions were logged, or 0 */
+    void *map_bytes;               /* a copy of the map, or NULL */
+    struct kho_map map;            /* a view of map_bytes */
+};
+
+/* Logs the changes of the map, the nodes and the availability. `watch` has seen the report. */
+void cluster_log_check(struct cluster_log *log, const struct node_watch *watch,
+                       const struct kho_health_report *report, bool active);
+/* Logs how the client's map differs from the one at the previous call, and keeps a copy of it. */
+void cluster_log_map(struct cluster_log *log, bool active);
+/* Logs whether a node is reachable. */
+void cluster_log_node(struct kho *client, const struct watched_node *node);
+
+#endif
