@@ -40,8 +40,7 @@ struct settings {
     struct certs certs;       /* zero without --certs */
 };
 
-/* The help has several parts, because ISO C limits the length of a string. */
-static const char help_setup[] =
+static const char help_start[] =
     "NAME\n"
     "  kho-node - the storage node of kho\n"
     "\n"
@@ -55,7 +54,8 @@ static const char help_setup[] =
     "  kho-node check ./data --shards 4 --memory 4G\n"
     "  kho-node init ./data --shards 4\n"
     "  kho-node run ./data --listen 127.0.0.1:7700 --memory 4G\n"
-    "\n"
+    "\n";
+static const char help_check[] =
     "CHECK\n"
     "  Check that this machine can run a node in DIR: the configuration, the\n"
     "  certificate, the master keys, the listen address, the kernel, the I/O engine,\n"
@@ -66,28 +66,12 @@ static const char help_setup[] =
     "  The check works before and after init, and beside a running node. It writes\n"
     "  only to a temporary file. Run it as the node's user; the limits that it\n"
     "  reports are those of its own process. It takes the options of run, and:\n"
-    "\n"
-    "  --config-only        Check only the options, the configuration file, the\n"
-    "                       certificate and the source of the master keys.\n"
-    "  --json               Print the results as one JSON object.\n"
-    "\n"
+    "\n";
+static const char help_init[] =
     "INIT\n"
     "  Create the data directory DIR (mode 0700) with a new incarnation, the random\n"
     "  id by which the cluster recognises this directory.\n"
     "  DIR must be empty or not exist, so that no records are overwritten.\n"
-    "\n"
-    "  --segment-size SIZE  Size of a segment file: 32M to 256M, a multiple of 1M.\n"
-    "                       Default: 256M, or less if the volume is small.\n"
-    "  --shards N           Number of shards, 1 to 256. It cannot be changed later.\n"
-    "                       Each shard has its own thread and log, so use one per\n"
-    "                       CPU core that the node may use. Default: 1.\n"
-    "  --key-file FILE      Create an encrypted directory, which then never starts\n"
-    "                       without its master key; see run.\n"
-    "  --key-credential NAME\n"
-    "                       The same, with the key from a systemd credential.\n"
-    "  --key-command CMD    The same, with the key from a command.\n"
-    "  --json               Print the result or the error as one JSON object, with\n"
-    "                       a stable \"code\" such as OK, EUSAGE or EEXIST.\n"
     "\n";
 static const char help_run[] =
     "RUN\n"
@@ -99,79 +83,11 @@ static const char help_run[] =
     "  erasure-period. The log says what changed and what needs a restart. An\n"
     "  invalid file changes nothing. An encrypted node also reads its master keys\n"
     "  again, and rotates to the first.\n"
-    "\n"
-    "  --init               If DIR does not exist, first create it as init does.\n"
-    "  --data DIR           Another way to give the data directory.\n"
-    "  --listen HOST:PORT   Address to listen on. The port defaults to 7700; port 0\n"
-    "                       selects a free one and logs it. Default: 127.0.0.1:7700.\n"
-    "  --certs DIR          Serve mutual TLS 1.3 with the files cert.pem, key.pem and\n"
-    "                       ca.pem in DIR. The certificate must have the role node.\n"
-    "                       The files are reloaded when they change and on SIGHUP.\n"
-    "                       The node is then secured, and also needs a master key.\n"
-    "  --insecure           Without --certs, allow an address other than loopback.\n"
-    "                       Anyone who can connect can then read, change and delete\n"
-    "                       all records.\n"
-    "  --key-file FILE      Encrypt all data with the master keys in FILE, which\n"
-    "                       'kho key add' creates. Each line is a key of 64 hex\n"
-    "                       digits. The first is current, and the others only open\n"
-    "                       older files. Keep FILE on another disk than DIR.\n"
-    "  --key-credential NAME\n"
-    "                       Read the master keys from this systemd credential.\n"
-    "  --key-command CMD    Read the master keys from the output of this shell\n"
-    "                       command, which must succeed within 30 s.\n"
-    "  --shards N           Refuse to start unless DIR has N shards.\n";
-static const char help_tuning[] =
-    "  --memory SIZE        Memory limit for index, cache and buffers, divided among\n"
-    "                       the shards; at least 72M per shard. At the limit, new\n"
-    "                       keys are refused. Default: 1G.\n"
-    "  --connections N      Clients served at once, 1 to 16384, plus 64 more for\n"
-    "                       admins. At the limit, idle clients are disconnected and\n"
-    "                       active ones are served in rotation. Default: 4096, or\n"
-    "                       down to 256 with less than 105M of memory per shard\n"
-    "                       (2G with --certs).\n"
-    "  --reserve SIZE       Refuse user writes if less disk space is free. Deletes\n"
-    "                       and repairs continue down to half of it. Default: 1G.\n"
-    "  --compact-rate SIZE  Bytes per second that compaction reads to reclaim disk\n"
-    "                       space. It starts once half of the data in full segments\n"
-    "                       is obsolete. The rate rises if space is short or writes\n"
-    "                       outpace it. It falls to 1/16 while clients are active\n"
-    "                       but write little. 0 disables compaction. Default: 64M.\n"
-    "  --recluster-rate SIZE\n"
-    "                       Bytes per second that an idle node reads plus writes to\n"
-    "                       sort records by partition; a quarter under light load.\n"
-    "                       Listings, repairs and rebalancing of small records then\n"
-    "                       read much less, but each record is written once more.\n"
-    "                       0 disables reclustering. Default: 8M.\n"
-    "  --scrub-days N       Read all data and verify its checksums every N days,\n"
-    "                       0 to 3650. 0 disables the scrub. Default: 14.\n"
-    "  --audit-max SIZE     Disk space for the audit log of a secured cluster,\n"
-    "                       divided among the shards; each gets at least 1M. If the\n"
-    "                       log is full of entries that an auditor has yet to\n"
-    "                       collect, audited requests are refused. Default: 4G.\n"
-    "  --erasure-period TIME\n"
-    "                       Shortest time between two rewrites of a shard's data\n"
-    "                       for erasures, up to 48h. Default: 24h.\n"
-    "  --empty-commit-ms N  After N ms without a write, append an empty commit to\n"
-    "                       the log. It lets recovery tell corruption of the last\n"
-    "                       write from a torn write. 1 to 60000. Default: 50.\n"
-    "  --commits N          Concurrent log writes per shard, 1 to 16. Default: 4.\n"
-    "  --io-engine ENGINE   uring, posix or auto. posix needs no io_uring, and is\n"
-    "                       equally durable but slower. auto uses it, with a warning,\n"
-    "                       only if the kernel refuses io_uring. Default: auto.\n"
-    "  --busy-poll-us N     Poll for up to N microseconds before sleeping, 0 to\n"
-    "                       1000. This lowers the latency of single requests and\n"
-    "                       uses more CPU. Only uring polls. Default: 50.\n"
-    "  --log-level LEVEL    info, warning or error. Default: info.\n"
-    "  --log-format FORMAT  text, or json for one object per line, with \"time\",\n"
-    "                       \"level\" and \"message\". Default: text.\n"
-    "  --config FILE        Read \"name = value\" lines from FILE. The names are those\n"
-    "                       above without the leading dashes; switches take yes or\n"
-    "                       no. The command line overrides the file.\n"
-    "\n"
-    "  SIZE is a number of bytes, optionally with K, M, G or T (powers of 1024).\n"
-    "  TIME needs a unit, as in 30s, 10m, 6h or 2d.\n"
     "\n";
 static const char help_end[] =
+    "  SIZE is a number of bytes, optionally with K, M, G or T (powers of 1024).\n"
+    "  TIME needs a unit, as in 30s, 10m, 6h or 2d.\n"
+    "\n"
     "LOG\n"
     "  The node logs to standard error, one line per event. After the line\n"
     "  \"serving on HOST:PORT\" it accepts clients, and its systemd unit is ready.\n"
@@ -196,16 +112,24 @@ static const char help_end[] =
     "  3  The kernel refuses --io-engine uring. The log gives the remedy.\n"
     "  4  The data directory is missing or unusable. The log gives the remedy.\n";
 
+static int help_print(void)
+{
+    static const char *const commands[] = {
+        [COMMAND_CHECK] = help_check, [COMMAND_INIT] = help_init, [COMMAND_RUN] = help_run};
+    fputs(help_start, stdout);
+    for (enum node_command command = COMMAND_CHECK; command <= COMMAND_RUN; command++) {
+        fputs(commands[command], stdout);
+        options_print_help(command);
+        putchar('\n');
+    }
+    fputs(help_end, stdout);
+    return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
+}
+
 static int usage_refuse(const char *error)
 {
     fprintf(stderr, "kho-node: %s\nTry 'kho-node help'.\n", error);
     return EXIT_USAGE;
-}
-
-static int help_print(void)
-{
-    printf("%s%s%s%s", help_setup, help_run, help_tuning, help_end);
-    return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
 }
 
 /* Reads the configuration file again; see threads_options.reload. */
@@ -466,16 +390,6 @@ static int run(int argc, char **argv)
     return result;
 }
 
-/* Returns true if the arguments include --json, or an abbreviation that getopt_long() accepts. The
- * parsed options cannot tell, because parsing stops at the first invalid argument. */
-static bool json_requested(int argc, char **argv)
-{
-    for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++)
-        if (strlen(argv[i]) > 2 && strncmp(argv[i], "--json", strlen(argv[i])) == 0)
-            return true;
-    return false;
-}
-
 /* Prints an error to standard output as a JSON object, in the same form as the kho command does. */
 static void print_json_error(const char *code, const char *message)
 {
@@ -490,7 +404,7 @@ static int init(int argc, char **argv)
     static struct options options;
     char error[OPTIONS_ERROR_MAX];
     if (options_read_init(argc, argv, &options, error) != 0) {
-        if (json_requested(argc, argv))
+        if (args_mention(argc, argv, "--json"))
             print_json_error("EUSAGE", error);
         return usage_refuse(error);
     }
@@ -513,7 +427,7 @@ static int check(int argc, char **argv)
     static struct options options;
     char error[OPTIONS_ERROR_MAX];
     if (options_read_check(argc, argv, &options, error) != 0) {
-        if (json_requested(argc, argv))
+        if (args_mention(argc, argv, "--json"))
             print_json_error("EUSAGE", error);
         return usage_refuse(error);
     }

@@ -1,21 +1,15 @@
-/* options.c: parses the command line (getopt_long) and the configuration file (inih) of kho-node.
+/* options.c: the options of kho-node, and the settings of a shard that follow from them.
  *
- * A table gives each option's name, type, range and destination. The command line is parsed first.
- * The file then sets only the options that were not given, so the position of --config does not
- * matter.
- *
- * The file has INI syntax: "name = value" lines, at the top level or in the section [node]. A
- * comment is a line that starts with "#" or ";", or the text after " ;". An unknown name is an
- * error, because a mistyped limit would otherwise be ignored silently. */
+ * A table per command gives each option's name, help, type, range and destination. The command line
+ * overrides the configuration file (program/config.h), which overrides the environment. */
 #include "node/daemon/options.h"
 
 #include <assert.h>
-#include <errno.h>
-#include <getopt.h>
-#include <ini.h>
 
 #include <internal/base/address.h>
 #include <internal/base/units.h>
+#include <internal/program/config.h>
+#include <internal/program/help.h>
 #include <internal/program/logger.h>
 
 #include "node/base/op.h"
@@ -40,21 +34,15 @@ enum kind {
 /* Where an option may be given, and whether a reload can change it. */
 enum scope { COMMAND_LINE, FILE_AT_START, FILE_RELOADED };
 
-/* The values of each kind that is a choice, and their list for an error message. */
-static const struct {
-    const char *names[4];
-    const char *list;
-} choices[] = {
-    [KIND_LEVEL] = {{[LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"},
-                    "info, warning or error"},
-    [KIND_FORMAT] = {{[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json"}, "text or json"},
-    [KIND_ENGINE] =
-        {{[IO_ENGINE_AUTO] = "auto", [IO_ENGINE_URING] = "uring", [IO_ENGINE_POSIX] = "posix"},
-         "auto, uring or posix"},
-};
+/* The values of each kind that is a choice. */
+static const char *const formats[] = {[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json", NULL};
+static const char *const engines[] = {
+    [IO_ENGINE_AUTO] = "auto", [IO_ENGINE_URING] = "uring", [IO_ENGINE_POSIX] = "posix", NULL};
+static const char *const *const choices[] = {
+    [KIND_LEVEL] = logger_levels, [KIND_FORMAT] = formats, [KIND_ENGINE] = engines};
 
 struct spec {
-    const char *name;
+    struct option_spec option;
     enum kind kind;
     enum scope scope;
     size_t offset;
@@ -71,302 +59,261 @@ struct spec {
 #define CORE_BYTES_MIN (64 * MIB)
 #define FIELD(member)  offsetof(struct options, member)
 
-static const struct spec run_specs[] = {
-    {"data", KIND_TEXT, FILE_AT_START, FIELD(data), 1, OPTIONS_PATH_MAX},
-    {"init", KIND_SWITCH, COMMAND_LINE, FIELD(init), 0, 1},
-    {"config", KIND_TEXT, COMMAND_LINE, FIELD(config), 1, OPTIONS_PATH_MAX},
-    {"listen", KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
-    {"certs", KIND_TEXT, FILE_AT_START, FIELD(certs), 1, OPTIONS_PATH_MAX},
-    {"insecure", KIND_SWITCH, FILE_AT_START, FIELD(insecure), 0, 1},
-    {"key-file", KIND_TEXT, FILE_AT_START, FIELD(key_file), 1, OPTIONS_PATH_MAX},
-    {"key-credential", KIND_TEXT, FILE_AT_START, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
-    {"key-command", KIND_TEXT, FILE_AT_START, FIELD(key_command), 1, OPTIONS_PATH_MAX},
-    {"shards", KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
-    {"memory", KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
-    {"connections", KIND_NUMBER, FILE_AT_START, FIELD(connections), 1, 16384},
-    {"reserve", KIND_SIZE, FILE_RELOADED, FIELD(reserve_bytes), 0, 16384 * GIB},
-    {"compact-rate", KIND_SIZE, FILE_RELOADED, FIELD(compact_rate), 0, 16 * GIB},
-    {"recluster-rate", KIND_SIZE, FILE_RELOADED, FIELD(recluster_rate), 0, 16 * GIB},
-    {"scrub-days", KIND_NUMBER, FILE_RELOADED, FIELD(scrub_days), 0, 3650},
-    {"audit-max", KIND_SIZE, FILE_RELOADED, FIELD(audit_bytes_max), MIB, 16384 * GIB},
-    {"erasure-period", KIND_DURATION, FILE_RELOADED, FIELD(erasure_period_ms), 0, 2 * DAY_MS},
-    {"empty-commit-ms", KIND_NUMBER, FILE_AT_START, FIELD(empty_commit_ms), 1, 60000},
-    {"commits", KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
-    {"io-engine", KIND_ENGINE, FILE_AT_START, FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX},
-    {"busy-poll-us", KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
-    {"log-level", KIND_LEVEL, FILE_RELOADED, FIELD(log_level), LEVEL_INFO, LEVEL_ERROR},
-    {"log-format", KIND_FORMAT, FILE_RELOADED, FIELD(log_format), LOGGER_TEXT, LOGGER_JSON},
-    {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
-    /* Only `check` accepts the last CHECK_SPECS options. */
-    {"json", KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
-    {"config-only", KIND_SWITCH, COMMAND_LINE, FIELD(config_only), 0, 1},
+/* clang-format off */
+static const struct spec check_specs[] = {
+    {{"config-only", NULL,
+      "Check only the options, the configuration file, the certificate and the source of the "
+      "master keys."},
+     KIND_SWITCH, COMMAND_LINE, FIELD(config_only), 0, 1},
+    {{"json", NULL, "Print the results as one JSON object."},
+     KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
 };
 
 static const struct spec init_specs[] = {
-    {"data", KIND_TEXT, COMMAND_LINE, FIELD(data), 1, OPTIONS_PATH_MAX},
-    {"shards", KIND_NUMBER, COMMAND_LINE, FIELD(shards), 1, DATADIR_SHARDS_MAX},
-    {"segment-size", KIND_SIZE, COMMAND_LINE, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
-    {"key-file", KIND_TEXT, COMMAND_LINE, FIELD(key_file), 1, OPTIONS_PATH_MAX},
-    {"key-credential", KIND_TEXT, COMMAND_LINE, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
-    {"key-command", KIND_TEXT, COMMAND_LINE, FIELD(key_command), 1, OPTIONS_PATH_MAX},
-    {"json", KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
-    {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
+    {{"segment-size", "SIZE",
+      "Size of a segment file: 32M to 256M, a multiple of 1M. Default: 256M, or less if the "
+      "volume is small."},
+     KIND_SIZE, COMMAND_LINE, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
+    {{"shards", "N",
+      "Number of shards, 1 to 256. It cannot be changed later. Each shard has its own thread and "
+      "log, so use one per CPU core that the node may use. Default: 1."},
+     KIND_NUMBER, COMMAND_LINE, FIELD(shards), 1, DATADIR_SHARDS_MAX},
+    {{"key-file", "FILE",
+      "Create an encrypted directory, which then never starts without its master key; see run."},
+     KIND_TEXT, COMMAND_LINE, FIELD(key_file), 1, OPTIONS_PATH_MAX},
+    {{"key-credential", "NAME", "The same, with the key from a systemd credential."},
+     KIND_TEXT, COMMAND_LINE, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
+    {{"key-command", "CMD", "The same, with the key from a command."},
+     KIND_TEXT, COMMAND_LINE, FIELD(key_command), 1, OPTIONS_PATH_MAX},
+    {{"json", NULL,
+      "Print the result or the error as one JSON object, with a stable \"code\" such as OK, "
+      "EUSAGE or EEXIST."},
+     KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
+    {{"data", "DIR", "Another way to give the data directory."},
+     KIND_TEXT, COMMAND_LINE, FIELD(data), 1, OPTIONS_PATH_MAX},
 };
 
-enum { SPECS_MAX = 32, CHECK_SPECS = 2 };
-static_assert(KHO_COUNT_OF(run_specs) <= SPECS_MAX, "SPECS_MAX is too small");
-static_assert(KHO_COUNT_OF(init_specs) <= SPECS_MAX, "SPECS_MAX is too small");
+static const struct spec run_specs[] = {
+    {{"init", NULL, "If DIR does not exist, first create it as init does."},
+     KIND_SWITCH, COMMAND_LINE, FIELD(init), 0, 1},
+    {{"data", "DIR", "Another way to give the data directory."},
+     KIND_TEXT, FILE_AT_START, FIELD(data), 1, OPTIONS_PATH_MAX},
+    {{"listen", "HOST:PORT",
+      "Address to listen on. The port defaults to 7700; port 0 selects a free one and logs it. "
+      "Default: 127.0.0.1:7700."},
+     KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
+    {{"certs", "DIR",
+      "Serve mutual TLS 1.3 with the files cert.pem, key.pem and ca.pem in DIR. The certificate "
+      "must have the role node. The files are reloaded when they change and on SIGHUP. The node "
+      "is then secured, and also needs a master key."},
+     KIND_TEXT, FILE_AT_START, FIELD(certs), 1, OPTIONS_PATH_MAX},
+    {{"insecure", NULL,
+      "Without --certs, allow an address other than loopback. Anyone who can connect can then "
+      "read, change and delete all records."},
+     KIND_SWITCH, FILE_AT_START, FIELD(insecure), 0, 1},
+    {{"key-file", "FILE",
+      "Encrypt all data with the master keys in FILE, which 'kho key add' creates. Each line is "
+      "a key of 64 hex digits. The first is current, and the others only open older files. Keep "
+      "FILE on another disk than DIR."},
+     KIND_TEXT, FILE_AT_START, FIELD(key_file), 1, OPTIONS_PATH_MAX},
+    {{"key-credential", "NAME", "Read the master keys from this systemd credential."},
+     KIND_TEXT, FILE_AT_START, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
+    {{"key-command", "CMD",
+      "Read the master keys from the output of this shell command, which must succeed within 30 "
+      "s."},
+     KIND_TEXT, FILE_AT_START, FIELD(key_command), 1, OPTIONS_PATH_MAX},
+    {{"shards", "N", "Refuse to start unless DIR has N shards."},
+     KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
+    {{"memory", "SIZE",
+      "Memory limit for index, cache and buffers, divided among the shards; at least 72M per "
+      "shard. At the limit, new keys are refused. Default: 1G."},
+     KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
+    {{"connections", "N",
+      "Clients served at once, 1 to 16384, plus 64 more for admins. At the limit, idle clients "
+      "are disconnected and active ones are served in rotation. Default: 4096, or down to 256 "
+      "with less than 105M of memory per shard (2G with --certs)."},
+     KIND_NUMBER, FILE_AT_START, FIELD(connections), 1, 16384},
+    {{"reserve", "SIZE",
+      "Refuse user writes if less disk space is free. Deletes and repairs continue down to half "
+      "of it. Default: 1G."},
+     KIND_SIZE, FILE_RELOADED, FIELD(reserve_bytes), 0, 16384 * GIB},
+    {{"compact-rate", "SIZE",
+      "Bytes per second that compaction reads to reclaim disk space. It starts once half of the "
+      "data in full segments is obsolete. The rate rises if space is short or writes outpace it. "
+      "It falls to 1/16 while clients are active but write little. 0 disables compaction. "
+      "Default: 64M."},
+     KIND_SIZE, FILE_RELOADED, FIELD(compact_rate), 0, 16 * GIB},
+    {{"recluster-rate", "SIZE",
+      "Bytes per second that an idle node reads plus writes to sort records by partition; a "
+      "quarter under light load. Listings, repairs and rebalancing of small records then read "
+      "much less, but each record is written once more. 0 disables reclustering. Default: 8M."},
+     KIND_SIZE, FILE_RELOADED, FIELD(recluster_rate), 0, 16 * GIB},
+    {{"scrub-days", "N",
+      "Read all data and verify its checksums every N days, 0 to 3650. 0 disables the scrub. "
+      "Default: 14."},
+     KIND_NUMBER, FILE_RELOADED, FIELD(scrub_days), 0, 3650},
+    {{"audit-max", "SIZE",
+      "Disk space for the audit log of a secured cluster, divided among the shards; each gets at "
+      "least 1M. If the log is full of entries that an auditor has yet to collect, audited "
+      "requests are refused. Default: 4G."},
+     KIND_SIZE, FILE_RELOADED, FIELD(audit_bytes_max), MIB, 16384 * GIB},
+    {{"erasure-period", "TIME",
+      "Shortest time between two rewrites of a shard's data for erasures, up to 48h. Default: "
+      "24h."},
+     KIND_DURATION, FILE_RELOADED, FIELD(erasure_period_ms), 0, 2 * DAY_MS},
+    {{"empty-commit-ms", "N",
+      "After N ms without a write, append an empty commit to the log. It lets recovery tell "
+      "corruption of the last write from a torn write. 1 to 60000. Default: 50."},
+     KIND_NUMBER, FILE_AT_START, FIELD(empty_commit_ms), 1, 60000},
+    {{"commits", "N", "Concurrent log writes per shard, 1 to 16. Default: 4."},
+     KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
+    {{"io-engine", "ENGINE",
+      "uring, posix or auto. posix needs no io_uring, and is equally durable but slower. auto "
+      "uses it, with a warning, only if the kernel refuses io_uring. Default: auto."},
+     KIND_ENGINE, FILE_AT_START, FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX},
+    {{"busy-poll-us", "N",
+      "Poll for up to N microseconds before sleeping, 0 to 1000. This lowers the latency of "
+      "single requests and uses more CPU. Only uring polls. Default: 50."},
+     KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
+    {{"log-level", "LEVEL", "info, warning or error. Default: info."},
+     KIND_LEVEL, FILE_RELOADED, FIELD(log_level), LEVEL_INFO, LEVEL_ERROR},
+    {{"log-format", "FORMAT",
+      "text, or json for one object per line, with \"time\", \"level\" and \"message\". Default: "
+      "text."},
+     KIND_FORMAT, FILE_RELOADED, FIELD(log_format), LOGGER_TEXT, LOGGER_JSON},
+    {{"config", "FILE",
+      "Read \"name = value\" lines from FILE. The names are those above without the leading "
+      "dashes; switches take yes or no. The command line overrides the file."},
+     KIND_TEXT, COMMAND_LINE, FIELD(config), 1, OPTIONS_PATH_MAX},
+};
+/* clang-format on */
 
-struct reader {
+static const struct {
+    const char *name;
     const struct spec *specs;
     size_t count;
-    struct options *options;
-    bool given[SPECS_MAX];
-    bool in_file; /* the file is being read; it does not override the command line */
-    char *error;  /* OPTIONS_ERROR_MAX bytes; only the first error is kept */
+} commands[] = {
+    [COMMAND_CHECK] = {"check", check_specs, KHO_COUNT_OF(check_specs)},
+    [COMMAND_INIT] = {"init", init_specs, KHO_COUNT_OF(init_specs)},
+    [COMMAND_RUN] = {"run", run_specs, KHO_COUNT_OF(run_specs)},
 };
+static_assert(KHO_COUNT_OF(run_specs) + KHO_COUNT_OF(check_specs) < ARGS_OPTIONS_MAX,
+              "ARGS_OPTIONS_MAX is too small");
 
-/* A key command may contain a secret, so no message shows it. */
-static const char *text_shown(const struct spec *spec, const char *text)
+void options_print_help(enum node_command command)
 {
-    return spec->offset == FIELD(key_command) && text[0] != '\0' ? "(a command)" : text;
+    for (size_t i = 0; i < commands[command].count; i++)
+        help_print_option(&commands[command].specs[i].option);
 }
 
-static void refuse(struct reader *reader, const struct spec *spec, const char *value,
-                   const char *allowed)
+/* Returns option number `index` among all that a command accepts, or NULL. */
+static const struct spec *spec_at(enum node_command command, size_t index)
 {
-    if (reader->error[0] == '\0')
-        snprintf(reader->error, OPTIONS_ERROR_MAX, "%s%s: \"%.200s\" is not %s",
-                 reader->in_file ? "" : "--", spec->name, text_shown(spec, value), allowed);
+    if (index < commands[command].count)
+        return &commands[command].specs[index];
+    index -= commands[command].count;
+    return command == COMMAND_CHECK && index < KHO_COUNT_OF(run_specs) ? &run_specs[index] : NULL;
 }
 
-static bool number_set(struct reader *reader, const struct spec *spec, const char *value,
-                       uint64_t *to)
+static bool text_store(const struct args *args, const struct spec *spec, char *to)
 {
-    uint64_t number = 0;
-    bool good = spec->kind == KIND_SIZE       ? units_parse_size(value, &number)
-                : spec->kind == KIND_DURATION ? units_parse_duration(value, &number)
-                                              : units_parse_count(value, &number);
-    if (good && number >= spec->min && number <= spec->max) {
-        *to = number;
+    const char *name = spec->option.name, *text = args_text(args, name);
+    struct address address;
+    if (spec->offset == FIELD(data) && args->word_count > 0)
+        text = args->words[0];
+    if (text == NULL)
         return true;
-    }
-    char allowed[128], min[UNITS_TEXT_SIZE], max[UNITS_TEXT_SIZE];
-    if (spec->kind == KIND_SIZE) {
-        snprintf(allowed, sizeof allowed, "a size from %s to %s (bytes, or with K, M, G, T)",
-                 units_format_size(spec->min, min), units_format_size(spec->max, max));
-    } else if (spec->kind == KIND_DURATION) {
-        snprintf(allowed, sizeof allowed, "a time of up to %lluh (with ms, s, m, h or d)",
-                 (unsigned long long)spec->max / 3600000);
-    } else {
-        snprintf(allowed, sizeof allowed, "a number from %llu to %llu",
-                 (unsigned long long)spec->min, (unsigned long long)spec->max);
-    }
-    refuse(reader, spec, value, allowed);
-    return false;
-}
-
-/* Sets a boolean option. On the command line, the option takes no value (`value` is NULL) and means
- * yes. In the configuration file, it needs a value such as "yes" or "no". */
-static bool switch_set(struct reader *reader, const struct spec *spec, const char *value,
-                       uint64_t *to)
-{
-    static const char *const yes[] = {"yes", "true", "on", "1"};
-    static const char *const no[] = {"no", "false", "off", "0"};
-    if (value == NULL) {
-        *to = 1;
-        return true;
-    }
-    for (size_t i = 0; i < KHO_COUNT_OF(yes); i++) {
-        if (strcmp(value, yes[i]) == 0 || strcmp(value, no[i]) == 0) {
-            *to = strcmp(value, yes[i]) == 0;
-            return true;
-        }
-    }
-    refuse(reader, spec, value, "yes or no");
-    return false;
-}
-
-static const char *choice_name(const struct spec *spec, uint64_t choice)
-{
-    return choices[spec->kind].names[choice];
-}
-
-static bool choice_set(struct reader *reader, const struct spec *spec, const char *value,
-                       uint64_t *to)
-{
-    for (uint64_t choice = spec->min; choice <= spec->max; choice++) {
-        if (strcmp(value, choice_name(spec, choice)) == 0) {
-            *to = choice;
-            return true;
-        }
-    }
-    refuse(reader, spec, value, choices[spec->kind].list);
-    return false;
-}
-
-static bool text_set(struct reader *reader, const struct spec *spec, const char *value, char *to)
-{
-    size_t len = strlen(value);
-    if (len < spec->min || len >= spec->max) {
-        char allowed[64];
-        snprintf(allowed, sizeof allowed, "a string of 1 to %llu bytes",
-                 (unsigned long long)spec->max - 1);
-        refuse(reader, spec, value, allowed);
-        return false;
-    }
-    memcpy(to, value, len + 1);
+    const char *problem = spec->kind == KIND_ADDRESS ? address_parse_listen(text, &address) : NULL;
+    if (problem != NULL)
+        return args_fail(args, "%s takes HOST:PORT or HOST, not '%.200s' (%s)",
+                         args_source(args, name), text, problem);
+    size_t len = strlen(text);
+    if (len < spec->min || len >= spec->max)
+        return args_fail(args, "%s takes a string of 1 to %llu bytes, not of %zu",
+                         args_source(args, name), (unsigned long long)spec->max - 1, len);
+    memcpy(to, text, len + 1);
     return true;
 }
 
-static bool address_set(struct reader *reader, const struct spec *spec, const char *value, char *to)
+static bool option_store(const struct args *args, const struct spec *spec, struct options *options)
 {
-    struct address address;
-    char wanted[160];
-    const char *problem = address_parse_listen(value, &address);
-    if (problem == NULL)
-        return text_set(reader, spec, value, to);
-    snprintf(wanted, sizeof wanted, "HOST:PORT or HOST (%s)", problem);
-    refuse(reader, spec, value, wanted);
-    return false;
-}
-
-static bool option_set(struct reader *reader, const struct spec *spec, const char *value)
-{
-    void *to = (char *)reader->options + spec->offset;
+    const char *name = spec->option.name;
+    void *to = (char *)options + spec->offset;
     switch (spec->kind) {
     case KIND_TEXT:
-        return text_set(reader, spec, value, to);
     case KIND_ADDRESS:
-        return address_set(reader, spec, value, to);
+        return text_store(args, spec, to);
     case KIND_SIZE:
+        return args_size_within(args, name, spec->min, spec->max, to);
     case KIND_NUMBER:
+        return args_number(args, name, spec->min, spec->max, to);
     case KIND_DURATION:
-        return number_set(reader, spec, value, to);
+        return args_duration_within(args, name, spec->min, spec->max, to);
     case KIND_SWITCH:
-        return switch_set(reader, spec, value, to);
+        *(uint64_t *)to = args_flag(args, name);
+        return true;
     case KIND_LEVEL:
     case KIND_FORMAT:
     case KIND_ENGINE:
-        return choice_set(reader, spec, value, to);
+        return args_choice(args, name, choices[spec->kind], to);
     }
     return false;
 }
 
-/* Takes a positional argument as the data directory. */
-static bool positional_set(struct reader *reader, const char *word)
+/* Stores every valid option. Returns false if there is an invalid one. */
+static bool options_store(const struct args *args, enum node_command command,
+                          struct options *options)
 {
-    if (reader->given[0]) {
-        snprintf(reader->error, OPTIONS_ERROR_MAX,
-                 "unexpected argument \"%.200s\": the data directory is already \"%.200s\"", word,
-                 reader->options->data);
+    bool good = true;
+    for (size_t i = 0; spec_at(command, i) != NULL; i++)
+        good &= option_store(args, spec_at(command, i), options);
+    options->help = args_flag(args, "help");
+    return good;
+}
+
+static bool command_line_read(struct args *args, int argc, char **argv)
+{
+    if (!args_parse_argv(args, argc, argv, 1))
         return false;
-    }
-    reader->given[0] = true;
-    return option_set(reader, &reader->specs[0], word);
+    const char *data = args_text(args, "data");
+    if (args->word_count + (data != NULL) > 1)
+        return args_fail(args,
+                         "unexpected argument '%.200s': the data directory is already '%.200s'",
+                         args->words[args->word_count - 1], data != NULL ? data : args->words[0]);
+    /* The environment also reaches the nodes that `kho local up` and kho-bench start. */
+    return args_add_default(args, "io-engine", args_environment("KHO_IO_ENGINE"), "KHO_IO_ENGINE");
 }
 
-static bool flags_read(struct reader *reader, int argc, char **argv)
+/* Overrides the defaults in `options`. Returns false if the command line is invalid. If only the
+ * file is, it applies the valid lines and returns true. In both cases, `error` has the reason. */
+static bool options_read(enum node_command command, int argc, char **argv, struct options *options,
+                         char *error)
 {
-    struct option table[SPECS_MAX + 1];
-    memset(table, 0, sizeof table);
-    for (size_t i = 0; i < reader->count; i++) {
-        bool is_switch = reader->specs[i].kind == KIND_SWITCH;
-        table[i].name = reader->specs[i].name;
-        table[i].has_arg = is_switch ? no_argument : required_argument;
-        table[i].val = 256 + (int)i;
+    static const struct option_spec globals[] = {{"help", NULL, NULL}, {NULL, NULL, NULL}};
+    static const struct program program = {.name = "kho-node", .globals = globals};
+    struct option_spec accepted[ARGS_OPTIONS_MAX] = {{NULL, NULL, NULL}};
+    const char *not_in_file[ARGS_OPTIONS_MAX] = {"help"};
+    for (size_t i = 0, count = 1; spec_at(command, i) != NULL; i++) {
+        accepted[i] = spec_at(command, i)->option;
+        if (spec_at(command, i)->scope == COMMAND_LINE)
+            not_in_file[count++] = accepted[i].name;
     }
-    /* argv[0] is the command name, which getopt skips as if it were the program name. */
-    optind = 0;
-    opterr = 0;
-    for (;;) {
-        int at = optind == 0 ? 1 : optind;
-        int code = getopt_long(argc, argv, "-:h", table, NULL);
-        if (code == -1)
-            break;
-        const struct spec *spec = code >= 256 ? &reader->specs[code - 256] : NULL;
-        if (code == 'h') {
-            reader->options->help = 1;
-        } else if (code == 1) {
-            if (!positional_set(reader, optarg))
-                return false;
-        } else if (code == ':') {
-            snprintf(reader->error, OPTIONS_ERROR_MAX, "%.200s needs a value", argv[at]);
-            return false;
-        } else if (spec == NULL) {
-            snprintf(reader->error, OPTIONS_ERROR_MAX,
-                     "\"%.200s\" is not an option of this command", argv[at]);
-            return false;
-        } else {
-            reader->given[code - 256] = true;
-            if (!option_set(reader, spec, optarg))
-                return false;
-        }
+    const struct config_format format = {
+        .section = "node", .command_line_only = not_in_file, .remedy = "correct --config"};
+    const struct command description = {.words = commands[command].name, .options = accepted};
+    struct args args = {.program = &program, .command = &description, .error = error};
+    error[0] = '\0';
+    bool good = command_line_read(&args, argc, argv) && options_store(&args, command, options);
+    if (good && !options->help && options->config[0] != '\0') {
+        bool data_is_given = options->data[0] != '\0';
+        config_read(&args, options->config, &format);
+        options_store(&args, command, options);
+        const struct args_default *data = args_default(&args, "data");
+        if (data_is_given && data != NULL && data->text != NULL)
+            snprintf(options->data_in_file, sizeof options->data_in_file, "%s", data->text);
     }
-    while (optind < argc) /* the arguments after "--" */
-        if (!positional_set(reader, argv[optind++]))
-            return false;
-    return true;
-}
-
-/* Reads a line and strips its indentation. inih would treat an indented line as a continuation of
- * the previous value. */
-static char *line_read(char *to, int size, void *file)
-{
-    char *line = fgets(to, size, file);
-    if (line != NULL) {
-        size_t blank = strspn(line, " \t");
-        memmove(line, line + blank, strlen(line + blank) + 1);
-    }
-    return line;
-}
-
-static int file_entry(void *argument, const char *section, const char *name, const char *value)
-{
-    struct reader *reader = argument;
-    if (section[0] != '\0' && strcmp(section, "node") != 0) {
-        if (reader->error[0] == '\0')
-            snprintf(reader->error, OPTIONS_ERROR_MAX,
-                     "unknown section [%.100s]; put the options in [node]", section);
-        return 0;
-    }
-    for (size_t i = 0; i < reader->count; i++) {
-        const struct spec *spec = &reader->specs[i];
-        if (spec->scope == COMMAND_LINE || strcmp(spec->name, name) != 0)
-            continue;
-        /* `check` warns if the command line overrides the file's data directory. */
-        if (spec->offset == FIELD(data) && reader->given[i])
-            return text_set(reader, spec, value, reader->options->data_in_file);
-        return reader->given[i] || option_set(reader, spec, value);
-    }
-    if (reader->error[0] == '\0')
-        snprintf(reader->error, OPTIONS_ERROR_MAX,
-                 "\"%.100s\" is not an option; see 'kho-node help'", name);
-    return 0;
-}
-
-static bool file_read(struct reader *reader)
-{
-    const char *path = reader->options->config;
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        snprintf(reader->error, OPTIONS_ERROR_MAX, "--config %.700s: %s", path, strerror(errno));
-        return false;
-    }
-    reader->in_file = true;
-    int line = ini_parse_stream(line_read, file, file_entry, reader);
-    bool read_failed = ferror(file) != 0;
-    fclose(file);
-    if (line == 0 && !read_failed)
-        return true;
-    char cause[OPTIONS_ERROR_MAX];
-    snprintf(cause, sizeof cause, "%s",
-             read_failed                ? "the file cannot be read"
-             : reader->error[0] != '\0' ? reader->error
-                                        : "expected \"name = value\"");
-    snprintf(reader->error, OPTIONS_ERROR_MAX, "--config %.400s, line %d: %.500s", path, line,
-             cause);
-    return false;
+    args_fini(&args);
+    return good;
 }
 
 /* Returns the memory budget of one shard's core: its part of --memory, less an allowance for the
@@ -552,35 +499,16 @@ static void run_defaults(struct options *options)
                                 .log_level = LEVEL_INFO};
 }
 
-/* Takes the default of --io-engine from the environment, which also reaches the nodes that
- * `kho local up` and kho-bench start. */
-static bool environment_read(struct options *options, char *error)
-{
-    static const struct spec spec = {"KHO_IO_ENGINE",  KIND_ENGINE,    FILE_AT_START,
-                                     FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX};
-    struct reader reader = {.options = options, .in_file = true, .error = error};
-    const char *value = getenv(spec.name);
-    return value == NULL || value[0] == '\0' || option_set(&reader, &spec, value);
-}
-
 int options_read_run(int argc, char **argv, struct options *ret_options, char *error)
 {
     struct options options;
-    struct reader reader = {.specs = run_specs,
-                            .count = KHO_COUNT_OF(run_specs) - CHECK_SPECS,
-                            .options = &options,
-                            .error = error};
     run_defaults(&options);
-    error[0] = '\0';
-    if (!environment_read(&options, error) || !flags_read(&reader, argc, argv))
+    if (!options_read(COMMAND_RUN, argc, argv, &options, error) || error[0] != '\0')
         return -1;
-    if (!options.help) {
-        if (options.config[0] != '\0' && !file_read(&reader))
-            return -1;
-        if (!data_given(&options, "run", error) || !security_valid(&options, error) ||
-            options_shards_check(&options, (uint32_t)kho_max(options.shards, 1), error) != 0)
-            return -1;
-    }
+    if (!options.help &&
+        (!data_given(&options, "run", error) || !security_valid(&options, error) ||
+         options_shards_check(&options, (uint32_t)kho_max(options.shards, 1), error) != 0))
+        return -1;
     *ret_options = options;
     return 0;
 }
@@ -588,19 +516,22 @@ int options_read_run(int argc, char **argv, struct options *ret_options, char *e
 int options_read_check(int argc, char **argv, struct options *ret_options, char *error)
 {
     struct options options;
-    struct reader reader = {
-        .specs = run_specs, .count = KHO_COUNT_OF(run_specs), .options = &options, .error = error};
     run_defaults(&options);
-    error[0] = '\0';
-    if (!environment_read(&options, error) || !flags_read(&reader, argc, argv))
+    if (!options_read(COMMAND_CHECK, argc, argv, &options, error))
         return -1;
-    if (!options.help && (options.config[0] == '\0' || file_read(&reader)) &&
-        !data_given(&options, "check", error))
-        return -1;
-    if (error[0] == '\0')
+    if (!options.help && error[0] == '\0') {
+        if (!data_given(&options, "check", error))
+            return -1;
         security_valid(&options, error);
+    }
     *ret_options = options;
     return 0;
+}
+
+/* A key command may contain a secret, so no message shows it. */
+static const char *text_shown(const struct spec *spec, const char *text)
+{
+    return spec->offset == FIELD(key_command) && text[0] != '\0' ? "(a command)" : text;
 }
 
 /* Returns an option's value as text. `buffer` has UNITS_TEXT_SIZE bytes. */
@@ -611,8 +542,8 @@ static const char *value_text(const struct spec *spec, const void *field, char *
     uint64_t value = *(const uint64_t *)field;
     if (spec->kind == KIND_SWITCH)
         return value != 0 ? "yes" : "no";
-    if (choices[spec->kind].list != NULL)
-        return choice_name(spec, value);
+    if (choices[spec->kind] != NULL)
+        return choices[spec->kind][value];
     if (spec->kind == KIND_DURATION)
         return units_format_duration((double)value / 1000, buffer);
     if (value < spec->min)
@@ -634,7 +565,7 @@ void options_update(struct options *options, const struct options *wanted, char 
         char *list = spec->scope == FILE_RELOADED ? ret_applied : ret_deferred;
         size_t len = strlen(list);
         snprintf(list + len, OPTIONS_ERROR_MAX - len, "%s%s from %.200s to %.200s",
-                 len > 0 ? ", " : "", spec->name, value_text(spec, field, from),
+                 len > 0 ? ", " : "", spec->option.name, value_text(spec, field, from),
                  value_text(spec, new_field, to));
         if (spec->scope == FILE_RELOADED) {
             KHO_ASSERT(!text);
@@ -646,12 +577,7 @@ void options_update(struct options *options, const struct options *wanted, char 
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error)
 {
     struct options options = {.shards = 1, .log_level = LEVEL_WARNING};
-    struct reader reader = {.specs = init_specs,
-                            .count = KHO_COUNT_OF(init_specs),
-                            .options = &options,
-                            .error = error};
-    error[0] = '\0';
-    if (!flags_read(&reader, argc, argv))
+    if (!options_read(COMMAND_INIT, argc, argv, &options, error))
         return -1;
     if (!options.help && options.data[0] == '\0') {
         snprintf(error, OPTIONS_ERROR_MAX, "no data directory given; use 'kho-node init DIR'");

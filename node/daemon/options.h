@@ -6,12 +6,13 @@
 #define KHO_NODE_DAEMON_OPTIONS_H
 
 #include <internal/base/base.h>
+#include <internal/program/args.h>
 #include <kho/kho.h>
 
 #include "node/base/config.h"
 #include "node/io/engine/io_engine.h"
 
-enum { OPTIONS_PATH_MAX = 4096, OPTIONS_NAME_MAX = 256, OPTIONS_ERROR_MAX = 1024 };
+enum { OPTIONS_PATH_MAX = 4096, OPTIONS_NAME_MAX = 256, OPTIONS_ERROR_MAX = ARGS_ERROR_MAX };
 
 struct options {
     char data[OPTIONS_PATH_MAX];
@@ -33,7 +34,7 @@ struct options {
     uint64_t commits;
     uint64_t io_engine; /* enum io_engine_kind */
     uint64_t busy_poll_us;
-    uint64_t log_level;  /* enum event_level */
+    uint64_t log_level;  /* enum log_level */
     uint64_t log_format; /* enum logger_format */
     /* Options of `check`. */
     uint64_t config_only;
@@ -48,6 +49,11 @@ struct options {
     uint64_t shards; /* for `run`, the expected number of shards; 0 accepts any */
     uint64_t help;
 };
+
+enum node_command { COMMAND_CHECK, COMMAND_INIT, COMMAND_RUN };
+
+/* Lists a command's own options on stdout. `check` also accepts those of `run`. */
+void options_print_help(enum node_command command);
 
 /* These parse the arguments that follow the command name. They return 0, or -1 with the reason in
  * `error`. If `help` is set in the result, the other options have not been fully validated. */

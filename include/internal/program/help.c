@@ -62,15 +62,19 @@ void help_print_text(const char *text)
     }
 }
 
+void help_print_option(const struct option_spec *spec)
+{
+    char term[64];
+    snprintf(term, sizeof term, "--%s%s%s", spec->name, spec->value != NULL ? " " : "",
+             spec->value != NULL ? spec->value : "");
+    help_print_entry(stdout, term, spec->help, OPTION_COLUMN);
+}
+
 void help_print_options(const char *title, const struct option_spec *specs)
 {
     printf("\n%s:\n", title);
-    for (; specs->name != NULL; specs++) {
-        char term[64];
-        snprintf(term, sizeof term, "--%s%s%s", specs->name, specs->value != NULL ? " " : "",
-                 specs->value != NULL ? specs->value : "");
-        help_print_entry(stdout, term, specs->help, OPTION_COLUMN);
-    }
+    for (; specs->name != NULL; specs++)
+        help_print_option(specs);
 }
 
 void help_print_command(const struct program *program, const struct command *command)

@@ -18,6 +18,7 @@ void help_print_entry(FILE *file, const char *term, const char *text, size_t col
 /* Prints text on stdout, wrapping each of its lines. A line of the form "TERM\tTEXT" is printed as
  * an entry of a list. */
 void help_print_text(const char *text);
+void help_print_option(const struct option_spec *spec);
 void help_print_options(const char *title, const struct option_spec *specs);
 void help_print_command(const struct program *program, const struct command *command);
 

@@ -87,7 +87,8 @@ def test_unknown_engine_is_refused():
     assert '--io-engine: "aio" is not auto, uring or posix' in run(
         NODE, "run", path("data"), "--io-engine", "aio", expect=2).text
     os.environ["KHO_IO_ENGINE"] = "aio"
-    assert 'KHO_IO_ENGINE: "aio" is not auto, uring or posix' in run(NODE, "run", path("data"), expect=2).text
+    assert "KHO_IO_ENGINE takes auto, uring or posix, not 'aio'" in \
+        run(NODE, "run", path("data"), expect=2).text
 
 
 @on_uring

@@ -114,7 +114,7 @@ def test_repair_daemon_needs_its_configuration_file():
 
 def test_repair_daemon_reloads_its_configuration(members):
     daemon_manager = Manager("repair.notify")
-    write("repair.conf", "# a comment\nKHO_REPAIR=\"--json --interval 7s\"\n")
+    write("repair.conf", "# a comment\njson = yes\ninterval = 7s\n")
     write("kho.conf", "cluster = %s\n" % members.cluster)
     with open(path("daemon.log"), "wb") as output:
         daemon = start_subprocess([KHO, "repair", "--watch", "--config", path("repair.conf")],
@@ -122,12 +122,12 @@ def test_repair_daemon_reloads_its_configuration(members):
                                   env=dict(os.environ, KHO_CONFIG=path("kho.conf"),
                                            **daemon_manager.environment))
     assert "every 7.0 s" in await_event("watching"), "the options of both files are used"
-    write("repair.conf", "KHO_CLUSTER=127.0.0.1:1\nKHO_REPAIR=--json --interval 1s --max-rate 1M\n")
+    write("repair.conf", "cluster = 127.0.0.1:1\njson = yes\ninterval = 1s\nmax-rate = 1M\n")
     daemon.send_signal(signal.SIGHUP)
     assert await_event("reloaded").endswith("--max-rate from unset to 1M, --interval from 7s to 1s"), \
         "the changes are logged"
     assert "--cluster from" in await_event("restart_needed"), "another cluster needs a restart"
-    write("repair.conf", "KHO_REPAIR=--log-level loud\n")
+    write("repair.conf", "log-level = loud\n")
     daemon.send_signal(signal.SIGHUP)
     await_event("reload_failed")  # still in JSON
     assert daemon_manager.count(b"READY=1") == 1 and daemon_manager.count(b"WATCHDOG=1") > 0, \
@@ -167,8 +167,8 @@ def test_reload_changes_the_log_level_and_format(members, node, manager):
     with open(path("node.conf"), "wb") as file:
         file.write(b"\"\\\xff = 1\n")
     node.signal(signal.SIGHUP)
-    await_log(node, manager, "is not an option")
+    await_log(node, manager, "unknown option")
     lines = [json.loads(line) for line in node.log()[node.log().index('{"time"'):].splitlines()]
-    assert any(line["level"] == "error" and '""\\?" is not an option' in line["message"] for line in lines), \
+    assert any(line["level"] == "error" and "unknown option '\"\\?'" in line["message"] for line in lines), \
         "quotes and invalid UTF-8 are escaped"
     assert "quiet" not in node.log(), "info lines are no longer logged"
