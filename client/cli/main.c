@@ -95,20 +95,37 @@ static const struct {
     {&command_local_stop, NULL},
     {&command_local_kill, NULL},
 };
-enum { COMMANDS = sizeof commands / sizeof commands[0], SUMMARY_COLUMN = 25 };
+enum { COMMANDS = sizeof commands / sizeof commands[0], GROUP_WIDTH = 20, SUMMARY_COLUMN = 25 };
 
 static const struct program program = {"kho", args_globals, report_message};
 
 static void print_command(const struct command *command)
 {
     help_print_command(&program, command);
-    puts("\n'kho help' lists the global options, such as --cluster, --deadline and --json.");
+    puts("\n'kho help options' lists the global options, such as --cluster and --json.");
 }
 
+/* Prints one line per group with the first words of its commands, so that it fits one screen. */
 static void print_overview(void)
 {
     puts("Usage: kho COMMAND [ARGUMENT...] [OPTION...]\n\n"
          "kho reads and writes the records of a replicated cluster, and manages it.");
+    for (size_t i = 0; i < COMMANDS; i++) {
+        const char *words = commands[i].command->words;
+        int len = (int)strcspn(words, " ");
+        if (commands[i].heading != NULL)
+            printf("\n  %-*s%.*s", GROUP_WIDTH, commands[i].heading, len, words);
+        else if (strncmp(words, commands[i - 1].command->words, (size_t)len + 1) != 0)
+            printf(", %.*s", len, words);
+    }
+    puts("\n\nTo try kho on this machine, run 'kho local up'. For more help:\n"
+         "  kho help COMMAND    Explain a command, or list its subcommands.\n"
+         "  kho help commands   List all commands, with one line about each.\n"
+         "  kho help options    List the global options, the exit codes and the units.");
+}
+
+static void print_commands(void)
+{
     for (size_t i = 0; i < COMMANDS; i++) {
         const struct command *command = commands[i].command;
         if (commands[i].heading != NULL)
@@ -116,9 +133,13 @@ static void print_overview(void)
         help_print_entry(stdout, command->words, command->summary, SUMMARY_COLUMN);
     }
     puts("\nOther:");
-    help_print_entry(stdout, "help [COMMAND]", "Show this list, or the help of one command.",
+    help_print_entry(stdout, "help [COMMAND]", "Show an overview, or the help of one command.",
                      SUMMARY_COLUMN);
     help_print_entry(stdout, "version", "Show the version of this program.", SUMMARY_COLUMN);
+}
+
+static void print_options(void)
+{
     help_print_options("Global options", args_globals);
     putchar('\n');
     help_print_text(
@@ -237,6 +258,14 @@ static int run_help(int argc, char **argv, int at)
         return EXIT_OK;
     }
     const char *word = argv[at];
+    if (strcmp(word, "commands") == 0) {
+        print_commands();
+        return EXIT_OK;
+    }
+    if (strcmp(word, "options") == 0) {
+        print_options();
+        return EXIT_OK;
+    }
     const struct command *command = find_command(argc, argv, &at);
     at += command == NULL;
     bool has_next_word = at < argc && argv[at][0] != '-';

@@ -6,7 +6,10 @@ kho - read and write the records of a kho cluster, and manage it
 
 # SYNOPSIS
 
-@help
+*kho* _COMMAND_ [_ARGUMENT_...] [_OPTION_...]
+
+@help commands
+@help options
 # COMMANDS
 
 @commands

@@ -49,7 +49,7 @@ END {
         line = lines[i]
         if (line == "") {
             flush()
-        } else if (line ~ /^'kho help' lists the global options/) {
+        } else if (line ~ /^'kho help options' lists the global options/) {
             continue # the page has a section for them
         } else if (sub(/^[Uu]sage: /, "", line)) {
             add_literal(line)

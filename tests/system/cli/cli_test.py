@@ -93,13 +93,28 @@ def test_mistyped_command_or_option_gets_a_suggestion(args, message):
 
 
 @pytest.mark.quick
+def test_help_fits_one_screen_and_leads_to_every_command():
+    overview = run(KHO, "help").text
+    lines = overview.splitlines()
+    assert len(lines) + 2 <= 24 and max(map(len, lines)) <= 80, "it fits between two prompts: " + overview
+    assert re.findall(r"^  kho help (\w+)", overview, re.M) == ["COMMAND", "commands", "options"]
+    words = ", ".join(re.findall(r"^  [A-Z].*  (.*)", overview, re.M)).split(", ")
+    reached = "".join(run(KHO, "help", word).text for word in words)
+    listed = run(KHO, "help", "commands").text.split("\nOther:")[0]
+    commands = set(re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", listed, re.M))
+    assert set(words) == {command.split()[0] for command in commands}
+    for command in commands:
+        assert re.search(r"^(Usage:| ) kho %s\s" % command, reached, re.M), "the help leads to " + command
+
+
+@pytest.mark.quick
 def test_every_help_fits_in_80_columns_and_has_an_example():
-    overview = run(KHO, "help").out.decode()
+    overview = run(KHO, "help", "commands").text + run(KHO, "help", "options").text
     assert ("Exit codes" in overview and "1  no such record or grant" in overview and
             "7  no such collection or node" in overview), "help lists the exit codes"
     commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
     assert len(commands) == 65, "help lists all commands: %s" % commands
-    for topic in ["", "collection", "cluster", "node", "cert", "local"] + commands:
+    for topic in ["commands", "options", "collection", "cluster", "node", "cert", "local"] + commands:
         text = run(KHO, "help", *topic.split()).out.decode()
         assert max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: %s" % text
         if topic in commands:

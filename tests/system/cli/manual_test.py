@@ -51,7 +51,7 @@ def check_page(page, help_text, what):
 
 
 def help_of(command):
-    return run(KHO, "help", *command.split()).text.split("\n'kho help' lists the global")[0]
+    return run(KHO, "help", *command.split()).text.split("\n'kho help options' lists the global")[0]
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +65,7 @@ def commands():
 
 def test_page_of_kho_has_every_command_and_option(commands):
     page = man_page("client/dist/man/kho.1.scd", KHO)
-    overview = run(KHO, "help").text
+    overview = help_of("commands") + help_of("options")
     check_page(page, overview, "kho(1)")
     sections = dict(re.findall(r"^\.SS kho ([a-z -]+)\n(.*?)(?=^\.S[SH] )", page, re.M | re.S))
     assert set(sections) == commands, "kho(1) has a section per command: %s" % (set(sections) ^ commands)
@@ -74,7 +74,7 @@ def test_page_of_kho_has_every_command_and_option(commands):
 
 
 def test_bash_completes_every_command_and_option_of_kho(commands):
-    overview = run(KHO, "help").text
+    overview = help_of("commands") + help_of("options")
     first_words = {command.split()[0] for command in commands}
     assert complete(*KHO_COMPLETION, "") == first_words | {"help", "version"}, "bash completes every command"
     for first in first_words - commands:
