@@ -23,9 +23,9 @@
 #include "client/cli/encryption/key_file.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/local/local_process.h"
-#include "client/cli/security/ca.h"
 #include "client/cli/util/print.h"
 #include "client/ops/cluster/local_dir.h"
+#include "client/ops/pki/ca.h"
 
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };
 #define SEGMENT_SIZE_DEFAULT "32M"

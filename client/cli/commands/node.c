@@ -20,10 +20,10 @@
 #include "client/cli/cluster/zone_warning.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/node.h"
-#include "client/cli/erasure/node_erase.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/erasure/node_erase.h"
 #include "client/ops/repair/rebalance.h"
 
 enum { AUTHORITY_STATUS_MS = 2000 };

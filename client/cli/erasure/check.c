@@ -6,10 +6,10 @@
 #include <string.h>
 
 #include "client/cli/erasure/commands.h"
-#include "client/cli/erasure/receipt_call.h"
-#include "client/cli/erasure/receipt_files.h"
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/util/print.h"
+#include "client/ops/erasure/receipt_call.h"
+#include "client/ops/erasure/receipt_files.h"
 
 struct check {
     const struct args *args;

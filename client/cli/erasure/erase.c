@@ -9,11 +9,11 @@
 #include <string.h>
 
 #include "client/cli/erasure/commands.h"
-#include "client/cli/erasure/receipt_call.h"
-#include "client/cli/erasure/receipt_files.h"
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
+#include "client/ops/erasure/receipt_call.h"
+#include "client/ops/erasure/receipt_files.h"
 
 struct erase {
     const struct args *args;

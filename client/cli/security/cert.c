@@ -6,8 +6,8 @@
 
 #include <internal/security/pem_file.h>
 
-#include "client/cli/security/ca.h"
 #include "client/cli/util/print.h"
+#include "client/ops/pki/ca.h"
 
 /* These commands contact no node, so an expired CA is a failure and not a denial. */
 static int cert_exit_code(int status)

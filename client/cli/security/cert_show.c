@@ -10,8 +10,8 @@
 #include <internal/security/credentials.h>
 
 #include "client/cli/security/cert.h"
-#include "client/cli/security/cert_files.h"
 #include "client/cli/util/print.h"
+#include "client/ops/pki/cert_files.h"
 
 enum { NAME_TEXT_SIZE = 256 };
 

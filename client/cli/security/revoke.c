@@ -17,9 +17,9 @@
 
 #include <internal/security/credentials.h>
 
-#include "client/cli/security/ca.h"
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"
+#include "client/ops/pki/ca.h"
 
 /* One run of the command. */
 struct revoker {

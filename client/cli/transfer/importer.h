@@ -8,10 +8,10 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/encryption/encrypted_file.h"
-#include "client/cli/erasure/erased.h"
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/erasure/erased.h"
 
 struct import_options {
     const char *collection;

@@ -2,7 +2,7 @@
  *
  * A subject has the domain as its organisation, and a party's also has the role and the name. That
  * is for people: kho takes the principal only from the URI. */
-#include "client/cli/security/issue.h"
+#include "client/ops/pki/issue.h"
 
 #include <openssl/x509v3.h>
 

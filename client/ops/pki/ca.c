@@ -3,7 +3,7 @@
  * Files are written in an order that makes an interrupted command harmless. A root is in ca.pem
  * before its key can issue, and a certificate is in issued/ before its party has it. The key and
  * its root share one file, so they always match. */
-#include "client/cli/security/ca.h"
+#include "client/ops/pki/ca.h"
 
 #include <dirent.h>
 #include <errno.h>

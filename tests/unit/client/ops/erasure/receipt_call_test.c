@@ -1,5 +1,5 @@
 /* receipt_call_test.c: tests how an erasure is split into parts, on a stand-in for the library. */
-#include "client/cli/erasure/receipt_call.h"
+#include "client/ops/erasure/receipt_call.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 /* cert_files.h: writes keys and certificates, so that only their owner can read them.
  *
  * The functions that return a number return 0, or -errno after printing an error. */
-#ifndef KHO_CLIENT_CLI_SECURITY_CERT_FILES_H
-#define KHO_CLIENT_CLI_SECURITY_CERT_FILES_H
+#ifndef KHO_CLIENT_OPS_PKI_CERT_FILES_H
+#define KHO_CLIENT_OPS_PKI_CERT_FILES_H
 
 #include <limits.h>
 #include <stdbool.h>

@@ -1,6 +1,6 @@
 /* receipt_call.c: waits for an erasure's call, and copies its receipt, which the library frees
  * after the callback (receipt_call.h). */
-#include "client/cli/erasure/receipt_call.h"
+#include "client/ops/erasure/receipt_call.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -4,16 +4,16 @@
  * stored. A node that is unreachable from the start, or cannot rewrite its files, is removed
  * without an erasure, and its data directory is listed as lost. If a node becomes unreachable
  * later, the command fails instead, because the node may only be restarting. */
-#include "client/cli/erasure/node_erase.h"
+#include "client/ops/erasure/node_erase.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "client/cli/cluster/node_table.h"
-#include "client/cli/erasure/receipt_call.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/erasure/receipt_call.h"
 
 enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
 

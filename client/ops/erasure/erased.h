@@ -2,12 +2,12 @@
  *
  * The receipts are not verified. A forged one could only make the command skip records, and the
  * admin has chosen it. */
-#ifndef KHO_CLIENT_CLI_ERASURE_ERASED_H
-#define KHO_CLIENT_CLI_ERASURE_ERASED_H
+#ifndef KHO_CLIENT_OPS_ERASURE_ERASED_H
+#define KHO_CLIENT_OPS_ERASURE_ERASED_H
 
 #include <stdbool.h>
 
-#include "client/cli/erasure/receipt_files.h"
+#include "client/ops/erasure/receipt_files.h"
 
 /* The collection whose receipts are used. It matches by name, or by cluster and id. */
 struct erased_collection {

@@ -2,7 +2,7 @@
  *
  * A file is replaced atomically, and is durable before the caller goes on. A file that cannot be
  * read or verified stays in the list with its error, so that no receipt is skipped silently. */
-#include "client/cli/erasure/receipt_files.h"
+#include "client/ops/erasure/receipt_files.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* issue.h: builds and signs X.509 certificates, in memory. */
-#ifndef KHO_CLIENT_CLI_SECURITY_ISSUE_H
-#define KHO_CLIENT_CLI_SECURITY_ISSUE_H
+#ifndef KHO_CLIENT_OPS_PKI_ISSUE_H
+#define KHO_CLIENT_OPS_PKI_ISSUE_H
 
 #include <internal/security/certificate.h>
 

@@ -1,7 +1,7 @@
 /* receipt_files.h: receipts on disk. Each is a file of mode 0600 whose name ends with ".receipt",
  * and one directory may collect any number of them. */
-#ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_FILES_H
-#define KHO_CLIENT_CLI_ERASURE_RECEIPT_FILES_H
+#ifndef KHO_CLIENT_OPS_ERASURE_RECEIPT_FILES_H
+#define KHO_CLIENT_OPS_ERASURE_RECEIPT_FILES_H
 
 #include <kho/erasure.h>
 

@@ -5,7 +5,7 @@
  *
  * Failure: a receipt that cannot be read stops the command, because it might concern the
  * collection. */
-#include "client/cli/erasure/erased.h"
+#include "client/ops/erasure/erased.h"
 
 #include <stdlib.h>
 #include <string.h>

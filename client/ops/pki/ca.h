@@ -9,11 +9,11 @@
  *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
  *
  * The functions that return a number return 0, or a negative status after printing an error. */
-#ifndef KHO_CLIENT_CLI_SECURITY_CA_H
-#define KHO_CLIENT_CLI_SECURITY_CA_H
+#ifndef KHO_CLIENT_OPS_PKI_CA_H
+#define KHO_CLIENT_OPS_PKI_CA_H
 
-#include "client/cli/security/cert_files.h"
-#include "client/cli/security/issue.h"
+#include "client/ops/pki/cert_files.h"
+#include "client/ops/pki/issue.h"
 
 #include "client/ops/base/text.h"
 

@@ -3,7 +3,7 @@
  * A party's key and certificate are two files, so they cannot be replaced in one step. The renames
  * follow each other directly. A program that reloads between them rejects the mismatched pair and
  * keeps its old credentials, and the second rename makes it load again. */
-#include "client/cli/security/cert_files.h"
+#include "client/ops/pki/cert_files.h"
 
 #include <errno.h>
 #include <fcntl.h>

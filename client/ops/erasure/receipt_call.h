@@ -1,6 +1,6 @@
 /* receipt_call.h: blocking wrappers for the asynchronous calls of kho/erasure.h. */
-#ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_CALL_H
-#define KHO_CLIENT_CLI_ERASURE_RECEIPT_CALL_H
+#ifndef KHO_CLIENT_OPS_ERASURE_RECEIPT_CALL_H
+#define KHO_CLIENT_OPS_ERASURE_RECEIPT_CALL_H
 
 #include <kho/erasure.h>
 

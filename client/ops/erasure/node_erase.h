@@ -1,6 +1,6 @@
 /* node_erase.h: erases a drained node of a secured cluster before it is removed (R14). */
-#ifndef KHO_CLIENT_CLI_ERASURE_NODE_ERASE_H
-#define KHO_CLIENT_CLI_ERASURE_NODE_ERASE_H
+#ifndef KHO_CLIENT_OPS_ERASURE_NODE_ERASE_H
+#define KHO_CLIENT_OPS_ERASURE_NODE_ERASE_H
 
 #include "client/ops/repair/rebalance.h"
 
