@@ -72,11 +72,6 @@ target_sources(unit_encrypted_file_test PRIVATE
 target_link_libraries(unit_archive_test PRIVATE kho_test_archive)
 target_link_libraries(unit_search_test PRIVATE kho_test_archive)
 
-# The splitting of an erasure into parts.
-target_sources(unit_receipt_call_test PRIVATE ${PROJECT_SOURCE_DIR}/client/ops/erasure/receipt_call.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-target_link_libraries(unit_receipt_call_test PRIVATE PkgConfig::UV)
-
 # The retries of an import.
 target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
   ${PROJECT_SOURCE_DIR}/client/cli/transfer/key_set.c

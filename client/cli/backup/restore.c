@@ -285,7 +285,11 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
         return exit_code_for_status(rc);
     const struct erased_collection source = {collection, restore->chain.point.cluster,
                                              restore->settings.id, .has_versions = true};
-    return erased_load(&restore->erased, args_text(args, "erased"), &source);
+    struct ops_error error;
+    if (erased_load(&restore->erased, args_text(args, "erased"), &source, &terminal_observer,
+                    &error) != 0)
+        return report_failure(&error);
+    return EXIT_OK;
 }
 
 static int restore_run(const struct args *args)

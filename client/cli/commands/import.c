@@ -13,6 +13,7 @@
 #include "client/cli/transfer/format_reader.h"
 #include "client/cli/transfer/importer.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
 
 /* Guesses the format from a file's name, ignoring a final ".gz". */
 static const struct format *guess_format(const char *file)
@@ -248,7 +249,10 @@ static int load_erased(const struct args *args, struct import_options *options)
         return name == NULL ? EXIT_OK
                             : report_error(CLI_EUSAGE, "--erased-from needs --erased DIR");
     const struct erased_collection source = {.name = name != NULL ? name : options->collection};
-    return erased_load(&options->erased, path, &source);
+    struct ops_error error;
+    if (erased_load(&options->erased, path, &source, &terminal_observer, &error) != 0)
+        return report_failure(&error);
+    return EXIT_OK;
 }
 
 static int import_command(const struct args *args)

@@ -24,6 +24,7 @@
 #include "client/cli/health/health_store.h"
 #include "client/cli/local/local_process.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
 #include "client/ops/cluster/local_dir.h"
 #include "client/ops/pki/ca.h"
 
@@ -238,36 +239,19 @@ static int check_directory(const struct args *args, const struct local *local)
     return EXIT_USAGE;
 }
 
-/* Issues a certificate unless it exists. Returns 0, or an error code after printing it. */
-static int issue_once(const struct ca *ca, enum kho_role role, const char *name)
-{
-    const struct ca_request request = {
-        .role = role, .name = name, .lifetime_s = CA_PARTY_LIFETIME_S};
-    struct cert_path of_role, of_party;
-    struct ca_issued issued;
-    cert_path(cert_path(ca->directory, kho_role_name(role), &of_role), name, &of_party);
-    return cert_file_exists(of_party.text, CREDENTIALS_CERTIFICATE)
-               ? 0
-               : ca_issue(ca, &request, &issued);
-}
-
 /* Creates the CA and the certificates that a secured cluster lacks. Returns 0 or an exit code. */
 static int create_certificates(const struct local *local)
 {
     char directory[PATH_MAX];
-    struct ca ca;
+    struct ops_error error;
     local_path(local, NULL, LOCAL_CA, directory);
-    int rc = cert_file_exists(directory, CA_KEY)
-                 ? ca_open(&ca, directory)
-                 : ca_create(&ca, directory, CA_DEFAULT_DOMAIN, CA_ROOT_LIFETIME_S);
-    if (rc != 0)
-        return EXIT_OTHER;
-    rc = issue_once(&ca, KHO_ROLE_ADMIN, LOCAL_PRINCIPAL);
+    int rc = ca_ensure(directory, KHO_ROLE_ADMIN, LOCAL_PRINCIPAL, &terminal_observer, &error);
     if (rc == 0)
-        rc = issue_once(&ca, KHO_ROLE_MONITOR, LOCAL_PRINCIPAL);
+        rc = ca_ensure(directory, KHO_ROLE_MONITOR, LOCAL_PRINCIPAL, &terminal_observer, &error);
     for (size_t i = 0; rc == 0 && i < local->count; i++)
-        rc = issue_once(&ca, KHO_ROLE_NODE, local->nodes[i].name);
-    ca_close(&ca);
+        rc = ca_ensure(directory, KHO_ROLE_NODE, local->nodes[i].name, &terminal_observer, &error);
+    if (rc != 0)
+        report_failure(&error);
     return rc == 0 ? 0 : EXIT_OTHER;
 }
 

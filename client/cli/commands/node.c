@@ -869,7 +869,11 @@ const struct command command_node_remove = {
     .words = "node remove",
     .arguments = "NAME",
     .summary = "Remove a drained node, or cancel a join in progress.",
-    .details = NODE_ERASE_HELP,
+    .details =
+        "In a secured cluster, the command first makes the node erase its files, and waits for "
+        "that. "
+        "A node that is unreachable is removed too, but its data directory then keeps every new "
+        "receipt open; see 'kho help node destroyed'.",
     .examples = "kho node remove d",
     .options = plan_options,
     .words_min = 1,

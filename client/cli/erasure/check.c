@@ -2,14 +2,12 @@
  *
  * Every file is verified before anything else is done with it. A receipt that is invalid or cannot
  * be advanced does not stop the others, and the exit code is the most serious one. */
-#include <errno.h>
-#include <string.h>
 
+#include "client/cli/cluster/connect.h"
 #include "client/cli/erasure/commands.h"
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/util/print.h"
-#include "client/ops/erasure/receipt_call.h"
-#include "client/ops/erasure/receipt_files.h"
+#include "client/ops/erasure/erase.h"
 
 struct check {
     const struct args *args;
@@ -19,47 +17,17 @@ struct check {
     struct receipt_report report;
 };
 
-static bool collection_is_dropped(const struct kho_receipt *receipt)
-{
-    return receipt != NULL && receipt->collection[0] != '\0' && receipt->current_name[0] == '\0';
-}
-
-static int report_advance_error(struct check *check, const char *path, int status,
-                                const struct kho_receipt *receipt)
-{
-    const char *cause = kho_strerror(status);
-    if (status == KHO_EDENIED)
-        check->denied_by_drop = collection_is_dropped(receipt);
-    if (status == KHO_ECLUSTER)
-        cause = "it is from another cluster; give that cluster's address with --cluster";
-    else if (status == KHO_EDENIED && check->denied_by_drop)
-        cause = "its collection has been dropped, so no grant applies any more; ask an admin to "
-                "run this command";
-    else if (status == KHO_EDENIED && args_flag(check->args, "now"))
-        cause = "--now needs an admin's certificate; with the right 'erase', use --online";
-    else if (status == KHO_ERECEIPT)
-        cause =
-            "too few of the current nodes have signed it, so it may be forged; if it is genuine, "
-            "repeat it with 'kho erase --from-receipt'";
-    else if (status == -E2BIG)
-        cause = "its groups have more keys than fit into it; run 'kho erase' again";
-    return report_error(status, "cannot advance %s: %s", path, cause);
-}
-
 /* Advances one receipt, stores it and reports it. Returns an exit code. */
 static int advance(struct check *check, const struct receipt_file *file)
 {
     struct receipt_call call = {0};
     unsigned flags = args_flag(check->args, "now") ? KHO_ERASE_NOW : 0;
-    int status = receipt_call_advance(check->connection, file->receipt, flags, &call);
-    int code =
-        status != 0 ? report_advance_error(check, file->path, status, call.receipt) : EXIT_OK;
-    status = call.updated ? receipt_file_write(file->path, call.receipt) : 0;
-    if (status != 0)
-        code = more_serious_exit_code(
-            code, report_error(status, "cannot write %s: %s", file->path, strerror(-status)));
-    receipt_report_add(&check->report, file->path,
-                       call.updated && status == 0 ? call.receipt : file->receipt);
+    struct ops_error error;
+    int status = erase_advance(check->connection, file, flags, &call, &error);
+    int code = status != 0 ? report_failure(&error) : EXIT_OK;
+    if (status == KHO_EDENIED)
+        check->denied_by_drop = receipt_collection_is_dropped(call.receipt);
+    receipt_report_add(&check->report, file->path, call.updated ? call.receipt : file->receipt);
     receipt_call_fini(&call);
     return code;
 }
@@ -67,8 +35,11 @@ static int advance(struct check *check, const struct receipt_file *file)
 static int check_file(struct check *check, const struct receipt_file *file)
 {
     int code = EXIT_OK;
-    if (file->status != 0)
-        return receipt_report_invalid(&check->report, file->path, file->status, file->error);
+    struct ops_error error;
+    if (receipt_file_check(file, &error) != 0) {
+        receipt_report_invalid(&check->report, file->path, file->error);
+        return report_failure(&error);
+    }
     bool open = file->receipt->state != KHO_RECEIPT_COMPLETE;
     if (open && check->online && check->connection == NULL) {
         check->connection = connection_open(check->args, &code);
@@ -96,17 +67,19 @@ static int check_files(const struct args *args, const struct receipt_files *file
         return code;
     if (!check.online)
         report_message("this is the stored state; add --online to ask the nodes again");
-    print_set_error(CLI_EOPEN, "a receipt is still open");
+    print_set_error(OPS_EOPEN, "a receipt is still open");
     return EXIT_OPEN;
 }
 
 static int check_run(const struct args *args)
 {
     struct receipt_files files = {0};
+    struct ops_error error;
     const char *ca = receipt_ca(args);
     int code = ca != NULL ? EXIT_OK : EXIT_USAGE;
     for (size_t i = 0; i < args->word_count && code == EXIT_OK; i++)
-        code = receipt_files_require(&files, args->words[i], ca);
+        if (receipt_files_require(&files, args->words[i], ca, &error) != 0)
+            code = report_failure(&error);
     if (code == EXIT_OK)
         code = check_files(args, &files);
     receipt_files_fini(&files);

@@ -165,11 +165,11 @@ static json_t *id_json(const uint8_t id[16])
 
 static json_t *nodes_json(const struct kho_receipt *receipt)
 {
-    json_t *nodes = exit_if_null(json_array());
+    json_t *nodes = abort_if_null(json_array());
     for (size_t i = 0; i < receipt->node_count; i++) {
         const struct kho_receipt_node *node = &receipt->nodes[i];
         json_array_append_new(
-            nodes, exit_if_null(json_pack(
+            nodes, abort_if_null(json_pack(
                        "{s:s, s:o, s:s, s:s, s:I, s:I}", "name", node->name, "incarnation",
                        id_json(node->incarnation), "waiting_for", wait_names[node->wait], "cause",
                        kho_strerror_name(node->cause), "due_ms", (json_int_t)node->due_ms,
@@ -182,17 +182,17 @@ static void add_keys_json(json_t *json, const struct kho_receipt *receipt)
 {
     struct small_text version;
     struct key_text key;
-    json_t *groups = exit_if_null(json_array()), *keys = exit_if_null(json_array());
+    json_t *groups = abort_if_null(json_array()), *keys = abort_if_null(json_array());
     for (size_t i = 0; i < receipt->group_count; i++)
         json_array_append_new(groups, json_string(key_escape(receipt->groups[i].key,
                                                              receipt->groups[i].key_len, &key)));
     for (size_t i = 0; i < receipt->key_count; i++) {
         const struct kho_receipt_key *entry = &receipt->keys[i];
         json_array_append_new(
-            keys, exit_if_null(json_pack("{s:s, s:s, s:b}", "key",
-                                         key_escape(entry->key, entry->key_len, &key), "version",
-                                         version_text(entry->version, &version), "kept",
-                                         entry->superseded)));
+            keys, abort_if_null(json_pack("{s:s, s:s, s:b}", "key",
+                                          key_escape(entry->key, entry->key_len, &key), "version",
+                                          version_text(entry->version, &version), "kept",
+                                          entry->superseded)));
     }
     json_object_set_new(json, "groups", groups);
     json_object_set_new(json, "keys", keys);
@@ -201,7 +201,7 @@ static void add_keys_json(json_t *json, const struct kho_receipt *receipt)
 static json_t *receipt_json(const char *path, const struct kho_receipt *receipt, bool show_keys)
 {
     const char *name = receipt->current_name[0] != '\0' ? receipt->current_name : NULL;
-    json_t *json = exit_if_null(json_pack(
+    json_t *json = abort_if_null(json_pack(
         "{s:o, s:s, s:o, s:o, s:s?, s:I, s:s, s:I, s:I, s:I, s:I, s:I, s:i, s:i, s:I, s:s, s:o}",
         "file", message_json(path), "state", state_name(receipt), "id", id_json(receipt->id),
         "cluster", id_json(receipt->cluster), "collection", name, "collection_id",
@@ -221,7 +221,7 @@ static json_t *receipt_json(const char *path, const struct kho_receipt *receipt,
 void receipt_report_init(struct receipt_report *report, const struct args *args)
 {
     *report = (struct receipt_report){
-        .receipts = args_flag(args, "json") ? exit_if_null(json_array()) : NULL,
+        .receipts = args_flag(args, "json") ? abort_if_null(json_array()) : NULL,
         .show_keys = args_flag(args, "show-keys")};
 }
 
@@ -238,21 +238,14 @@ void receipt_report_add(struct receipt_report *report, const char *path,
     }
 }
 
-int receipt_report_invalid(struct receipt_report *report, const char *path, int status,
-                           const char *error)
+void receipt_report_invalid(struct receipt_report *report, const char *path, const char *error)
 {
     report->invalid++;
     if (report->receipts != NULL)
         json_array_append_new(
             report->receipts,
-            exit_if_null(json_pack("{s:o, s:s, s:o}", "file", message_json(path), "state",
-                                   "invalid", "reason", message_json(error))));
-    if (status == KHO_ERECEIPT)
-        return report_error(status,
-                            "%s is invalid: %s; check that --ca or --certs has the CA of its "
-                            "cluster, or use another copy of the receipt",
-                            path, error);
-    return report_error(status, "cannot check %s: %s", path, error);
+            abort_if_null(json_pack("{s:o, s:s, s:o}", "file", message_json(path), "state",
+                                    "invalid", "reason", message_json(error))));
 }
 
 void receipt_report_fini(struct receipt_report *report)

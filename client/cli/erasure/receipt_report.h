@@ -22,9 +22,8 @@ void receipt_report_init(struct receipt_report *report, const struct args *args)
 /* Prints a verified receipt, or adds it to the JSON result. */
 void receipt_report_add(struct receipt_report *report, const char *path,
                         const struct kho_receipt *receipt);
-/* Reports a file that is not a valid receipt. Returns an exit code. */
-int receipt_report_invalid(struct receipt_report *report, const char *path, int status,
-                           const char *error);
+/* Counts a file that is not a valid receipt, and adds it to the JSON result. */
+void receipt_report_invalid(struct receipt_report *report, const char *path, const char *error);
 /* Prints the totals, or sets the JSON result. */
 void receipt_report_fini(struct receipt_report *report);
 

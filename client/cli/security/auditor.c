@@ -1,5 +1,5 @@
 /* auditor.c: the commands `auditor add`, `rm` and `ls`, which edit and show the map's list of
- * auditors. They fail like every change of the map's security section (policy.c). */
+ * auditors. They fail like every change of the map's security section (ops/policy/policy.h). */
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"
 
@@ -17,57 +17,43 @@ static void print_changed(const struct connection *connection, const char *name,
         report_message("no auditor is listed now, so nobody is known to keep the audit log");
 }
 
-/* Returns an exit code. */
-static int auditor_commit(const struct args *args, struct connection *connection, bool add)
+static int auditor_commit(const struct args *args, struct connection *connection,
+                          struct kho_security_change *change)
 {
-    const char *name = args->words[0];
-    struct kho_map map = policy_map(connection);
-    struct kho_security_change change = {.action = add ? KHO_SECURITY_ADD_AUDITOR
-                                                       : KHO_SECURITY_REMOVE_AUDITOR};
+    const char *name = change->auditor;
+    struct ops_error error;
     bool changed;
-    if (rules_counts(&map).level == KHO_SECURITY_OFF)
-        return report_error(KHO_EUNSIGNED, "%s", POLICY_NOT_SECURED);
-    if (!add && !rules_has_auditor(&map, name) && connection->refresh_error == 0)
-        return report_error(KHO_ENOTFOUND, "auditor %s is not listed; see 'kho auditor ls'", name);
-    snprintf(change.auditor, sizeof change.auditor, "%s", name);
-    int rc =
-        policy_commit(connection, change, add ? "add the auditor" : "remove the auditor", &changed);
-    if (rc != 0)
-        return exit_code_for_status(rc);
+    if (policy_commit(connection, *change, &changed, &error) != 0)
+        return report_failure(&error);
     if (!changed)
         report_unchanged();
     if (args_flag(args, "json"))
         policy_json_result(connection, json_pack("{s:s}", "auditor", name), changed);
     else
-        print_changed(connection, name, add);
+        print_changed(connection, name, change->action == KHO_SECURITY_ADD_AUDITOR);
     return EXIT_OK;
 }
 
-static int auditor_change(const struct args *args, bool add)
+static int auditor_change(const struct args *args, struct kho_security_change change)
 {
-    int code;
-    if (!kho_principal_name_valid(args->words[0])) {
-        report_message("invalid auditor name '%s': use the name in its certificate, which 'kho "
-                       "cert show' prints",
-                       args->words[0]);
-        return EXIT_USAGE;
-    }
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection == NULL)
-        return code;
-    code = auditor_commit(args, connection, add);
-    connection_close(connection);
-    return code;
+    if (!kho_principal_name_valid(args->words[0]))
+        return report_error(OPS_EUSAGE,
+                            "invalid auditor name '%s': use the name in its certificate, which "
+                            "'kho cert show' prints",
+                            args->words[0]);
+    snprintf(change.auditor, sizeof change.auditor, "%s", args->words[0]);
+    return policy_run(args, auditor_commit, &change);
 }
 
 static int auditor_add_run(const struct args *args)
 {
-    return auditor_change(args, true);
+    return auditor_change(args, (struct kho_security_change){.action = KHO_SECURITY_ADD_AUDITOR});
 }
 
 static int auditor_rm_run(const struct args *args)
 {
-    return auditor_change(args, false);
+    return auditor_change(args,
+                          (struct kho_security_change){.action = KHO_SECURITY_REMOVE_AUDITOR});
 }
 
 static int auditor_ls_run(const struct args *args)

@@ -4,15 +4,15 @@
  * certificates for the first ones. ca.c does the work. */
 #include "client/cli/security/cert.h"
 
-#include <internal/security/pem_file.h>
-
 #include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
 #include "client/ops/pki/ca.h"
 
-/* These commands contact no node, so an expired CA is a failure and not a denial. */
-static int cert_exit_code(int status)
+/* Prints any failure. These commands contact no node, so an expired CA is a failure and not a
+ * denial. */
+static int cert_exit_code(int status, const struct ops_error *error)
 {
-    int code = exit_code_for_status(status);
+    int code = status != 0 ? report_failure(error) : EXIT_OK;
     return code == EXIT_DENIED ? EXIT_OTHER : code;
 }
 
@@ -29,39 +29,36 @@ static void batch_fini(struct batch *batch)
     free(batch->requests);
 }
 
-/* Adds a copy of `request` with this name. Returns false after printing an error. */
-static bool batch_add(struct batch *batch, struct ca_request request, const char *name, size_t len)
+/* Adds a copy of `request` with this name. */
+static int batch_add(struct batch *batch, struct ca_request request, const char *name, size_t len,
+                     struct ops_error *error)
 {
-    if (!certificate_name_valid(name, len)) {
-        report_message("invalid name '%.*s': use 1 to %d of a-z, 0-9 and '-'", (int)len, name,
-                       KHO_PRINCIPAL_NAME_MAX);
-        return false;
-    }
-    for (size_t i = 0; i < batch->count; i++) {
+    if (!certificate_name_valid(name, len))
+        return ops_fail(error, OPS_EUSAGE, "invalid name '%.*s': use 1 to %d of a-z, 0-9 and '-'",
+                        (int)len, name, KHO_PRINCIPAL_NAME_MAX);
+    request.name = abort_if_null(strndup(name, len));
+    *ARRAY_PUSH(batch->requests, batch->count) = request;
+    for (size_t i = 0; i + 1 < batch->count; i++) {
         const struct ca_request *other = &batch->requests[i];
-        if (other->role == request.role && strlen(other->name) == len &&
-            memcmp(other->name, name, len) == 0) {
-            report_message("the name '%s' is given twice; each party needs its own", other->name);
-            return false;
-        }
+        if (other->role == request.role && strcmp(other->name, request.name) == 0)
+            return ops_fail(error, OPS_EUSAGE,
+                            "the name '%s' is given twice; each party needs its own", other->name);
     }
-    request.name = exit_if_null(strndup(name, len));
-    batch->requests = exit_if_null(reallocarray(batch->requests, batch->count + 1, sizeof request));
-    batch->requests[batch->count++] = request;
-    return true;
+    return 0;
 }
 
 /* Adds the names in a comma-separated list, which may be NULL. */
-static bool batch_add_list(struct batch *batch, enum kho_role role, const char *list)
+static int batch_add_list(struct batch *batch, enum kho_role role, const char *list,
+                          struct ops_error *error)
 {
     const struct ca_request request = {.role = role, .lifetime_s = CA_PARTY_LIFETIME_S};
-    while (list != NULL) {
+    int status = 0;
+    while (status == 0 && list != NULL) {
         size_t len = strcspn(list, ",");
-        if (!batch_add(batch, request, list, len))
-            return false;
+        status = batch_add(batch, request, list, len, error);
         list = list[len] == ',' ? list + len + 1 : NULL;
     }
-    return true;
+    return status;
 }
 
 /* Prints what was issued, or appends it to `list` if that is not NULL. */
@@ -83,15 +80,16 @@ static void report_issued(const struct ca_issued *issued, json_t *list)
 }
 
 /* Issues the batch, and sets the command's JSON result. */
-static int batch_issue(const struct batch *batch, const struct ca *ca, const struct args *args)
+static int batch_issue(const struct batch *batch, const struct ca *ca, const struct args *args,
+                       struct ops_error *error)
 {
     int status = 0;
     for (size_t i = 0; status == 0 && i < batch->count; i++)
-        status = ca_check(ca, &batch->requests[i]);
-    json_t *list = args_flag(args, "json") ? exit_if_null(json_array()) : NULL;
+        status = ca_check(ca, &batch->requests[i], error);
+    json_t *list = args_flag(args, "json") ? abort_if_null(json_array()) : NULL;
     for (size_t i = 0; status == 0 && i < batch->count; i++) {
         struct ca_issued issued;
-        status = ca_issue(ca, &batch->requests[i], &issued);
+        status = ca_issue(ca, &batch->requests[i], &terminal_observer, &issued, error);
         if (status == 0)
             report_issued(&issued, list);
     }
@@ -109,25 +107,27 @@ static int create_ca(const struct args *args, uint32_t lifetime_s)
     if (domain == NULL)
         domain = CA_DEFAULT_DOMAIN;
     if (!certificate_domain_valid(domain, strlen(domain)))
-        return report_error(CLI_EUSAGE, "invalid domain '%s': use 1 to %u of a-z, 0-9, '-' and '.'",
+        return report_error(OPS_EUSAGE, "invalid domain '%s': use 1 to %u of a-z, 0-9, '-' and '.'",
                             domain, CERTIFICATE_DOMAIN_MAX);
     struct batch batch = {.count = 0};
     struct ca ca;
-    int status = CLI_EUSAGE;
-    if (batch_add_list(&batch, KHO_ROLE_ADMIN, args_text(args, "admin")) &&
-        batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "nodes")))
-        status = ca_create(&ca, directory, domain, lifetime_s);
+    struct ops_error error;
+    int status = batch_add_list(&batch, KHO_ROLE_ADMIN, args_text(args, "admin"), &error);
+    if (status == 0)
+        status = batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "nodes"), &error);
+    if (status == 0)
+        status = ca_create(&ca, directory, domain, lifetime_s, &error);
     if (status == 0) {
         struct cert_path key;
         if (!args_flag(args, "json"))
             printf("created a CA for the domain %s\n"
                    "Whoever has %s controls the cluster; keep it off the nodes.\n",
                    domain, cert_path(directory, CA_KEY, &key));
-        status = batch_issue(&batch, &ca, args);
+        status = batch_issue(&batch, &ca, args, &error);
         ca_close(&ca);
     }
     batch_fini(&batch);
-    return cert_exit_code(status);
+    return cert_exit_code(status, &error);
 }
 
 static void print_rotation_steps(const struct ca *ca, bool begun)
@@ -153,21 +153,23 @@ static int rotate_ca(const struct args *args, uint32_t lifetime_s)
     const char *const excluded[] = {"domain", "admin", "nodes", begin ? "drop-old" : "lifetime"};
     for (size_t i = 0; i < KHO_COUNT_OF(excluded); i++) {
         if (args_given(args, excluded[i]))
-            return report_error(CLI_EUSAGE, "--%s cannot be used with --%s", excluded[i],
+            return report_error(OPS_EUSAGE, "--%s cannot be used with --%s", excluded[i],
                                 begin ? "rotate" : "drop-old");
     }
     struct ca ca;
-    int status = ca_open(&ca, args->words[0]);
+    struct ops_error error;
+    int status = ca_open(&ca, args->words[0], &error);
     if (status != 0)
-        return cert_exit_code(status);
-    status = begin ? ca_rotate(&ca, lifetime_s) : ca_drop_old(&ca);
+        return cert_exit_code(status, &error);
+    status =
+        begin ? ca_rotate(&ca, lifetime_s, &terminal_observer, &error) : ca_drop_old(&ca, &error);
     if (status == 0 && args_flag(args, "json"))
         print_json_result(
             json_pack("{s:s, s:i}", "domain", ca.domain, "roots", sk_X509_num(ca.roots)), false);
     else if (status == 0)
         print_rotation_steps(&ca, begin);
     ca_close(&ca);
-    return cert_exit_code(status);
+    return cert_exit_code(status, &error);
 }
 
 static int ca_run(const struct args *args)
@@ -178,27 +180,6 @@ static int ca_run(const struct args *args)
     if (args_flag(args, "rotate") || args_flag(args, "drop-old"))
         return rotate_ca(args, lifetime_s);
     return create_ca(args, lifetime_s);
-}
-
-/* Takes only the key from a certificate request. The requester must not choose its own role, so the
- * subject and the extensions are ignored. */
-static int read_requested_key(const char *path, EVP_PKEY **ret_key)
-{
-    char error[PEM_ERROR_SIZE];
-    X509_REQ *request = NULL;
-    int status = pem_read_request(path, &request, error);
-    if (status == 0) {
-        EVP_PKEY *key = X509_REQ_get0_pubkey(request);
-        if (key != NULL && X509_REQ_verify(request, key) == 1)
-            *ret_key = exit_if_null(X509_REQ_get_pubkey(request));
-        else
-            status = pem_error(error, KHO_ESIGNATURE, path,
-                               "the request is not signed by its own key; ask for a new one");
-    }
-    if (status != 0)
-        report_error(status, "%s", error);
-    X509_REQ_free(request);
-    return status;
 }
 
 /* Parses what all requests of `kho cert issue` share. Returns false after printing an error. */
@@ -225,23 +206,22 @@ static int issue_run(const struct args *args)
     struct ca_request request;
     struct batch batch = {.count = 0};
     struct ca ca;
+    struct ops_error error;
     if (!parse_request(args, &request))
         return EXIT_USAGE;
     const char *csr = args_text(args, "csr");
-    int status = csr == NULL ? 0 : read_requested_key(csr, &request.public_key);
-    for (size_t i = 1; status == 0 && i < args->word_count; i++) {
-        if (!batch_add(&batch, request, args->words[i], strlen(args->words[i])))
-            status = CLI_EUSAGE;
-    }
+    int status = csr == NULL ? 0 : cert_file_read_request(csr, &request.public_key, &error);
+    for (size_t i = 1; status == 0 && i < args->word_count; i++)
+        status = batch_add(&batch, request, args->words[i], strlen(args->words[i]), &error);
     if (status == 0)
-        status = ca_open(&ca, args_text(args, "ca"));
+        status = ca_open(&ca, args_text(args, "ca"), &error);
     if (status == 0) {
-        status = batch_issue(&batch, &ca, args);
+        status = batch_issue(&batch, &ca, args, &error);
         ca_close(&ca);
     }
     batch_fini(&batch);
     EVP_PKEY_free(request.public_key);
-    return cert_exit_code(status);
+    return cert_exit_code(status, &error);
 }
 
 static const struct option_spec ca_options[] = {

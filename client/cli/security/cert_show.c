@@ -29,7 +29,7 @@ struct description {
 /* Formats a name as printable ASCII, and cuts it off if it is long. */
 static void format_name(const X509_NAME *name, char ret_text[NAME_TEXT_SIZE])
 {
-    BIO *buffer = exit_if_null(BIO_new(BIO_s_mem()));
+    BIO *buffer = abort_if_null(BIO_new(BIO_s_mem()));
     X509_NAME_print_ex(buffer, name, 0, XN_FLAG_RFC2253);
     int len = BIO_read(buffer, ret_text, NAME_TEXT_SIZE - 1);
     ret_text[len > 0 ? len : 0] = '\0';
@@ -79,14 +79,14 @@ static void print_description(const struct description *d)
 
 static json_t *description_json(const struct description *d)
 {
-    return exit_if_null(json_pack("{s:o, s:b, s:s?, s:s?, s:s?, s:s, s:s, s:I, s:I, s:s, s:s, s:s}",
-                                  "file", text_json(d->file, strlen(d->file)), "ca", d->is_ca,
-                                  "domain", d->has_name ? d->name.domain : NULL, "role",
-                                  d->has_name ? kho_role_name(d->name.role) : NULL, "name",
-                                  d->has_name ? d->name.name : NULL, "subject", d->subject,
-                                  "issuer", d->issuer, "not_before_s", (json_int_t)d->not_before_s,
-                                  "not_after_s", (json_int_t)d->not_after_s, "state", d->state,
-                                  "key", d->key_type, "fingerprint", d->fingerprint));
+    return abort_if_null(json_pack(
+        "{s:o, s:b, s:s?, s:s?, s:s?, s:s, s:s, s:I, s:I, s:s, s:s, s:s}", "file",
+        text_json(d->file, strlen(d->file)), "ca", d->is_ca, "domain",
+        d->has_name ? d->name.domain : NULL, "role",
+        d->has_name ? kho_role_name(d->name.role) : NULL, "name", d->has_name ? d->name.name : NULL,
+        "subject", d->subject, "issuer", d->issuer, "not_before_s", (json_int_t)d->not_before_s,
+        "not_after_s", (json_int_t)d->not_after_s, "state", d->state, "key", d->key_type,
+        "fingerprint", d->fingerprint));
 }
 
 /* The functions below print, or append to `list` if that is not NULL. They return an exit code. */
@@ -135,7 +135,7 @@ static int show_directory(const char *directory, json_t *list)
 
 static int show_run(const struct args *args)
 {
-    json_t *list = args_flag(args, "json") ? exit_if_null(json_array()) : NULL;
+    json_t *list = args_flag(args, "json") ? abort_if_null(json_array()) : NULL;
     int code = EXIT_OK;
     for (size_t i = 0; i < args->word_count; i++) {
         const char *path = args->words[i];

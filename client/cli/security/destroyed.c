@@ -50,46 +50,42 @@ static bool confirm_destroyed(const struct args *args, const char *id, const cha
     return false;
 }
 
-/* Returns an exit code. */
-static int destroyed_commit(const struct args *args, struct connection *connection)
+static int destroyed_commit(const struct args *args, struct connection *connection,
+                            struct kho_security_change *change)
 {
     const char *word = args->words[0];
     struct kho_map map = policy_map(connection);
-    struct kho_security_change change = {.action = KHO_SECURITY_DESTROYED};
+    struct ops_error error;
     struct kho_lost_directory lost;
     char id[ID_TEXT_SIZE];
     bool changed;
     unsigned count = lost_find(&map, word, &lost);
     if (count == 0)
         return report_error(
-            CLI_ENONODE, "'%s' names no lost data directory; 'kho cluster map' lists them", word);
+            OPS_ENONODE, "'%s' names no lost data directory; 'kho cluster map' lists them", word);
     if (count > 1)
-        return report_error(CLI_EUSAGE,
+        return report_error(OPS_EUSAGE,
                             "'%s' matches %u lost data directories; give the id of one, which 'kho "
                             "cluster map' shows",
                             word, count);
     hex_encode(lost.incarnation, sizeof lost.incarnation, id);
     if (!confirm_destroyed(args, id, lost.node))
         return EXIT_USAGE;
-    memcpy(change.incarnation, lost.incarnation, sizeof change.incarnation);
-    int rc = policy_commit(connection, change, "declare the data directory destroyed", &changed);
-    if (rc == 0 && args_flag(args, "json"))
+    memcpy(change->incarnation, lost.incarnation, sizeof change->incarnation);
+    if (policy_commit(connection, *change, &changed, &error) != 0)
+        return report_failure(&error);
+    if (args_flag(args, "json"))
         policy_json_result(connection,
                            json_pack("{s:s, s:s}", "node", lost.node, "incarnation", id), changed);
-    else if (rc == 0)
+    else
         printf("data directory %s of node %s is declared destroyed\n", id, lost.node);
-    return exit_code_for_status(rc);
+    return EXIT_OK;
 }
 
 static int destroyed_run(const struct args *args)
 {
-    int code;
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection == NULL)
-        return code;
-    code = destroyed_commit(args, connection);
-    connection_close(connection);
-    return code;
+    struct kho_security_change change = {.action = KHO_SECURITY_DESTROYED};
+    return policy_run(args, destroyed_commit, &change);
 }
 
 static const struct option_spec destroyed_options[] = {

@@ -1,8 +1,6 @@
 /* grant.c: `kho grant` and `kho limit`, which say what a service may do, and how fast.
  *
- * The arguments are checked before the cluster is contacted. A change that the map already contains
- * succeeds, so an interrupted command can be run again. The exception is the removal of a grant
- * that does not exist, because a mistyped name must not look like the end of an access. */
+ * The arguments are checked before the cluster is contacted. */
 #include <time.h>
 
 #include <internal/base/units.h>
@@ -110,10 +108,9 @@ static const char *time_left_text(uint64_t until_s, struct small_text *text)
 }
 
 /* Prints a note if an admin seems to give a grant or a limit to itself. */
-static void note_own_name(const struct args *args, const struct connection *connection,
-                          const char *service)
+static void note_own_name(const struct connection *connection, const char *service)
 {
-    const char *certs = policy_certs(args, connection);
+    const char *certs = target_certs(&connection->target);
     char error[CREDENTIALS_ERROR_SIZE];
     struct principal own;
     if (certs != NULL && credentials_read_principal(certs, &own, error) == 0 &&
@@ -125,69 +122,22 @@ static void note_own_name(const struct args *args, const struct connection *conn
 
 /* --- Grants ----------------------------------------------------------------------------------- */
 
-/* Returns true if the map has a grant that the removal of `wanted` would end. */
-static bool has_grant(const struct kho_map *map, const struct kho_grant *wanted)
-{
-    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
-        struct kho_grant grant;
-        kho_map_grant(map, i, &grant);
-        if (grant.collection == wanted->collection && strcmp(grant.service, wanted->service) == 0 &&
-            (wanted->purpose[0] == '\0' || strcmp(grant.purpose, wanted->purpose) == 0))
-            return true;
-    }
-    return false;
-}
-
-/* Reports that there is no such grant, and lists those that may have been meant. Returns an exit
- * code. */
-static int report_no_grant(const struct kho_map *map, const struct kho_grant *wanted,
-                           const char *collection)
-{
-    bool any_purpose = wanted->purpose[0] == '\0';
-    int code = report_error(KHO_ENOTFOUND,
-                            "grant not found: %s has none on '%s'%s%s%s, so nothing was removed",
-                            wanted->service, collection, any_purpose ? "" : " for the purpose '",
-                            wanted->purpose, any_purpose ? "" : "'");
-    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
-        struct kho_grant grant;
-        struct kho_map_collection storage;
-        kho_map_grant(map, i, &grant);
-        if (grant.collection == wanted->collection || strcmp(grant.service, wanted->service) == 0)
-            report_message("%s has a grant on '%s' for the purpose '%s'", grant.service,
-                           rules_collection_name(map, grant.collection, &storage), grant.purpose);
-    }
-    return code;
-}
-
 /* Commits the change of a grant on the collection that the command names. Returns an exit code. */
 static int grant_commit(const struct args *args, struct connection *connection,
-                        struct kho_security_change change)
+                        struct kho_security_change *change)
 {
-    const struct kho_grant *grant = &change.grant;
+    const struct kho_grant *grant = &change->grant;
     const char *collection = args->words[1];
-    bool adds = change.action == KHO_SECURITY_GRANT, changed;
+    bool adds = change->action == KHO_SECURITY_GRANT, changed;
     struct small_text until, left;
-    change.grant.collection = connection_collection_id(connection, collection);
-    if (grant->collection == 0 && connection->refresh_error != 0)
-        return report_error(connection->refresh_error, "%s: %s", collection,
-                            kho_strerror(connection->refresh_error));
-    if (grant->collection == 0)
-        return report_no_collection(collection);
+    struct ops_error error;
+    if (policy_commit_grant(connection, change, collection, &changed, &error) != 0)
+        return report_failure(&error);
     struct kho_map map = policy_map(connection);
-    if (!adds && connection->refresh_error == 0 && rules_counts(&map).level != KHO_SECURITY_OFF &&
-        !has_grant(&map, grant))
-        return report_no_grant(&map, grant, collection);
-    int rc =
-        policy_commit(connection, change, adds ? "add the grant" : "remove the grant", &changed);
-    if (rc != 0)
-        return exit_code_for_status(rc);
-    map = policy_map(connection);
-    if (!changed && !adds)
-        return report_no_grant(&map, grant, collection);
     if (!changed)
         report_unchanged();
     if (adds)
-        note_own_name(args, connection, grant->service);
+        note_own_name(connection, grant->service);
     if (args_flag(args, "json"))
         policy_json_result(
             connection,
@@ -206,24 +156,22 @@ static int grant_commit(const struct args *args, struct connection *connection,
 
 static int grant_change(const struct args *args, struct kho_security_change change)
 {
-    int code;
     if (!parse_service(args->words[0], change.grant.service) ||
         !parse_purpose(args, change.grant.purpose))
         return EXIT_USAGE;
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection != NULL)
-        code = grant_commit(args, connection, change);
-    connection_close(connection);
-    return code;
+    return policy_run(args, grant_commit, &change);
 }
 
 static int grant_add_run(const struct args *args)
 {
     struct kho_security_change change = {.action = KHO_SECURITY_GRANT};
     if (!args_given(args, "purpose") || !args_given(args, "until"))
-        return report_error(CLI_EUSAGE, "a grant needs --purpose and --until");
-    if (!policy_parse_rights(args->words[2], &change.grant.rights) ||
-        !parse_until(args_text(args, "until"), &change.grant.until_s))
+        return report_error(OPS_EUSAGE, "a grant needs --purpose and --until");
+    if (!policy_parse_rights(args->words[2], &change.grant.rights))
+        return report_error(
+            OPS_EUSAGE, "invalid rights '%s': use read, list, write or erase, separated by commas",
+            args->words[2]);
+    if (!parse_until(args_text(args, "until"), &change.grant.until_s))
         return EXIT_USAGE;
     return grant_change(args, change);
 }
@@ -277,25 +225,24 @@ static int grant_ls_run(const struct args *args)
 /* --- Limits ----------------------------------------------------------------------------------- */
 
 static int limit_commit(const struct args *args, struct connection *connection,
-                        const struct kho_limit *given)
+                        struct kho_security_change *change)
 {
     struct kho_map map = policy_map(connection);
-    struct kho_security_change change = {.action = KHO_SECURITY_LIMIT,
-                                         .limit = rules_limit_of(&map, given->service)};
+    struct kho_limit *given = &change->limit, old = rules_limit_of(&map, given->service);
+    struct ops_error error;
     bool changed;
-    if (args_given(args, "ops"))
-        change.limit.operations = given->operations;
-    if (args_given(args, "bytes"))
-        change.limit.bytes = given->bytes;
-    int rc = policy_commit(connection, change, "set the limit", &changed);
-    if (rc != 0)
-        return exit_code_for_status(rc);
+    if (!args_given(args, "ops"))
+        given->operations = old.operations;
+    if (!args_given(args, "bytes"))
+        given->bytes = old.bytes;
+    if (policy_commit(connection, *change, &changed, &error) != 0)
+        return report_failure(&error);
     if (!changed)
         report_unchanged();
-    note_own_name(args, connection, given->service);
+    note_own_name(connection, given->service);
     map = policy_map(connection);
     if (args_flag(args, "json"))
-        policy_json_result(connection, policy_limit_json(&change.limit), changed);
+        policy_json_result(connection, policy_limit_json(given), changed);
     else
         print_limit_of(&map, given->service);
     return EXIT_OK;
@@ -303,21 +250,16 @@ static int limit_commit(const struct args *args, struct connection *connection,
 
 static int limit_run(const struct args *args)
 {
-    struct kho_limit given = {0};
-    int code;
+    struct kho_security_change change = {.action = KHO_SECURITY_LIMIT};
     if (!args_given(args, "ops") && !args_given(args, "bytes"))
         return list_run(args, false);
     if (args->word_count == 0)
-        return report_error(CLI_EUSAGE, "--ops and --bytes need the name of a service");
-    if (!parse_service(args->words[0], given.service) ||
-        !args_number(args, "ops", 0, UINT32_MAX, &given.operations) ||
-        !args_size(args, "bytes", &given.bytes))
+        return report_error(OPS_EUSAGE, "--ops and --bytes need the name of a service");
+    if (!parse_service(args->words[0], change.limit.service) ||
+        !args_number(args, "ops", 0, UINT32_MAX, &change.limit.operations) ||
+        !args_size(args, "bytes", &change.limit.bytes))
         return EXIT_USAGE;
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection != NULL)
-        code = limit_commit(args, connection, &given);
-    connection_close(connection);
-    return code;
+    return policy_run(args, limit_commit, &change);
 }
 
 /* --- The commands ----------------------------------------------------------------------------- */

@@ -1,131 +1,39 @@
-/* policy.c: commits a change of the map's security section, and shows that section (policy.h). */
+/* policy.c: shows the map's security section as text and as JSON (policy.h). */
 #include "client/cli/security/policy.h"
 
-#include <errno.h>
 #include <time.h>
 
 #include <internal/base/base.h>
 
 #include "client/cli/util/print.h"
-#include "client/ops/cluster/local_dir.h"
 
-static const struct {
-    const char *name;
-    uint32_t right;
-} rights[] = {{"read", KHO_RIGHT_READ},
-              {"list", KHO_RIGHT_LIST},
-              {"write", KHO_RIGHT_WRITE},
-              {"erase", KHO_RIGHT_ERASE}};
-
-/* --- Changing the section --------------------------------------------------------------------- */
-
-struct kho_map policy_map(const struct connection *connection)
+int policy_run(const struct args *args, policy_step *step, struct kho_security_change *change)
 {
-    struct kho_map map;
-    const void *bytes;
-    size_t len;
-    int rc = kho_map_export(connection->client, &bytes, &len);
-    if (rc == 0)
-        rc = kho_map_decode(bytes, len, &map);
-    KHO_ASSERT(rc == 0); /* an open connection has a valid map */
-    return map;
-}
-
-const char *policy_certs(const struct args *args, const struct connection *connection)
-{
-    const char *certs = args_text(args, "certs");
-    return certs == NULL && connection->local_dir != NULL ? local_certs(connection->local_dir)
-                                                          : certs;
-}
-
-static const char *policy_strerror(const struct connection *connection,
-                                   const struct kho_security_change *change, int status)
-{
-    struct kho_map map = policy_map(connection);
-    bool is_signed = rules_counts(&map).level != KHO_SECURITY_OFF;
-    switch (status) {
-    case KHO_EDENIED:
-        return "only an admin may do that; name an admin's certificate directory with --certs";
-    case KHO_EUNSIGNED:
-        return is_signed ? "the signer of the map has expired, and too few nodes confirm the map; "
-                           "start the nodes, or inspect it with 'kho cluster map' and then run "
-                           "'kho cluster sign --force'"
-                         : POLICY_NOT_SECURED;
-    case KHO_ETOOLARGE:
-        if (change->action == KHO_SECURITY_ADD_AUDITOR &&
-            kho_map_auditor_count(&map) == KHO_AUDITORS_MAX)
-            return "the map already lists 8 auditors; remove one with 'kho auditor rm'";
-        return "the cluster map is full, or its grants and limits would exceed 64 KiB; remove "
-               "unused grants with 'kho grant rm'";
-    case -EPERM:
-        return "an admin cannot revoke its own key; use another admin's certificate";
-    default:
-        return cli_strerror(status);
-    }
-}
-
-int policy_commit(struct connection *connection, struct kho_security_change change,
-                  const char *action, bool *ret_changed)
-{
-    struct waited_status waited = {.done = false};
-    uint64_t epoch = policy_map(connection).epoch;
-    change.struct_size = sizeof change;
-    int rc = kho_security_change(connection->client, &change, connection->deadline_ms,
-                                 waited_status_cb, &waited);
-    if (rc == 0) {
-        connection_wait(connection, &waited.done);
-        rc = connection_final_status(connection, waited.status);
-    }
-    if (rc != 0)
-        report_error(rc, "cannot %s: %s", action, policy_strerror(connection, &change, rc));
-    else
-        *ret_changed = policy_map(connection).epoch != epoch;
-    return rc;
+    int code;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection != NULL)
+        code = step(args, connection, change);
+    connection_close(connection);
+    return code;
 }
 
 void policy_json_result(const struct connection *connection, json_t *members, bool changed)
 {
-    print_json_result(exit_if_null(members), false);
+    print_json_result(abort_if_null(members), false);
     print_json_member("changed", json_boolean(changed));
     print_json_member("epoch", json_integer((json_int_t)policy_map(connection).epoch));
-}
-
-/* --- Rights ----------------------------------------------------------------------------------- */
-
-bool policy_parse_rights(const char *text, uint32_t *ret_rights)
-{
-    uint32_t all = 0;
-    const char *at = text;
-    do {
-        size_t len = strcspn(at, ","), i = 0;
-        while (i < KHO_COUNT_OF(rights) &&
-               (strlen(rights[i].name) != len || strncmp(at, rights[i].name, len) != 0))
-            i++;
-        if (i == KHO_COUNT_OF(rights)) {
-            report_message("invalid rights '%s': use read, list, write or erase, separated by "
-                           "commas",
-                           text);
-            return false;
-        }
-        all |= rights[i].right;
-        at += len;
-    } while (*at++ == ',');
-    *ret_rights = all;
-    return true;
 }
 
 static const char *rights_text(uint32_t granted, struct small_text *text)
 {
     size_t len = 0;
     text->text[0] = '\0';
-    for (size_t i = 0; i < KHO_COUNT_OF(rights); i++)
-        if ((granted & rights[i].right) != 0)
+    for (size_t i = 0; i < POLICY_RIGHTS; i++)
+        if ((granted & policy_rights[i].right) != 0)
             len += (size_t)snprintf(text->text + len, sizeof text->text - len, "%s%s",
-                                    len > 0 ? "," : "", rights[i].name);
+                                    len > 0 ? "," : "", policy_rights[i].name);
     return text->text;
 }
-
-/* --- Showing the section ---------------------------------------------------------------------- */
 
 static bool selected(const char *service, const char *name)
 {
@@ -200,27 +108,27 @@ void policy_print_limits(const struct kho_map *map, const char *service, bool se
 json_t *policy_grant_json(const struct kho_map *map, const struct kho_grant *grant)
 {
     struct kho_map_collection collection;
-    json_t *names = exit_if_null(json_array());
-    for (size_t i = 0; i < KHO_COUNT_OF(rights); i++)
-        if ((grant->rights & rights[i].right) != 0)
-            json_array_append_new(names, json_string(rights[i].name));
-    return exit_if_null(json_pack("{s:s, s:s, s:o, s:s, s:I, s:b}", "service", grant->service,
-                                  "collection",
-                                  rules_collection_name(map, grant->collection, &collection),
-                                  "rights", names, "purpose", grant->purpose, "until_s",
-                                  json_number_of(grant->until_s), "expired", grant_expired(grant)));
+    json_t *names = abort_if_null(json_array());
+    for (size_t i = 0; i < POLICY_RIGHTS; i++)
+        if ((grant->rights & policy_rights[i].right) != 0)
+            json_array_append_new(names, json_string(policy_rights[i].name));
+    return abort_if_null(
+        json_pack("{s:s, s:s, s:o, s:s, s:I, s:b}", "service", grant->service, "collection",
+                  rules_collection_name(map, grant->collection, &collection), "rights", names,
+                  "purpose", grant->purpose, "until_s", json_number_of(grant->until_s), "expired",
+                  grant_expired(grant)));
 }
 
 json_t *policy_limit_json(const struct kho_limit *limit)
 {
-    return exit_if_null(json_pack("{s:s, s:I, s:I}", "service", limit->service, "operations",
-                                  json_number_of(limit->operations), "bytes",
-                                  json_number_of(limit->bytes)));
+    return abort_if_null(json_pack("{s:s, s:I, s:I}", "service", limit->service, "operations",
+                                   json_number_of(limit->operations), "bytes",
+                                   json_number_of(limit->bytes)));
 }
 
 json_t *policy_grants_json(const struct kho_map *map, const char *service)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
         struct kho_grant grant;
         kho_map_grant(map, i, &grant);
@@ -232,7 +140,7 @@ json_t *policy_grants_json(const struct kho_map *map, const char *service)
 
 json_t *policy_limits_json(const struct kho_map *map, const char *service)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < rules_counts(map).limit_count; i++) {
         struct kho_limit limit;
         kho_map_limit(map, i, &limit);
@@ -297,7 +205,7 @@ void policy_print(const struct kho_map *map)
 json_t *policy_json(const struct kho_map *map)
 {
     struct kho_map_security security = rules_counts(map);
-    json_t *revocations = exit_if_null(json_array());
+    json_t *revocations = abort_if_null(json_array());
     for (uint32_t i = 0; i < security.revocation_count; i++) {
         struct kho_revocation revocation;
         char fingerprint[2 * KHO_FINGERPRINT_SIZE + 1];
@@ -307,7 +215,7 @@ json_t *policy_json(const struct kho_map *map)
                               json_pack("{s:s, s:I}", "fingerprint", fingerprint, "until_s",
                                         json_number_of(revocation.until_s)));
     }
-    return exit_if_null(
+    return abort_if_null(
         json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "level", rules_level_name(security.level),
                   "grants", policy_grants_json(map, NULL), "limits", policy_limits_json(map, NULL),
                   "revocations", revocations, "auditors", rules_auditors_json(map),

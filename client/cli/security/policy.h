@@ -8,6 +8,7 @@
 #include "client/cli/cluster/connect.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/rules.h"
+#include "client/ops/policy/policy.h"
 
 extern const struct command command_cluster_sign;
 extern const struct command command_cert_revoke;
@@ -20,23 +21,14 @@ extern const struct command command_auditor_rm;
 extern const struct command command_auditor_ls;
 extern const struct command command_node_destroyed;
 
-/* Returns a view of the client's map, which is valid until the event loop runs again. */
-struct kho_map policy_map(const struct connection *connection);
-/* Returns the certificate directory that the connection uses, or NULL. */
-const char *policy_certs(const struct args *args, const struct connection *connection);
-/* Commits a change. On success, *ret_changed says whether that took a new epoch. Returns 0, or a
- * status after printing an error that starts with "cannot ACTION". */
-int policy_commit(struct connection *connection, struct kho_security_change change,
-                  const char *action, bool *ret_changed);
+/* The part of a command that needs the cluster. It returns an exit code. */
+typedef int policy_step(const struct args *args, struct connection *connection,
+                        struct kho_security_change *change);
+/* Connects, and runs the step. `change` is what the command has parsed so far. */
+int policy_run(const struct args *args, policy_step *step, struct kho_security_change *change);
 /* Sets the command's JSON result to `members`, which it takes over, with "changed" and "epoch". */
 void policy_json_result(const struct connection *connection, json_t *members, bool changed);
 
-/* The cause and the remedy if a command needs a signed map. */
-#define POLICY_NOT_SECURED                                                                         \
-    "the cluster is not secured; only 'kho cluster init' with --certs creates a secured cluster"
-
-/* Parses a list such as "read,write". Returns false after printing an error. */
-bool policy_parse_rights(const char *text, uint32_t *ret_rights);
 json_t *policy_grant_json(const struct kho_map *map, const struct kho_grant *grant);
 json_t *policy_limit_json(const struct kho_limit *limit);
 

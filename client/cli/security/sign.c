@@ -6,6 +6,7 @@ static int sign_run(const struct args *args)
 {
     int code;
     bool changed;
+    struct ops_error error;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL && code == exit_code_for_status(KHO_EUNSIGNED))
         report_message("if a rotation has removed the root of the map's signer, append the CA's "
@@ -14,13 +15,13 @@ static int sign_run(const struct args *args)
         return code;
     struct kho_security_change change = {.action = KHO_SECURITY_SIGN,
                                          .force = args_flag(args, "force")};
-    int rc = policy_commit(connection, change, "sign the map", &changed);
+    int rc = policy_commit(connection, change, &changed, &error);
     if (rc == 0 && args_flag(args, "json"))
         policy_json_result(connection, json_object(), changed);
     else if (rc == 0)
         printf("signed the map of epoch %llu\n", (unsigned long long)policy_map(connection).epoch);
     connection_close(connection);
-    return rc == 0 ? EXIT_OK : exit_code_for_status(rc);
+    return rc == 0 ? EXIT_OK : report_failure(&error);
 }
 
 static const struct option_spec sign_options[] = {

@@ -10,8 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 struct erased_entry {
     const void *key;
@@ -46,38 +45,39 @@ static void add_entries(struct erased *erased, const struct kho_receipt *receipt
 /* Without groups, a receipt has no bound for a conditional key but its version, which may be much
  * later than the erasure. The receipt is still used, because a restore that has left out too much
  * can be repeated, whereas an erased record would be on the disks again. */
-static void warn_if_repeated(const struct receipt_file *file)
+static void warn_if_repeated(const struct receipt_file *file, const struct ops_observer *observer)
 {
     const struct kho_receipt *receipt = file->receipt;
     bool conditional = false;
     for (size_t i = 0; i < receipt->key_count; i++)
         conditional |= receipt->keys[i].conditional != 0;
     if (conditional && receipt->group_count == 0)
-        report_message(
-            "warning: %s repeats another erasure, so records that were written between "
-            "the two may be left out too; to keep them, use the original receipt instead",
-            file->path);
+        ops_warn(observer,
+                 "warning: %s repeats another erasure, so records that were written between "
+                 "the two may be left out too; to keep them, use the original receipt instead",
+                 file->path);
 }
 
-int erased_load(struct erased *erased, const char *path, const struct erased_collection *collection)
+int erased_load(struct erased *erased, const char *path, const struct erased_collection *collection,
+                const struct ops_observer *observer, struct ops_error *error)
 {
     size_t capacity = 1;
-    int rc = receipt_files_load(&erased->files, path, NULL);
+    int rc = receipt_files_load(&erased->files, path, NULL, error);
     if (rc != 0)
-        return report_error(rc, "cannot read the receipts in %s: %s", path, kho_strerror(rc));
+        return rc;
     for (size_t i = 0; i < erased->files.count; i++) {
         const struct receipt_file *file = &erased->files.files[i];
         if (file->status != 0)
-            return report_error(file->status, "%s: %s", file->path, file->error);
+            return ops_fail(error, file->status, "%s: %s", file->path, file->error);
         capacity += file->receipt->key_count + file->receipt->group_count;
     }
-    erased->entries = exit_if_null(calloc(capacity, sizeof *erased->entries));
+    erased->entries = abort_if_null(calloc(capacity, sizeof *erased->entries));
     for (size_t i = 0; i < erased->files.count; i++) {
         const struct kho_receipt *receipt = erased->files.files[i].receipt;
         if (!concerns(receipt, collection))
             continue;
         if (collection->has_versions)
-            warn_if_repeated(&erased->files.files[i]);
+            warn_if_repeated(&erased->files.files[i], observer);
         add_entries(erased, receipt, receipt->keys, receipt->key_count);
         add_entries(erased, receipt, receipt->groups, receipt->group_count);
         if (receipt->separator >= 0)
@@ -85,9 +85,10 @@ int erased_load(struct erased *erased, const char *path, const struct erased_col
     }
     qsort(erased->entries, erased->count, sizeof *erased->entries, entry_compare);
     if (erased->count == 0)
-        report_message("warning: %s has no receipt for the collection %s, so no record is left out",
-                       path, collection->name);
-    return EXIT_OK;
+        ops_warn(observer,
+                 "warning: %s has no receipt for the collection %s, so no record is left out", path,
+                 collection->name);
+    return 0;
 }
 
 /* Returns true if a receipt lists the first `prefix_len` bytes of the key and erases the record. */

@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 
+#include "client/ops/base/observer.h"
 #include "client/ops/erasure/receipt_files.h"
 
 /* The collection whose receipts are used. It matches by name, or by cluster and id. */
@@ -26,9 +27,9 @@ struct erased {
 };
 
 /* Reads the receipt in the file `path`, or those in the directory `path`, into a zeroed struct.
- * Returns an exit code, after printing any error. Call erased_fini() in any case. */
-int erased_load(struct erased *erased, const char *path,
-                const struct erased_collection *collection);
+ * Returns 0, -errno or an error of kho_receipt_read(). Call erased_fini() in any case. */
+int erased_load(struct erased *erased, const char *path, const struct erased_collection *collection,
+                const struct ops_observer *observer, struct ops_error *error);
 /* Returns true if a receipt erases this record. Pass the version zero if it is unknown. */
 bool erased_contains(const struct erased *erased, const void *key, size_t key_len,
                      struct kho_version version);

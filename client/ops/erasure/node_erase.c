@@ -9,24 +9,13 @@
 #include <errno.h>
 #include <string.h>
 
-#include "client/cli/cluster/node_table.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/receipt_call.h"
+#include "client/ops/policy/policy.h"
 
 enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
-
-static bool current_map(struct kho *client, struct kho_map *ret_map,
-                        struct kho_map_security *ret_security)
-{
-    const void *bytes;
-    size_t len;
-    if (kho_map_export(client, &bytes, &len) != 0 || kho_map_decode(bytes, len, ret_map) != 0)
-        return false;
-    kho_map_security(ret_map, ret_security);
-    return true;
-}
 
 struct stat_query {
     const char *node, *stat;
@@ -55,8 +44,9 @@ static uint64_t query_stat(struct connection *connection, const char *node, cons
 }
 
 /* Gives a running collector two seconds to fetch the entries of the erasure itself. */
-static void check_audit_log(struct connection *connection, const char *node, bool has_auditor)
+static void check_audit_log(const struct rebalance *rebalance, const char *node, bool has_auditor)
 {
+    struct connection *connection = rebalance->connection;
     struct small_text size;
     const char *stat = has_auditor ? "audit_backlog_bytes" : "audit_bytes";
     uint64_t bytes = query_stat(connection, node, stat);
@@ -65,79 +55,78 @@ static void check_audit_log(struct connection *connection, const char *node, boo
         bytes = query_stat(connection, node, stat);
     }
     if (bytes > 0)
-        report_message("%s of node %s's audit log have not been collected, and are now only in its "
-                       "data directory; keep that directory if the auditors need them",
-                       human_bytes(bytes, &size), node);
+        ops_warn(rebalance->observer,
+                 "%s of node %s's audit log have not been collected, and are now only in its "
+                 "data directory; keep that directory if the auditors need them",
+                 human_bytes(bytes, &size), node);
 }
 
 /* Advances the receipt until the node has finished its rewrite, or waits for something else. */
-static int await_rewrite(struct connection *connection, const char *node, struct receipt_call *call)
+static int await_rewrite(const struct rebalance *rebalance, const char *node,
+                         struct receipt_call *call)
 {
-    struct progress progress;
+    struct connection *connection = rebalance->connection;
+    struct ops_progress progress = {.what = "erase"};
     int status = 0;
-    progress_init(&progress, "erase", 0);
     for (uint32_t pause_ms = POLL_MIN_MS;
          status == 0 && call->receipt->state == KHO_RECEIPT_OPEN && call->nodes[0].cause == 0;
          pause_ms = pause_ms < POLL_MAX_MS ? pause_ms + POLL_MIN_MS : pause_ms) {
-        if (progress.active) {
-            uint64_t left = query_stat(connection, node, "erasure_pending_bytes");
-            progress.total = left > progress.total ? left : progress.total;
-            progress_draw(&progress, 0, progress.total - left, progress.total - left);
-        }
+        uint64_t left = query_stat(connection, node, "erasure_pending_bytes");
+        progress.total = left > progress.total ? left : progress.total;
+        progress.bytes = progress.done = progress.total - left;
+        ops_progress(rebalance->observer, &progress);
         connection_sleep(connection, pause_ms);
         status = receipt_call_advance(connection, call->receipt, KHO_ERASE_NOW, call);
     }
-    progress_clear(&progress);
+    ops_progress(rebalance->observer, NULL);
     if (status == 0 && call->receipt->state == KHO_RECEIPT_UNVERIFIED)
         return -ENOMEM;
     return status == 0 && call->nodes[0].wait == KHO_WAIT_UNREACHABLE ? KHO_EUNAVAILABLE : status;
 }
 
 /* Sets change->erased if the node has been erased. Returns 0 if the removal may go ahead. */
-static int erase_node(struct connection *connection, struct kho_node_change *change)
+static int erase_node(const struct rebalance *rebalance, struct kho_node_change *change)
 {
-    struct kho_map map;
-    struct kho_map_security security;
+    struct connection *connection = rebalance->connection;
+    struct kho_map map = policy_map(connection);
     struct receipt_call call = {0};
-    if (!current_map(connection->client, &map, &security) || security.level == KHO_SECURITY_OFF)
+    if (rules_counts(&map).level == KHO_SECURITY_OFF)
         return 0;
     bool has_auditor = kho_map_auditor_count(&map) > 0;
     const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};
     int status = receipt_call_erase(connection, &erasure, &call);
     if (call.receipt == NULL) {
         if (status == KHO_EUNAVAILABLE)
-            report_message("node %s cannot be erased, because it is unreachable", change->name);
+            ops_warn(rebalance->observer, "node %s cannot be erased, because it is unreachable",
+                     change->name);
         return status == KHO_EDEADLINE || status == -ENOMEM ? status : 0;
     }
     if (status == 0)
-        status = await_rewrite(connection, change->name, &call);
+        status = await_rewrite(rebalance, change->name, &call);
     if (status == 0 && call.receipt->state == KHO_RECEIPT_COMPLETE) {
         memcpy(change->erased, call.nodes[0].incarnation, sizeof change->erased);
-        fprintf(stderr, "kho: node %s is erased: its files hold no records\n", change->name);
+        ops_warn(rebalance->observer, "node %s is erased: its files hold no records", change->name);
     } else if (status == 0) {
-        report_message("node %s cannot be erased: %s", change->name,
-                       kho_strerror(call.nodes[0].cause));
+        ops_warn(rebalance->observer, "node %s cannot be erased: %s", change->name,
+                 kho_strerror(call.nodes[0].cause));
     }
     if (status == 0)
-        check_audit_log(connection, change->name, has_auditor);
+        check_audit_log(rebalance, change->name, has_auditor);
     receipt_call_fini(&call);
     return status;
 }
 
-static void report_if_lost(struct kho *client, const uint8_t incarnation[16])
+static void warn_if_lost(const struct rebalance *rebalance, const uint8_t incarnation[16])
 {
-    struct kho_map map;
-    struct kho_map_security security = {0};
-    current_map(client, &map, &security);
-    uint32_t count = security.level != KHO_SECURITY_OFF ? kho_map_lost_directory_count(&map) : 0;
-    for (uint32_t i = 0; i < count; i++) {
+    struct kho_map map = policy_map(rebalance->connection);
+    for (uint32_t i = 0; i < kho_map_lost_directory_count(&map); i++) {
         struct kho_lost_directory lost;
         kho_map_lost_directory(&map, i, &lost);
         if (memcmp(lost.incarnation, incarnation, sizeof lost.incarnation) == 0)
-            report_message(
-                "the data directory of node %s may still hold records, so it keeps "
-                "every new receipt open; destroy it, and then run 'kho node destroyed %s'",
-                lost.node, lost.node);
+            ops_warn(rebalance->observer,
+                     "the data directory of node %s may still hold records, so it keeps "
+                     "every new receipt open; destroy it, and then run 'kho node destroyed %s'",
+                     lost.node, lost.node);
     }
 }
 
@@ -147,10 +136,10 @@ int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_cha
     struct kho_node_change removal = *wanted;
     struct kho_map_node node = {0};
     bool known = topology_find(client, wanted->name, &node);
-    int status = known ? erase_node(rebalance->connection, &removal) : 0;
+    int status = known ? erase_node(rebalance, &removal) : 0;
     if (status == 0)
         status = rebalance_commit(rebalance, &removal);
     if (status == 0)
-        report_if_lost(client, node.incarnation);
+        warn_if_lost(rebalance, node.incarnation);
     return status;
 }

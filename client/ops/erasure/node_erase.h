@@ -4,15 +4,10 @@
 
 #include "client/ops/repair/rebalance.h"
 
-#define NODE_ERASE_HELP                                                                            \
-    "In a secured cluster, the command first makes the node erase its files, and waits for that. " \
-    "A node that is unreachable is removed too, but its data directory then keeps every new "      \
-    "receipt open; see 'kho help node destroyed'."
-
 /* Makes the node rewrite its files, waits for that, and then commits its removal. Nothing is erased
- * if the cluster is not secured, or if the node still has partitions. It prints a warning if the
+ * if the cluster is not secured, or if the node still has partitions. It warns if the
  * node becomes a lost data directory, or if its audit log has not been collected. Returns 0, or an
- * error that it has not printed. */
+ * error of kho_erase(), kho_receipt_advance() or rebalance_commit(). */
 int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 #endif

@@ -6,8 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 enum { PARTS_MAX = 1 << 15 };
 
@@ -27,16 +26,15 @@ void receipt_call_fini(struct receipt_call *call)
 static void receipt_cb(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
 {
     struct receipt_call *call = arg;
-    if (status == KHO_EDENIED)
-        print_set_denial(kho_denial(client));
+    (void)client;
     if (receipt != NULL) {
         char error[KHO_RECEIPT_ERROR_SIZE];
         size_t size = receipt->node_count * sizeof *receipt->nodes;
         receipt_call_fini(call);
         kho_receipt_read(receipt->bytes, receipt->len, NULL, &call->receipt, error);
-        exit_if_null(call->receipt);
+        abort_if_null(call->receipt);
         /* The client has verified these bytes. The signer's name is stored after the nodes. */
-        call->nodes = exit_if_null(malloc(size + strlen(receipt->signer) + 1));
+        call->nodes = abort_if_null(malloc(size + strlen(receipt->signer) + 1));
         call->receipt->nodes = memcpy(call->nodes, receipt->nodes, size);
         call->receipt->signer = strcpy((char *)call->nodes + size, receipt->signer);
         call->receipt->node_count = receipt->node_count;
@@ -75,13 +73,13 @@ int receipt_call_advance(struct connection *connection, const struct kho_receipt
 int receipt_call_erase_parts(struct connection *connection, struct kho_erasure erasure,
                              receipt_part_cb cb, void *arg)
 {
-    int code = EXIT_OK;
+    int result = 0;
     const uint16_t given_parts = erasure.parts = erasure.parts != 0 ? erasure.parts : 1;
-    while (code == EXIT_OK) {
+    while (result == 0) {
         struct receipt_call call = {0};
         int status = receipt_call_erase(connection, &erasure, &call);
         bool split = status == -E2BIG && erasure.parts < PARTS_MAX;
-        code = cb(split ? 0 : status, call.receipt, arg);
+        result = cb(split ? 0 : status, call.receipt, arg);
         receipt_call_fini(&call);
         if (split) {
             erasure.parts *= 2;
@@ -95,5 +93,5 @@ int receipt_call_erase_parts(struct connection *connection, struct kho_erasure e
             break;
         erasure.part += erasure.parts / 2;
     }
-    return code;
+    return result;
 }

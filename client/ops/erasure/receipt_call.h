@@ -4,7 +4,7 @@
 
 #include <kho/erasure.h>
 
-#include "client/cli/cluster/connect.h"
+#include "client/ops/cluster/connection.h"
 
 /* The result of a call. It starts zeroed, and may be reused for the next call. */
 struct receipt_call {
@@ -23,14 +23,14 @@ int receipt_call_advance(struct connection *connection, const struct kho_receipt
                          unsigned flags, struct receipt_call *call);
 void receipt_call_fini(struct receipt_call *call);
 
-/* Receives the result of one call, and returns an exit code. `receipt` is borrowed, and is NULL if
+/* Receives the result of one call, and returns 0 to go on. `receipt` is borrowed, and is NULL if
  * the call has none. A call whose groups are split afterwards has the status 0, and may have
  * a receipt. */
 typedef int (*receipt_part_cb)(int status, const struct kho_receipt *receipt, void *arg);
 
 /* Erases one batch, or its given part. If its groups have too many keys for a receipt, it splits
  * them into two parts (struct kho_erasure), and repeats that for each part, depth first. Returns
- * EXIT_OK, or the first other exit code of `cb`, which stops it. */
+ * 0, or the first other result of `cb`, which stops it. */
 int receipt_call_erase_parts(struct connection *connection, struct kho_erasure erasure,
                              receipt_part_cb cb, void *arg);
 

@@ -5,6 +5,8 @@
 
 #include <kho/erasure.h>
 
+#include "client/ops/base/error.h"
+
 struct receipt_file {
     char *path;
     struct kho_receipt *receipt; /* NULL if the file cannot be read or is invalid */
@@ -19,15 +21,16 @@ struct receipt_files {
 
 /* Adds the receipt in the file `path`, or those in the directory `path`, to `files`, which starts
  * zeroed. They are verified unless `ca_file` is NULL. The caller must check the status of each
- * file. Returns 0, or -errno if `path` cannot be listed. It prints nothing. */
-int receipt_files_load(struct receipt_files *files, const char *path, const char *ca_file);
-/* Like receipt_files_load(), but prints an error if `path` cannot be listed or has no receipt, or
- * if the CAs cannot be read. Returns an exit code. */
-int receipt_files_require(struct receipt_files *files, const char *path, const char *ca_file);
+ * file. Returns 0, or -errno if `path` cannot be listed. */
+int receipt_files_load(struct receipt_files *files, const char *path, const char *ca_file,
+                       struct ops_error *error);
+/* Like receipt_files_load(), but also fails if `path` has no receipt or the CAs are unreadable. */
+int receipt_files_require(struct receipt_files *files, const char *path, const char *ca_file,
+                          struct ops_error *error);
 void receipt_files_fini(struct receipt_files *files);
+/* Returns the file's status, and describes it in `error` unless it is 0. */
+int receipt_file_check(const struct receipt_file *file, struct ops_error *error);
 
-/* Creates the directory unless it exists, and checks that it is writable. Returns 0 or -errno. */
-int receipt_directory_create(const char *directory);
 /* Returns the path for a new receipt, which the caller frees. */
 char *receipt_file_path(const char *directory, const struct kho_receipt *receipt);
 /* Stores a receipt durably. Returns 0 or -errno. */

@@ -5,10 +5,8 @@
  * its root share one file, so they always match. */
 #include "client/ops/pki/ca.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <sys/file.h>
 #include <time.h>
 #include <unistd.h>
@@ -16,50 +14,51 @@
 #include <internal/security/credentials.h>
 #include <internal/security/signature.h>
 
-#include "client/cli/util/print.h"
-
-/* Prints an error as report_error() does, and evaluates to the status. */
-#define FAIL(status, ...) (report_error(status, __VA_ARGS__), (status))
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
 
 static uint64_t now_s(void)
 {
     return (uint64_t)time(NULL);
 }
 
-static int openssl_failed(void)
+static int openssl_failed(struct ops_error *error)
 {
-    return FAIL(CLI_EFAILED, "OpenSSL cannot make an Ed25519 key or a certificate; check that its "
-                             "configuration allows Ed25519, or use an external CA");
+    return ops_fail(error, OPS_EFAILED,
+                    "OpenSSL cannot make an Ed25519 key or a certificate; check that its "
+                    "configuration allows Ed25519, or use an external CA");
 }
 
-/* Handles a failed scandir(). A missing directory counts as empty. */
-static int list_failed(const char *directory)
+/* Lists a subdirectory of a CA as directory_list() does. A missing one counts as empty. */
+static int list_entries(const char *ca_directory, const char *name, const char *pattern,
+                        struct path_list *list, struct ops_error *error)
 {
-    int status = -errno;
-    if (status == -ENOENT)
+    struct cert_path path;
+    int status = directory_list(cert_path(ca_directory, name, &path), pattern, list);
+    if (status == 0 || status == -ENOENT)
         return 0;
-    return FAIL(status, "cannot list %s: %s; check its permissions", directory, strerror(-status));
+    return ops_fail(error, status, "cannot list %s: %s; check its permissions", path.text,
+                    strerror(-status));
 }
 
-static int check_length(const char *directory)
+static int check_length(const char *directory, struct ops_error *error)
 {
     if (directory[0] == '\0' || strlen(directory) > CERT_DIRECTORY_MAX)
-        return FAIL(CLI_EUSAGE, "the path of a directory must have 1 to %d bytes",
-                    CERT_DIRECTORY_MAX);
+        return ops_fail(error, OPS_EUSAGE, "the path of a directory must have 1 to %d bytes",
+                        CERT_DIRECTORY_MAX);
     return 0;
 }
 
 /* Initialises `ca`, and waits until no other command uses its directory. On a file system without
  * locks, another command goes undetected. */
-static int lock(struct ca *ca, const char *directory)
+static int lock(struct ca *ca, const char *directory, struct ops_error *error)
 {
     *ca = (struct ca){.directory = directory,
                       .lock_fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
-    if (ca->lock_fd < 0) {
-        int status = -errno;
-        return FAIL(status, "cannot open the CA directory %s: %s; 'kho cert ca' creates one",
-                    directory, strerror(-status));
-    }
+    if (ca->lock_fd < 0)
+        return ops_fail(error, -errno,
+                        "cannot open the CA directory %s: %s; 'kho cert ca' creates one", directory,
+                        strerror(errno));
     (void)flock(ca->lock_fd, LOCK_EX);
     return 0;
 }
@@ -88,7 +87,7 @@ static struct cert_file issuer_file(const char *name, const struct issuer *issue
 }
 
 /* Makes a new root the issuer, and appends it to the roots. */
-static int add_root(struct ca *ca, uint32_t lifetime_s)
+static int add_root(struct ca *ca, uint32_t lifetime_s, struct ops_error *error)
 {
     struct issuer old = ca->issuer, *issuer = &ca->issuer;
     *issuer = (struct issuer){.key = issue_key()};
@@ -98,37 +97,39 @@ static int add_root(struct ca *ca, uint32_t lifetime_s)
     int status = 0;
     if (issuer->certificate == NULL ||
         X509_add_cert(ca->roots, issuer->certificate, X509_ADD_FLAG_UP_REF) != 1)
-        status = openssl_failed();
+        status = openssl_failed(error);
     if (status == 0 && old.key != NULL) {
         struct cert_file old_file = issuer_file(CA_OLD_KEY, &old);
-        status = cert_files_write(ca->directory, &old_file, 1);
+        status = cert_files_write(ca->directory, &old_file, 1, error);
     }
     if (status == 0)
-        status = cert_files_write(ca->directory, files, KHO_COUNT_OF(files));
+        status = cert_files_write(ca->directory, files, KHO_COUNT_OF(files), error);
     issuer_fini(&old);
     return status;
 }
 
-int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s)
+int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s,
+              struct ops_error *error)
 {
-    int status = check_length(directory);
+    int status = check_length(directory, error);
     if (status == 0)
-        status = cert_directory_make(directory);
+        status = cert_directory_make(directory, error);
     if (status == 0)
-        status = lock(ca, directory);
+        status = lock(ca, directory, error);
     if (status != 0)
         return status;
     snprintf(ca->domain, sizeof ca->domain, "%s", domain);
-    ca->roots = exit_if_null(sk_X509_new_null());
+    ca->roots = abort_if_null(sk_X509_new_null());
     if (cert_file_exists(directory, CA_KEY))
-        status = FAIL(-EEXIST,
-                      "%s already has a CA; use it with 'kho cert issue', or replace it with "
-                      "'kho cert ca --rotate'",
-                      directory);
+        status = ops_fail(error, -EEXIST,
+                          "%s already has a CA; use it with 'kho cert issue', or replace it with "
+                          "'kho cert ca --rotate'",
+                          directory);
     else if (cert_file_exists(directory, CREDENTIALS_CAS))
-        status = FAIL(-EEXIST, "%s already has a ca.pem; choose a new directory", directory);
+        status =
+            ops_fail(error, -EEXIST, "%s already has a ca.pem; choose a new directory", directory);
     else
-        status = add_root(ca, lifetime_s);
+        status = add_root(ca, lifetime_s, error);
     if (status != 0)
         ca_close(ca);
     return status;
@@ -144,41 +145,41 @@ static int issuer_position(const struct ca *ca)
     return -1;
 }
 
-static int read_ca(struct ca *ca)
+static int read_ca(struct ca *ca, struct ops_error *error)
 {
-    char error[PEM_ERROR_SIZE];
+    char cause[PEM_ERROR_SIZE];
     struct cert_path key, roots;
-    STACK_OF(X509) *own = NULL;
     if (!cert_file_exists(ca->directory, CA_KEY))
-        return FAIL(-ENOENT, "%s has no " CA_KEY "; name a directory that 'kho cert ca' has made",
-                    ca->directory);
-    int status = pem_read_key(cert_path(ca->directory, CA_KEY, &key), &ca->issuer.key, error);
+        return ops_fail(error, -ENOENT,
+                        "%s has no " CA_KEY "; name a directory that 'kho cert ca' has made",
+                        ca->directory);
+    int status = cert_file_read_key(cert_path(ca->directory, CA_KEY, &key), &ca->issuer.key, error);
     if (status == 0)
-        status = pem_read_certificates(key.text, &own, error);
-    if (status == 0)
-        status = pem_read_certificates(cert_path(ca->directory, CREDENTIALS_CAS, &roots),
-                                       &ca->roots, error);
-    ca->issuer.certificate = sk_X509_shift(own);
-    certificate_chain_destroy(own);
+        status = cert_file_read(key.text, &ca->issuer.certificate, error);
     if (status != 0)
-        return FAIL(status, "%s", error);
+        return status;
+    status =
+        pem_read_certificates(cert_path(ca->directory, CREDENTIALS_CAS, &roots), &ca->roots, cause);
+    if (status != 0)
+        return ops_fail(error, status, "%s", cause);
     if (X509_check_private_key(ca->issuer.certificate, ca->issuer.key) != 1 ||
         !issue_root_domain(ca->issuer.certificate, ca->domain) || issuer_position(ca) < 0)
-        return FAIL(KHO_ECERTFILES,
-                    "%s is not the key of a root in %s that 'kho cert ca' has made; restore both "
-                    "files from a backup",
-                    key.text, roots.text);
+        return ops_fail(
+            error, KHO_ECERTFILES,
+            "%s is not the key of a root in %s that 'kho cert ca' has made; restore both "
+            "files from a backup",
+            key.text, roots.text);
     return 0;
 }
 
-int ca_open(struct ca *ca, const char *directory)
+int ca_open(struct ca *ca, const char *directory, struct ops_error *error)
 {
-    int status = check_length(directory);
+    int status = check_length(directory, error);
     if (status == 0)
-        status = lock(ca, directory);
+        status = lock(ca, directory, error);
     if (status != 0)
         return status;
-    status = read_ca(ca);
+    status = read_ca(ca, error);
     if (status != 0)
         ca_close(ca);
     return status;
@@ -203,74 +204,68 @@ static const char *party_directory(const struct ca *ca, const struct ca_request 
 }
 
 /* Checks that a renewal replaces the certificate of the same party. */
-static int check_same_party(const char *directory, const struct ca_request *request)
+static int check_same_party(const char *directory, const struct ca_request *request,
+                            struct ops_error *error)
 {
-    char error[CREDENTIALS_ERROR_SIZE];
+    char cause[CREDENTIALS_ERROR_SIZE];
     struct principal old;
-    int status = credentials_read_principal(directory, &old, error);
+    int status = credentials_read_principal(directory, &old, cause);
     if (status != 0)
-        return FAIL(status, "%s; or remove it, and run the command again", error);
+        return ops_fail(error, status, "%s; or remove it, and run the command again", cause);
     if (old.role != request->role || strcmp(old.name, request->name) != 0)
-        return FAIL(-EEXIST,
-                    "%s has the certificate of %s %s, not of %s %s; choose another directory",
-                    directory, kho_role_name(old.role), old.name, kho_role_name(request->role),
-                    request->name);
+        return ops_fail(error, -EEXIST,
+                        "%s has the certificate of %s %s, not of %s %s; choose another directory",
+                        directory, kho_role_name(old.role), old.name, kho_role_name(request->role),
+                        request->name);
     return 0;
 }
 
 /* Checks that a directory's key is the one for which a certificate is requested. */
-static int check_same_key(const char *directory, const EVP_PKEY *public_key)
+static int check_same_key(const char *directory, const EVP_PKEY *public_key,
+                          struct ops_error *error)
 {
-    char error[PEM_ERROR_SIZE];
     struct cert_path path;
     EVP_PKEY *key = NULL;
-    int status = pem_read_key(cert_path(directory, CREDENTIALS_KEY, &path), &key, error);
-    if (status != 0)
-        return FAIL(status, "%s", error);
-    if (EVP_PKEY_eq(key, public_key) != 1)
-        status = FAIL(-EEXIST,
-                      "%s is not the key of the request; remove it, or name another directory "
-                      "with --out",
-                      path.text);
+    int status = cert_file_read_key(cert_path(directory, CREDENTIALS_KEY, &path), &key, error);
+    if (status == 0 && EVP_PKEY_eq(key, public_key) != 1)
+        status = ops_fail(error, -EEXIST,
+                          "%s is not the key of the request; remove it, or name another directory "
+                          "with --out",
+                          path.text);
     EVP_PKEY_free(key);
     return status;
 }
 
-static int check_copy(const char *file, const struct ca_request *request)
+static int check_copy(const char *file, const struct ca_request *request, struct ops_error *error)
 {
-    char error[PEM_ERROR_SIZE];
+    char cause[PEM_ERROR_SIZE];
     struct certificate_name name;
     STACK_OF(X509) *chain = NULL;
-    int status = pem_read_certificates(file, &chain, error);
+    int status = pem_read_certificates(file, &chain, cause);
     if (status != 0)
-        return FAIL(status, "%s; or remove it, and run the command again", error);
+        return ops_fail(error, status, "%s; or remove it, and run the command again", cause);
     X509 *copy = sk_X509_value(chain, 0);
     if (EVP_PKEY_eq(X509_get0_pubkey(copy), request->public_key) == 1 &&
         certificate_name(copy, &name) == 0 &&
         (name.role != request->role || strcmp(name.name, request->name) != 0))
-        status = FAIL(-EEXIST,
-                      "the key of the request belongs to %s %s; ask for a request with a new key",
-                      kho_role_name(name.role), name.name);
+        status =
+            ops_fail(error, -EEXIST,
+                     "the key of the request belongs to %s %s; ask for a request with a new key",
+                     kho_role_name(name.role), name.name);
     certificate_chain_destroy(chain);
     return status;
 }
 
 /* Checks that no other party has a certificate for the requested key. Anyone can submit a copy of
  * an admin's request, and revoking the resulting certificate would then revoke that admin. */
-static int check_key_unused(const struct ca *ca, const struct ca_request *request)
+static int check_key_unused(const struct ca *ca, const struct ca_request *request,
+                            struct ops_error *error)
 {
-    struct cert_path directory, file;
-    struct dirent **entries;
-    int count = scandir(cert_path(ca->directory, CA_ISSUED, &directory), &entries, NULL, NULL);
-    if (count < 0)
-        return list_failed(directory.text);
-    int status = 0;
-    for (int i = 0; i < count; i++) {
-        if (status == 0 && fnmatch("*.pem", entries[i]->d_name, 0) == 0)
-            status = check_copy(cert_path(directory.text, entries[i]->d_name, &file), request);
-        free(entries[i]);
-    }
-    free(entries);
+    struct path_list copies = {0};
+    int status = list_entries(ca->directory, CA_ISSUED, "*.pem", &copies, error);
+    for (size_t i = 0; status == 0 && i < copies.count; i++)
+        status = check_copy(copies.paths[i], request, error);
+    path_list_fini(&copies);
     return status;
 }
 
@@ -290,14 +285,14 @@ bool ca_find(const char *path, struct cert_path *ret_directory)
 
 bool ca_has_signed(const char *directory, const char *path)
 {
-    char error[PEM_ERROR_SIZE];
+    char cause[PEM_ERROR_SIZE];
     struct cert_path file, roots_path;
     STACK_OF(X509) *chain = NULL, *roots = NULL;
     bool found = false;
     if (strlen(path) <= CERT_DIRECTORY_MAX && cert_file_exists(path, CREDENTIALS_CERTIFICATE))
         path = cert_path(path, CREDENTIALS_CERTIFICATE, &file);
-    if (pem_read_certificates(path, &chain, error) == 0 &&
-        pem_read_certificates(cert_path(directory, CREDENTIALS_CAS, &roots_path), &roots, error) ==
+    if (pem_read_certificates(path, &chain, cause) == 0 &&
+        pem_read_certificates(cert_path(directory, CREDENTIALS_CAS, &roots_path), &roots, cause) ==
             0) {
         for (int i = 0; !found && i < sk_X509_num(roots); i++)
             found = X509_verify(sk_X509_value(chain, 0),
@@ -308,41 +303,27 @@ bool ca_has_signed(const char *directory, const char *path)
     return found;
 }
 
-int ca_visit_copies(const char *directory, enum kho_role role, const char *name,
-                    void (*visit)(const char *file, void *arg), void *arg)
+int ca_list_copies(const char *directory, enum kho_role role, const char *name,
+                   struct path_list *copies, struct ops_error *error)
 {
     char pattern[64];
-    struct cert_path issued, file;
-    struct dirent **entries;
-    int count = scandir(cert_path(directory, CA_ISSUED, &issued), &entries, NULL, alphasort);
-    if (count < 0)
-        return list_failed(issued.text);
     snprintf(pattern, sizeof pattern, "%s.%s.*.pem", kho_role_name(role), name);
-    for (int i = 0; i < count; i++) {
-        if (fnmatch(pattern, entries[i]->d_name, 0) == 0)
-            visit(cert_path(issued.text, entries[i]->d_name, &file), arg);
-        free(entries[i]);
-    }
-    free(entries);
-    return 0;
-}
-
-static void set_found(const char *file, void *found)
-{
-    (void)file;
-    *(bool *)found = true;
+    return list_entries(directory, CA_ISSUED, pattern, copies, error);
 }
 
 /* Checks that a renewal does not create a principal, as a mistyped name would. */
-static int check_issued_before(const struct ca *ca, const struct ca_request *request)
+static int check_issued_before(const struct ca *ca, const struct ca_request *request,
+                               struct ops_error *error)
 {
-    bool found = false;
-    int status = ca_visit_copies(ca->directory, request->role, request->name, set_found, &found);
-    if (status == 0 && !found)
-        return FAIL(-ENOENT,
-                    "the CA in %s has never issued a certificate for %s %s; check the name, or "
-                    "omit --renew to create a new party",
-                    ca->directory, kho_role_name(request->role), request->name);
+    struct path_list copies = {0};
+    int status = ca_list_copies(ca->directory, request->role, request->name, &copies, error);
+    if (status == 0 && copies.count == 0)
+        status =
+            ops_fail(error, -ENOENT,
+                     "the CA in %s has never issued a certificate for %s %s; check the name, or "
+                     "omit --renew to create a new party",
+                     ca->directory, kho_role_name(request->role), request->name);
+    path_list_fini(&copies);
     return status;
 }
 
@@ -355,102 +336,100 @@ static const char *requested_name(const struct ca_request *request, struct small
 }
 
 /* Checks that the CA generates no key for a party that has so far kept its key to itself. */
-static int check_may_generate(const struct ca *ca, const struct ca_request *request)
+static int check_may_generate(const struct ca *ca, const struct ca_request *request,
+                              struct ops_error *error)
 {
     struct cert_path directory;
     struct small_text name;
     if (!cert_file_exists(cert_path(ca->directory, CA_REQUESTED, &directory),
                           requested_name(request, &name)))
         return 0;
-    return FAIL(CLI_EUSAGE,
-                "%s %s keeps its own key, so ask it for a new request, and give that with --csr; "
-                "to generate its key here instead, delete %s/%s",
-                kho_role_name(request->role), request->name, directory.text, name.text);
+    return ops_fail(
+        error, OPS_EUSAGE,
+        "%s %s keeps its own key, so ask it for a new request, and give that with --csr; "
+        "to generate its key here instead, delete %s/%s",
+        kho_role_name(request->role), request->name, directory.text, name.text);
 }
 
-int ca_check(const struct ca *ca, const struct ca_request *request)
+int ca_check(const struct ca *ca, const struct ca_request *request, struct ops_error *error)
 {
     struct cert_path path;
-    int status = request->out == NULL ? 0 : check_length(request->out);
+    int status = request->out == NULL ? 0 : check_length(request->out, error);
     if (status != 0)
         return status;
     if (expiry_s(ca->issuer.certificate) < now_s())
-        return FAIL(KHO_ECERTEXPIRED,
-                    "the CA in %s has expired; replace it with 'kho cert ca --rotate'",
-                    ca->directory);
+        return ops_fail(error, KHO_ECERTEXPIRED,
+                        "the CA in %s has expired; replace it with 'kho cert ca --rotate'",
+                        ca->directory);
     if (request->public_key != NULL && signature_size(request->public_key) == 0)
-        return FAIL(KHO_ECERTFILES,
-                    "the request's type of key is not supported; use " SIGNATURE_KEY_TYPES);
+        return ops_fail(error, KHO_ECERTFILES,
+                        "the request's type of key is not supported; use " SIGNATURE_KEY_TYPES);
 
     const char *directory = party_directory(ca, request, &path);
     if (cert_file_exists(directory, CA_KEY))
-        return FAIL(-EEXIST, "%s is the directory of a CA; give each party its own", directory);
+        return ops_fail(error, -EEXIST, "%s is the directory of a CA; give each party its own",
+                        directory);
     bool has_certificate = cert_file_exists(directory, CREDENTIALS_CERTIFICATE);
     bool has_key = cert_file_exists(directory, CREDENTIALS_KEY);
     if (!request->renew && (has_certificate || (has_key && request->public_key == NULL)))
-        return FAIL(-EEXIST, "%s already has a %s; add --renew to replace it", directory,
-                    has_certificate ? "certificate" : "private key");
+        return ops_fail(error, -EEXIST, "%s already has a %s; add --renew to replace it", directory,
+                        has_certificate ? "certificate" : "private key");
     if (has_certificate)
-        status = check_same_party(directory, request);
+        status = check_same_party(directory, request, error);
     else if (request->renew && !has_key)
-        status = check_issued_before(ca, request);
+        status = check_issued_before(ca, request, error);
     if (status == 0 && request->public_key == NULL)
-        status = check_may_generate(ca, request);
+        status = check_may_generate(ca, request, error);
     if (status == 0 && has_key && request->public_key != NULL)
-        status = check_same_key(directory, request->public_key);
+        status = check_same_key(directory, request->public_key, error);
     if (status == 0 && request->public_key != NULL)
-        status = check_key_unused(ca, request);
+        status = check_key_unused(ca, request, error);
     return status;
 }
 
+/* Saves a certificate in a subdirectory of the CA. */
+static int save_in(const struct ca *ca, const char *subdirectory, const char *name,
+                   const X509 *certificate, struct ops_error *error)
+{
+    struct cert_path directory;
+    const struct cert_file file = {.name = name, .certificate = certificate};
+    int status = cert_directory_make(cert_path(ca->directory, subdirectory, &directory), error);
+    return status != 0 ? status : cert_files_write(directory.text, &file, 1, error);
+}
+
 /* Saves a copy as issued/ROLE.NAME.EXPIRY.FINGERPRINT.pem, with the start of the fingerprint. */
-static int save_copy(const struct ca *ca, const X509 *certificate, const struct principal *party)
+static int save_copy(const struct ca *ca, const X509 *certificate, const struct principal *party,
+                     struct ops_error *error)
 {
     char name[128], expiry[32], fingerprint[9];
-    struct cert_path directory;
     struct tm fields;
     strftime(expiry, sizeof expiry, "%Y%m%dT%H%M%SZ",
              gmtime_r(&(time_t){(time_t)party->not_after_s}, &fields));
     hex_encode(party->fingerprint, sizeof fingerprint / 2, fingerprint);
     snprintf(name, sizeof name, "%s.%s.%s.%s.pem", kho_role_name(party->role), party->name, expiry,
              fingerprint);
-    int status = cert_directory_make(cert_path(ca->directory, CA_ISSUED, &directory));
-    if (status != 0)
-        return status;
-    return cert_files_write(directory.text,
-                            &(struct cert_file){.name = name, .certificate = certificate}, 1);
-}
-
-/* Records that a party keeps its own key. */
-static int save_requested(const struct ca *ca, const struct ca_request *request,
-                          const X509 *certificate)
-{
-    struct cert_path directory;
-    struct small_text name;
-    const struct cert_file file = {.name = requested_name(request, &name),
-                                   .certificate = certificate};
-    int status = cert_directory_make(cert_path(ca->directory, CA_REQUESTED, &directory));
-    return status != 0 ? status : cert_files_write(directory.text, &file, 1);
+    return save_in(ca, CA_ISSUED, name, certificate, error);
 }
 
 /* Writes a party's directory. `key` is NULL if the party has its own. */
 static int save_party(const struct ca *ca, const char *directory, const X509 *certificate,
-                      const EVP_PKEY *key)
+                      const EVP_PKEY *key, struct ops_error *error)
 {
     const struct cert_file files[] = {roots_file(ca),
                                       {.name = CREDENTIALS_CERTIFICATE, .certificate = certificate},
                                       {.name = CREDENTIALS_KEY, .key = key}};
-    return cert_files_write(directory, files, key != NULL ? 3 : 2);
+    return cert_files_write(directory, files, key != NULL ? 3 : 2, error);
 }
 
 static int make_party_directory(const struct ca *ca, const struct ca_request *request,
-                                struct cert_path *ret_path)
+                                struct cert_path *ret_path, struct ops_error *error)
 {
     int status = 0;
     if (request->out == NULL)
-        status =
-            cert_directory_make(cert_path(ca->directory, kho_role_name(request->role), ret_path));
-    return status != 0 ? status : cert_directory_make(party_directory(ca, request, ret_path));
+        status = cert_directory_make(
+            cert_path(ca->directory, kho_role_name(request->role), ret_path), error);
+    return status != 0 ? status
+                       : cert_directory_make(party_directory(ca, request, ret_path), error);
 }
 
 /* Returns the certificate that a request asks for, or NULL. Without a key, it always fails. */
@@ -460,7 +439,7 @@ static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_
     struct certificate_name name = {.role = request->role};
     snprintf(name.domain, sizeof name.domain, "%s", ca->domain);
     snprintf(name.name, sizeof name.name, "%s", request->name);
-    STACK_OF(X509) *chain = exit_if_null(sk_X509_new_null());
+    STACK_OF(X509) *chain = abort_if_null(sk_X509_new_null());
     X509 *certificate =
         key == NULL ? NULL
                     : issue_certificate(&ca->issuer, &name, key, now_s(), request->lifetime_s);
@@ -475,122 +454,130 @@ static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_
 
 /* A renewal also generates a new key. A revocation names a key, and lasts until one certificate
  * expires, so it would not cover a later certificate for the same key. */
-int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_issued *ret_issued)
+int ca_issue(const struct ca *ca, const struct ca_request *request,
+             const struct ops_observer *observer, struct ca_issued *ret_issued,
+             struct ops_error *error)
 {
-    int status = ca_check(ca, request);
+    struct small_text name, when;
+    int status = ca_check(ca, request, error);
     if (status == 0)
-        status = make_party_directory(ca, request, &ret_issued->directory);
+        status = make_party_directory(ca, request, &ret_issued->directory, error);
     if (status != 0)
         return status;
     EVP_PKEY *generated = request->public_key == NULL ? issue_key() : NULL;
     X509 *certificate = certify(ca, request, generated != NULL ? generated : request->public_key,
                                 &ret_issued->principal);
-    status =
-        certificate == NULL ? openssl_failed() : save_copy(ca, certificate, &ret_issued->principal);
+    status = certificate == NULL ? openssl_failed(error)
+                                 : save_copy(ca, certificate, &ret_issued->principal, error);
     if (status == 0 && request->public_key != NULL)
-        status = save_requested(ca, request, certificate);
+        status = save_in(ca, CA_REQUESTED, requested_name(request, &name), certificate, error);
     if (status == 0)
-        status = save_party(ca, ret_issued->directory.text, certificate, generated);
+        status = save_party(ca, ret_issued->directory.text, certificate, generated, error);
     X509_free(certificate);
     EVP_PKEY_free(generated);
 
-    struct small_text when;
     uint64_t root_expiry_s = expiry_s(ca->issuer.certificate);
     if (status == 0 && root_expiry_s < ret_issued->principal.not_after_s)
-        report_message("warning: the CA expires at %s, and the certificate of %s stops working "
-                       "then; replace the CA with 'kho cert ca --rotate'",
-                       clock_time(root_expiry_s * 1000, true, &when), request->name);
+        ops_warn(observer,
+                 "warning: the CA expires at %s, and the certificate of %s stops working "
+                 "then; replace the CA with 'kho cert ca --rotate'",
+                 clock_time(root_expiry_s * 1000, true, &when), request->name);
     return status;
 }
 
-typedef int party_visitor(const struct ca *ca, const char *directory);
-
-static int visit_role(const struct ca *ca, const char *directory, party_visitor *visit)
+int ca_ensure(const char *directory, enum kho_role role, const char *name,
+              const struct ops_observer *observer, struct ops_error *error)
 {
-    struct dirent **entries;
-    int count = scandir(directory, &entries, NULL, alphasort);
-    if (count < 0)
-        return list_failed(directory);
-    int status = 0;
-    for (int i = 0; i < count; i++) {
-        struct cert_path party;
-        const char *name = entries[i]->d_name;
-        if (status == 0 && certificate_name_valid(name, strlen(name)) &&
-            cert_file_exists(cert_path(directory, name, &party), CREDENTIALS_CERTIFICATE))
-            status = visit(ca, party.text);
-        free(entries[i]);
-    }
-    free(entries);
+    const struct ca_request request = {
+        .role = role, .name = name, .lifetime_s = CA_PARTY_LIFETIME_S};
+    struct ca ca;
+    struct ca_issued issued;
+    int status = cert_file_exists(directory, CA_KEY)
+                     ? ca_open(&ca, directory, error)
+                     : ca_create(&ca, directory, CA_DEFAULT_DOMAIN, CA_ROOT_LIFETIME_S, error);
+    if (status != 0)
+        return status;
+    if (!cert_file_exists(party_directory(&ca, &request, &issued.directory),
+                          CREDENTIALS_CERTIFICATE))
+        status = ca_issue(&ca, &request, observer, &issued, error);
+    ca_close(&ca);
     return status;
 }
+
+typedef int party_visitor(const struct ca *ca, const char *directory, struct ops_error *error);
 
 /* Calls `visit` for each ROLE/NAME that has a certificate, until it fails. */
-static int visit_parties(const struct ca *ca, party_visitor *visit)
+static int visit_parties(const struct ca *ca, party_visitor *visit, struct ops_error *error)
 {
-    struct cert_path path;
+    struct path_list parties = {0};
     int status = 0;
     for (unsigned role = KHO_ROLE_NONE + 1; status == 0 && role < KHO_ROLES; role++)
-        status = visit_role(ca, cert_path(ca->directory, kho_role_name(role), &path), visit);
+        status = list_entries(ca->directory, kho_role_name(role), "*", &parties, error);
+    for (size_t i = 0; status == 0 && i < parties.count; i++) {
+        const char *path = parties.paths[i], *name = strrchr(path, '/') + 1;
+        if (certificate_name_valid(name, strlen(name)) &&
+            cert_file_exists(path, CREDENTIALS_CERTIFICATE))
+            status = visit(ca, path, error);
+    }
+    path_list_fini(&parties);
     return status;
 }
 
-static int write_roots(const struct ca *ca, const char *directory)
+static int write_roots(const struct ca *ca, const char *directory, struct ops_error *error)
 {
     struct cert_file file = roots_file(ca);
-    return cert_files_write(directory, &file, 1);
+    return cert_files_write(directory, &file, 1, error);
 }
 
-int ca_rotate(struct ca *ca, uint32_t lifetime_s)
+int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
+              struct ops_error *error)
 {
     int status = 0;
     if (issuer_position(ca) == 0)
-        status = add_root(ca, lifetime_s);
+        status = add_root(ca, lifetime_s, error);
     else
-        report_message("a rotation has already begun, so no further root is created; end it with "
-                       "--drop-old");
-    return status != 0 ? status : visit_parties(ca, write_roots);
+        ops_warn(observer,
+                 "a rotation has already begun, so no further root is created; end it with "
+                 "--drop-old");
+    return status != 0 ? status : visit_parties(ca, write_roots, error);
 }
 
-static int check_renewed(const struct ca *ca, const char *directory)
+static int check_renewed(const struct ca *ca, const char *directory, struct ops_error *error)
 {
-    char error[PEM_ERROR_SIZE];
     struct cert_path path;
-    STACK_OF(X509) *chain = NULL;
+    X509 *certificate = NULL;
     int status =
-        pem_read_certificates(cert_path(directory, CREDENTIALS_CERTIFICATE, &path), &chain, error);
-    if (status != 0)
-        return FAIL(status, "%s", error);
-    X509 *certificate = sk_X509_value(chain, 0);
-    if (expiry_s(certificate) >= now_s() && X509_verify(certificate, ca->issuer.key) != 1)
-        status = FAIL(-EBUSY,
-                      "the certificate in %s is from the old root, and would stop working; renew "
-                      "it with 'kho cert issue --renew', or remove the directory if it is unused",
-                      directory);
-    certificate_chain_destroy(chain);
+        cert_file_read(cert_path(directory, CREDENTIALS_CERTIFICATE, &path), &certificate, error);
+    if (status == 0 && expiry_s(certificate) >= now_s() &&
+        X509_verify(certificate, ca->issuer.key) != 1)
+        status =
+            ops_fail(error, -EBUSY,
+                     "the certificate in %s is from the old root, and would stop working; renew "
+                     "it with 'kho cert issue --renew', or remove the directory if it is unused",
+                     directory);
+    X509_free(certificate);
     return status;
 }
 
-int ca_drop_old(struct ca *ca)
+int ca_drop_old(struct ca *ca, struct ops_error *error)
 {
-    int status = visit_parties(ca, check_renewed);
+    int status = visit_parties(ca, check_renewed, error);
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
     /* If the map's signer is from an old root, not even an admin can connect without that root. */
     const struct cert_file old = {.name = CA_OLD_ROOTS, .bundle = ca->roots};
     if (sk_X509_num(ca->roots) > 0)
-        status = cert_files_write(ca->directory, &old, 1);
+        status = cert_files_write(ca->directory, &old, 1, error);
     certificate_chain_destroy(ca->roots);
-    ca->roots = exit_if_null(sk_X509_new_reserve(NULL, 1));
+    ca->roots = abort_if_null(sk_X509_new_reserve(NULL, 1));
     sk_X509_push(ca->roots, current);
     if (status == 0)
-        status = write_roots(ca, ca->directory);
+        status = write_roots(ca, ca->directory, error);
     if (status == 0)
-        status = visit_parties(ca, write_roots);
-    if (status == 0 && unlinkat(ca->lock_fd, CA_OLD_KEY, 0) != 0 && errno != ENOENT) {
-        status = -errno;
-        report_error(status, "cannot delete " CA_OLD_KEY " in %s: %s; delete it by hand",
-                     ca->directory, strerror(-status));
-    }
+        status = visit_parties(ca, write_roots, error);
+    if (status == 0 && unlinkat(ca->lock_fd, CA_OLD_KEY, 0) != 0 && errno != ENOENT)
+        return ops_fail(error, -errno, "cannot delete " CA_OLD_KEY " in %s: %s; delete it by hand",
+                        ca->directory, strerror(errno));
     return status;
 }

@@ -8,13 +8,15 @@
  *   csr/            the last certificate of each party that keeps its own key, as ROLE.NAME.pem
  *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
  *
- * The functions that return a number return 0, or a negative status after printing an error. */
+ * The functions that return a number return 0, or a negative status with `error` filled in. */
 #ifndef KHO_CLIENT_OPS_PKI_CA_H
 #define KHO_CLIENT_OPS_PKI_CA_H
 
 #include "client/ops/pki/cert_files.h"
 #include "client/ops/pki/issue.h"
 
+#include "client/ops/base/directory.h"
+#include "client/ops/base/observer.h"
 #include "client/ops/base/text.h"
 
 #define CA_KEY       "ca-key.pem"
@@ -35,8 +37,9 @@ struct ca {
 };
 
 /* Creates a CA in a directory that has none, and opens it. `domain` must be valid. */
-int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s);
-int ca_open(struct ca *ca, const char *directory);
+int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s,
+              struct ops_error *error);
+int ca_open(struct ca *ca, const char *directory, struct ops_error *error);
 /* Closes a CA that was created or opened without an error. */
 void ca_close(struct ca *ca);
 
@@ -54,9 +57,23 @@ struct ca_issued {
 };
 
 /* Checks that a request would overwrite nothing that it must not. It writes nothing. */
-int ca_check(const struct ca *ca, const struct ca_request *request);
+int ca_check(const struct ca *ca, const struct ca_request *request, struct ops_error *error);
 /* Checks the request, issues the certificate, and writes the party's directory. */
-int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_issued *ret_issued);
+int ca_issue(const struct ca *ca, const struct ca_request *request,
+             const struct ops_observer *observer, struct ca_issued *ret_issued,
+             struct ops_error *error);
+
+/* Creates a CA and a party's ROLE/NAME with the default settings, unless they exist. */
+int ca_ensure(const char *directory, enum kho_role role, const char *name,
+              const struct ops_observer *observer, struct ops_error *error);
+
+/* Begins a rotation: creates a root that issues all further certificates, and adds it to ca.pem
+ * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. */
+int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
+              struct ops_error *error);
+/* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
+ * a ROLE/NAME has an unexpired certificate from the old root. */
+int ca_drop_old(struct ca *ca, struct ops_error *error);
 
 /* The functions below need neither an open CA nor its key. */
 
@@ -64,15 +81,8 @@ int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_is
 bool ca_find(const char *path, struct cert_path *ret_directory);
 /* Returns true if one of the roots in the directory's ca.pem has signed the certificate. */
 bool ca_has_signed(const char *directory, const char *path);
-/* Calls `visit` with the path of each copy of a party's certificates, in the order of expiry. */
-int ca_visit_copies(const char *directory, enum kho_role role, const char *name,
-                    void (*visit)(const char *file, void *arg), void *arg);
-
-/* Begins a rotation: creates a root that issues all further certificates, and adds it to ca.pem
- * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. */
-int ca_rotate(struct ca *ca, uint32_t lifetime_s);
-/* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
- * a ROLE/NAME has an unexpired certificate from the old root. */
-int ca_drop_old(struct ca *ca);
+/* Appends the path of each copy of a party's certificates, in the order of expiry. */
+int ca_list_copies(const char *directory, enum kho_role role, const char *name,
+                   struct path_list *copies, struct ops_error *error);
 
 #endif

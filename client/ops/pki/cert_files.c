@@ -1,4 +1,4 @@
-/* cert_files.c: writes keys and certificates.
+/* cert_files.c: reads and writes keys and certificates.
  *
  * A party's key and certificate are two files, so they cannot be replaced in one step. The renames
  * follow each other directly. A program that reloads between them rejects the mismatched pair and
@@ -6,16 +6,18 @@
 #include "client/ops/pki/cert_files.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <openssl/pem.h>
 
-#include <internal/base/base.h>
+#include <internal/security/certificate.h>
+#include <internal/security/pem_file.h>
+#include <kho/error.h>
 
-#include "client/cli/util/print.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/directory.h"
+#include "client/ops/base/memory.h"
 
 const char *cert_path(const char *directory, const char *name, struct cert_path *path)
 {
@@ -33,26 +35,56 @@ bool cert_file_exists(const char *directory, const char *name)
     return lstat(cert_path(directory, name, &path), &info) == 0;
 }
 
-int cert_directory_make(const char *directory)
+int cert_file_read(const char *path, X509 **ret_certificate, struct ops_error *error)
+{
+    char cause[PEM_ERROR_SIZE];
+    STACK_OF(X509) *chain = NULL;
+    int status = pem_read_certificates(path, &chain, cause);
+    if (status != 0)
+        return ops_fail(error, status, "%s", cause);
+    *ret_certificate = sk_X509_shift(chain);
+    certificate_chain_destroy(chain);
+    return 0;
+}
+
+int cert_file_read_key(const char *path, EVP_PKEY **ret_key, struct ops_error *error)
+{
+    char cause[PEM_ERROR_SIZE];
+    int status = pem_read_key(path, ret_key, cause);
+    return status != 0 ? ops_fail(error, status, "%s", cause) : 0;
+}
+
+/* The requester must not choose its own role, so the subject and the extensions are ignored. */
+int cert_file_read_request(const char *path, EVP_PKEY **ret_key, struct ops_error *error)
+{
+    char cause[PEM_ERROR_SIZE];
+    X509_REQ *request = NULL;
+    int status = pem_read_request(path, &request, cause);
+    if (status == 0) {
+        EVP_PKEY *key = X509_REQ_get0_pubkey(request);
+        if (key != NULL && X509_REQ_verify(request, key) == 1)
+            *ret_key = abort_if_null(X509_REQ_get_pubkey(request));
+        else
+            status = pem_error(cause, KHO_ESIGNATURE, path,
+                               "the request is not signed by its own key; ask for a new one");
+    }
+    X509_REQ_free(request);
+    return status != 0 ? ops_fail(error, status, "%s", cause) : 0;
+}
+
+int cert_directory_make(const char *directory, struct ops_error *error)
 {
     struct stat info;
-    if ((mkdir(directory, 0700) != 0 && errno != EEXIST) || stat(directory, &info) != 0) {
-        int status = -errno;
-        report_error(status, "cannot create the directory %s: %s; check its parent", directory,
-                     strerror(-status));
-        return status;
-    }
-    if (!S_ISDIR(info.st_mode)) {
-        report_error(-ENOTDIR, "%s is not a directory; choose another name", directory);
-        return -ENOTDIR;
-    }
-    if ((info.st_mode & S_IWOTH) != 0) {
-        report_error(-EPERM,
-                     "all users can write to %s, so they could replace its certificates; choose "
-                     "another directory, or run 'chmod o-w' on it",
-                     directory);
-        return -EPERM;
-    }
+    if ((mkdir(directory, 0700) != 0 && errno != EEXIST) || stat(directory, &info) != 0)
+        return ops_fail(error, -errno, "cannot create the directory %s: %s; check its parent",
+                        directory, strerror(errno));
+    if (!S_ISDIR(info.st_mode))
+        return ops_fail(error, -ENOTDIR, "%s is not a directory; choose another name", directory);
+    if ((info.st_mode & S_IWOTH) != 0)
+        return ops_fail(error, -EPERM,
+                        "all users can write to %s, so they could replace its certificates; choose "
+                        "another directory, or run 'chmod o-w' on it",
+                        directory);
     return 0;
 }
 
@@ -88,17 +120,8 @@ static int open_file(struct atomic_file *atomic, const char *directory,
     return atomic_file_open(atomic, path.text);
 }
 
-static int sync_directory(const char *directory)
-{
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    int status = fsync(fd) == 0 ? 0 : -errno;
-    close(fd);
-    return status;
-}
-
-int cert_files_write(const char *directory, const struct cert_file *files, size_t count)
+int cert_files_write(const char *directory, const struct cert_file *files, size_t count,
+                     struct ops_error *error)
 {
     struct atomic_file parts[CERT_FILES_MAX] = {0};
     size_t opened = 0;
@@ -117,9 +140,10 @@ int cert_files_write(const char *directory, const struct cert_file *files, size_
         status = atomic_file_close(&parts[i], status);
     }
     if (status == 0)
-        status = sync_directory(directory);
+        status = directory_sync(directory);
     if (status != 0)
-        report_error(status, "cannot write %s in %s: %s; correct that, and run the command again",
-                     current, directory, strerror(-status));
+        ops_fail(error, status,
+                 "cannot write %s in %s: %s; correct that, and run the command again", current,
+                 directory, strerror(-status));
     return status;
 }

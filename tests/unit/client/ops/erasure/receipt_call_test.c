@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/cli/util/command.h"
 #include "tests/lib/unit.h"
 
 /* --- The stand-in ----------------------------------------------------------------------------- */
@@ -62,12 +61,6 @@ void kho_receipt_free(struct kho_receipt *receipt)
     free(receipt);
 }
 
-const char *kho_denial(struct kho *client)
-{
-    (void)client;
-    return NULL;
-}
-
 void connection_wait(struct connection *connection, const bool *done)
 {
     const struct step *step = next_step++;
@@ -85,17 +78,17 @@ static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
     char *stored = arg;
     if (receipt != NULL)
         stored[strlen(stored)] = *(const char *)receipt->bytes;
-    return status == 0 ? EXIT_OK : EXIT_OTHER;
+    return status;
 }
 
-/* Erases with these steps, and checks the exit code and the names of the receipts to store. */
-static void expect(const struct step *steps, size_t count, int code, const char *names)
+/* Erases with these steps, and checks the status and the names of the receipts to store. */
+static void expect(const struct step *steps, size_t count, int status, const char *names)
 {
     struct connection connection = {0};
     char stored[8] = "";
     next_step = steps;
     assert_int_equal(
-        receipt_call_erase_parts(&connection, (struct kho_erasure){0}, part_cb, stored), code);
+        receipt_call_erase_parts(&connection, (struct kho_erasure){0}, part_cb, stored), status);
     assert_ptr_equal(next_step, steps + count);
     assert_string_equal(stored, names);
     assert_int_equal(receipts_allocated, 0);
@@ -107,14 +100,14 @@ static void a_call_that_is_split_keeps_its_receipt(void **state)
     static const struct step steps[] = {
         {0, 1, -E2BIG, 'a'}, {0, 2, -E2BIG, 0}, {0, 4, 0, 'b'}, {2, 4, 0, 'c'}, {1, 2, 0, 'd'}};
     (void)state;
-    expect(steps, sizeof steps / sizeof *steps, EXIT_OK, "abcd");
+    expect(steps, sizeof steps / sizeof *steps, 0, "abcd");
 }
 
 static void another_error_keeps_its_receipt_and_stops(void **state)
 {
     static const struct step steps[] = {{0, 1, -E2BIG, 0}, {0, 2, KHO_EUNAVAILABLE, 'a'}};
     (void)state;
-    expect(steps, sizeof steps / sizeof *steps, EXIT_OTHER, "a");
+    expect(steps, sizeof steps / sizeof *steps, KHO_EUNAVAILABLE, "a");
 }
 
 int main(void)

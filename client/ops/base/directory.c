@@ -1,0 +1,65 @@
+/* directory.c: see directory.h. */
+#include "client/ops/base/directory.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <libgen.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/ops/base/memory.h"
+
+int directory_sync(const char *directory)
+{
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    int status = fsync(fd) == 0 ? 0 : -errno;
+    close(fd);
+    return status;
+}
+
+int directory_sync_parent(const char *path)
+{
+    char *copy = abort_if_null(strdup(path));
+    int status = directory_sync(dirname(copy));
+    free(copy);
+    return status;
+}
+
+int directory_create(const char *directory)
+{
+    struct stat info;
+    if (mkdir(directory, 0700) == 0)
+        return directory_sync_parent(directory);
+    if (errno != EEXIST || stat(directory, &info) != 0)
+        return -errno;
+    return S_ISDIR(info.st_mode) ? 0 : -ENOTDIR;
+}
+
+int directory_list(const char *directory, const char *pattern, struct path_list *list)
+{
+    struct dirent **entries;
+    int count = scandir(directory, &entries, NULL, alphasort);
+    if (count < 0)
+        return -errno;
+    for (int i = 0; i < count; i++) {
+        const char *name = entries[i]->d_name;
+        if (fnmatch(pattern, name, 0) == 0)
+            *ARRAY_PUSH(list->paths, list->count) = ops_format("%s/%s", directory, name);
+        free(entries[i]);
+    }
+    free(entries);
+    return 0;
+}
+
+void path_list_fini(struct path_list *list)
+{
+    for (size_t i = 0; i < list->count; i++)
+        free(list->paths[i]);
+    free(list->paths);
+}

@@ -1,0 +1,24 @@
+/* directory.h: creates, lists and syncs directories. Each function that returns a number returns 0
+ * or -errno. */
+#ifndef KHO_CLIENT_OPS_BASE_DIRECTORY_H
+#define KHO_CLIENT_OPS_BASE_DIRECTORY_H
+
+#include <stddef.h>
+
+/* Makes the entries of a directory durable. */
+int directory_sync(const char *directory);
+/* Makes the directory entry of `path` durable. */
+int directory_sync_parent(const char *path);
+/* Durably creates a directory with mode 0700, unless it exists. */
+int directory_create(const char *directory);
+
+struct path_list {
+    char **paths;
+    size_t count;
+};
+/* Appends the sorted paths of the entries whose names match a shell pattern to `list`, which starts
+ * zeroed. */
+int directory_list(const char *directory, const char *pattern, struct path_list *list);
+void path_list_fini(struct path_list *list);
+
+#endif

@@ -1,0 +1,53 @@
+/* erase.h: erases keys or groups, and stores and advances their receipts. The functions that return
+ * a number return 0, or a negative status with `error` filled in. They are safe to repeat. */
+#ifndef KHO_CLIENT_OPS_ERASURE_ERASE_H
+#define KHO_CLIENT_OPS_ERASURE_ERASE_H
+
+#include "client/ops/base/observer.h"
+#include "client/ops/erasure/receipt_call.h"
+#include "client/ops/erasure/receipt_files.h"
+
+struct erase {
+    /* The caller sets these, and zeroes the rest. */
+    struct connection *connection;
+    const char *collection;
+    const char *directory; /* for the receipts; it is created if necessary */
+    bool now;              /* see KHO_ERASE_NOW */
+    const struct ops_observer *observer;
+    /* Receives each receipt once it is durable. The arguments are borrowed. */
+    void (*stored)(const char *path, const struct kho_receipt *receipt, void *arg);
+    void *arg;
+
+    struct kho_item *items; /* each owns its key */
+    size_t count;
+    struct ops_error *error; /* of the running call */
+};
+
+/* Adds a copy of a key. */
+void erase_add_key(struct erase *erase, const void *key, size_t key_len);
+/* Erases the added keys, of which there is at least one, or their groups. With `uuids`, a key in
+ * the form of a UUID also stands for its 16 bytes. */
+int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error);
+/* Frees the added keys. */
+void erase_fini(struct erase *erase);
+
+/* Earlier erasures that are to be repeated, in a copy of their collection or in its own cluster. */
+struct erase_source {
+    const char *path;       /* a receipt, or a directory of receipts */
+    const char *collection; /* the original collection, or NULL if it has the same name */
+    uint64_t dropped_id;    /* confirms the id of that collection if it has been dropped, or 0 */
+    struct receipt_files files; /* starts zeroed; the caller frees it in any case */
+};
+/* Reads the receipts. It fails if one is invalid, or lacks the signatures of a majority. */
+int erase_source_load(struct erase_source *source, const char *ca_file, struct ops_error *error);
+/* Repeats the loaded erasures, and keeps newer records. No key may have been added. */
+int erase_repeat(struct erase *erase, const struct erase_source *source, struct ops_error *error);
+
+/* Asks the nodes for what a receipt lacks, and stores the result, even if the call fails in the
+ * end. Afterwards `call->updated` says whether the file holds `call->receipt`. */
+int erase_advance(struct connection *connection, const struct receipt_file *file, unsigned flags,
+                  struct receipt_call *call, struct ops_error *error);
+/* Returns false for NULL, and for the receipt of a node. */
+bool receipt_collection_is_dropped(const struct kho_receipt *receipt);
+
+#endif

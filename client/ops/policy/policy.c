@@ -1,0 +1,151 @@
+/* policy.c: commits a change of the map's security section, and explains a refusal (policy.h). */
+#include "client/ops/policy/policy.h"
+
+#include <errno.h>
+
+#include <internal/base/base.h>
+
+#include "client/ops/cluster/topology.h"
+
+const struct policy_right policy_rights[] = {{"read", KHO_RIGHT_READ},
+                                             {"list", KHO_RIGHT_LIST},
+                                             {"write", KHO_RIGHT_WRITE},
+                                             {"erase", KHO_RIGHT_ERASE}};
+
+bool policy_parse_rights(const char *text, uint32_t *ret_rights)
+{
+    uint32_t all = 0;
+    const char *at = text;
+    do {
+        size_t len = strcspn(at, ","), i = 0;
+        while (i < POLICY_RIGHTS && (strlen(policy_rights[i].name) != len ||
+                                     strncmp(at, policy_rights[i].name, len) != 0))
+            i++;
+        if (i == POLICY_RIGHTS)
+            return false;
+        all |= policy_rights[i].right;
+        at += len;
+    } while (*at++ == ',');
+    *ret_rights = all;
+    return true;
+}
+
+struct kho_map policy_map(const struct connection *connection)
+{
+    struct kho_map map;
+    bool has_map = topology_map(connection->client, &map);
+    KHO_ASSERT(has_map);
+    return map;
+}
+
+static const char *policy_strerror(const struct connection *connection,
+                                   const struct kho_security_change *change, int status)
+{
+    struct kho_map map = policy_map(connection);
+    bool is_signed = rules_counts(&map).level != KHO_SECURITY_OFF;
+    switch (status) {
+    case KHO_EDENIED:
+        return "only an admin may do that; name an admin's certificate directory with --certs";
+    case KHO_EUNSIGNED:
+        return is_signed ? "the signer of the map has expired, and too few nodes confirm the map; "
+                           "start the nodes, or inspect it with 'kho cluster map' and then run "
+                           "'kho cluster sign --force'"
+                         : POLICY_NOT_SECURED;
+    case KHO_ETOOLARGE:
+        if (change->action == KHO_SECURITY_ADD_AUDITOR &&
+            kho_map_auditor_count(&map) == KHO_AUDITORS_MAX)
+            return "the map already lists 8 auditors; remove one with 'kho auditor rm'";
+        return "the cluster map is full, or its grants and limits would exceed 64 KiB; remove "
+               "unused grants with 'kho grant rm'";
+    case -EPERM:
+        return "an admin cannot revoke its own key; use another admin's certificate";
+    default:
+        return ops_strerror(status);
+    }
+}
+
+int policy_commit(struct connection *connection, struct kho_security_change change,
+                  bool *ret_changed, struct ops_error *error)
+{
+    static const char *const actions[] = {[KHO_SECURITY_SIGN] = "sign the map",
+                                          [KHO_SECURITY_RENEW] = "sign the map",
+                                          [KHO_SECURITY_GRANT] = "add the grant",
+                                          [KHO_SECURITY_REMOVE_GRANT] = "remove the grant",
+                                          [KHO_SECURITY_LIMIT] = "set the limit",
+                                          [KHO_SECURITY_REVOKE] = "revoke the certificate",
+                                          [KHO_SECURITY_ADD_AUDITOR] = "add the auditor",
+                                          [KHO_SECURITY_REMOVE_AUDITOR] = "remove the auditor",
+                                          [KHO_SECURITY_DESTROYED] =
+                                              "declare the data directory destroyed"};
+    struct waited_status waited = {.done = false};
+    struct kho_map map = policy_map(connection);
+    KHO_ASSERT(change.action < KHO_COUNT_OF(actions) && actions[change.action] != NULL);
+    if (change.auditor[0] != '\0' && rules_counts(&map).level == KHO_SECURITY_OFF)
+        return ops_fail(error, KHO_EUNSIGNED, "%s", POLICY_NOT_SECURED);
+    if (change.action == KHO_SECURITY_REMOVE_AUDITOR && connection->refresh_error == 0 &&
+        !rules_has_auditor(&map, change.auditor))
+        return ops_fail(error, KHO_ENOTFOUND, "auditor %s is not listed; see 'kho auditor ls'",
+                        change.auditor);
+    change.struct_size = sizeof change;
+    int rc = kho_security_change(connection->client, &change, connection->deadline_ms,
+                                 waited_status_cb, &waited);
+    if (rc == 0)
+        rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot %s: %s", actions[change.action],
+                        policy_strerror(connection, &change, rc));
+    *ret_changed = policy_map(connection).epoch != map.epoch;
+    return 0;
+}
+
+/* Returns true if the map has a grant that the removal of `wanted` would end. */
+static bool has_grant(const struct kho_map *map, const struct kho_grant *wanted)
+{
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        struct kho_grant grant;
+        kho_map_grant(map, i, &grant);
+        if (grant.collection == wanted->collection && strcmp(grant.service, wanted->service) == 0 &&
+            (wanted->purpose[0] == '\0' || strcmp(grant.purpose, wanted->purpose) == 0))
+            return true;
+    }
+    return false;
+}
+
+/* Fails because there is no such grant, and lists those that may have been meant. */
+static int no_grant(const struct kho_map *map, const struct kho_grant *wanted,
+                    const char *collection, struct ops_error *error)
+{
+    bool any_purpose = wanted->purpose[0] == '\0';
+    ops_fail(error, KHO_ENOTFOUND,
+             "grant not found: %s has none on '%s'%s%s%s, so nothing was removed", wanted->service,
+             collection, any_purpose ? "" : " for the purpose '", wanted->purpose,
+             any_purpose ? "" : "'");
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        struct kho_grant grant;
+        struct kho_map_collection storage;
+        kho_map_grant(map, i, &grant);
+        if (grant.collection == wanted->collection || strcmp(grant.service, wanted->service) == 0)
+            ops_detail(error, "%s has a grant on '%s' for the purpose '%s'", grant.service,
+                       rules_collection_name(map, grant.collection, &storage), grant.purpose);
+    }
+    return KHO_ENOTFOUND;
+}
+
+int policy_commit_grant(struct connection *connection, struct kho_security_change *change,
+                        const char *collection, bool *ret_changed, struct ops_error *error)
+{
+    struct kho_grant *grant = &change->grant;
+    bool removes = change->action == KHO_SECURITY_REMOVE_GRANT;
+    grant->collection = connection_collection_id(connection, collection);
+    if (grant->collection == 0) {
+        int status = connection_final_status(connection, KHO_ENOCOLLECTION);
+        return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
+    }
+    struct kho_map map = policy_map(connection);
+    if (removes && connection->refresh_error == 0 && rules_counts(&map).level != KHO_SECURITY_OFF &&
+        !has_grant(&map, grant))
+        return no_grant(&map, grant, collection, error);
+    int rc = policy_commit(connection, *change, ret_changed, error);
+    map = policy_map(connection);
+    return rc == 0 && removes && !*ret_changed ? no_grant(&map, grant, collection, error) : rc;
+}

@@ -1,0 +1,37 @@
+/* revocation.h: adds the keys of certificates to the map's revocations. */
+#ifndef KHO_CLIENT_OPS_POLICY_REVOCATION_H
+#define KHO_CLIENT_OPS_POLICY_REVOCATION_H
+
+#include <internal/security/credentials.h>
+
+#include "client/ops/pki/ca.h"
+#include "client/ops/policy/policy.h"
+
+struct revoker {
+    /* The caller sets these, and zeroes the rest. */
+    struct connection *connection;
+    bool force; /* revoke even the key that the map authority uses */
+
+    struct path_list remaining; /* see revoker_find_remaining() */
+    struct credentials *own;
+};
+
+struct revocation {
+    const char *skipped; /* why the certificate needs no revocation, or NULL */
+    struct principal principal;
+    bool changed; /* false if the map already revoked the key */
+};
+
+/* Loads the admin's credentials. Returns 0, KHO_EDENIED or an error of credentials_load(). */
+int revoker_init(struct revoker *revoker, struct ops_error *error);
+void revoker_fini(struct revoker *revoker);
+/* Revokes a certificate, or that of a certificate directory. Returns 0, -EBUSY for the key of the
+ * map authority, or an error of credentials_read_issued() or policy_commit(). */
+int revoker_revoke(const struct revoker *revoker, const char *path,
+                   struct revocation *ret_revocation, struct ops_error *error);
+/* If `path` lies in a CA's directory, finds the certificates with which its principal can still
+ * connect. It adds each to `remaining` once, with a warning. */
+void revoker_find_remaining(struct revoker *revoker, const char *path,
+                            const struct ops_observer *observer);
+
+#endif
