@@ -7,7 +7,7 @@ target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_se
 set(KHO_ARCHIVE cli/audit/report.c
   cli/util/print.c)
 list(TRANSFORM KHO_ARCHIVE PREPEND ${PROJECT_SOURCE_DIR}/client/)
-file(GLOB KHO_ARCHIVE_CODE CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/client/cli/audit/archive/*.c)
+file(GLOB KHO_ARCHIVE_CODE CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/client/ops/audit/archive/*.c)
 add_library(kho_test_archive STATIC archive_site.c ${KHO_ARCHIVE_CODE} ${KHO_ARCHIVE})
 target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_agent)
 

@@ -14,12 +14,12 @@
 #include <internal/proto/map_signature.h>
 #include <internal/security/credentials.h>
 
-#include "client/cli/audit/collector.h"
 #include "client/cli/audit/commands.h"
 #include "client/cli/audit/report.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/audit/collector.h"
 
 enum { RETRY_MS = 1000, EXPIRE_S = 60, REMIND_S = 3600, SKIP_AFTER_S = 600 };
 

@@ -7,8 +7,8 @@
 
 #include <internal/program/args.h>
 
-#include "client/cli/audit/archive/files.h"
 #include "client/cli/util/print.h"
+#include "client/ops/audit/archive/files.h"
 
 char *node_text_escape(const void *bytes, size_t len)
 {

@@ -4,7 +4,7 @@
 
 #include <jansson.h>
 
-#include "client/cli/audit/archive/chain.h"
+#include "client/ops/audit/archive/chain.h"
 
 /* Returns text from a node with '%' and all but printable ASCII as %XX. The caller frees it. */
 char *node_text_escape(const void *bytes, size_t len);

@@ -8,11 +8,11 @@
 
 #include <internal/base/units.h>
 
-#include "client/cli/audit/archive/search.h"
 #include "client/cli/audit/commands.h"
 #include "client/cli/audit/report.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
+#include "client/ops/audit/archive/search.h"
 
 enum { GAPS_SHOWN_MAX = 5, FINGERPRINT_DIGITS = 18 };
 

@@ -1,12 +1,12 @@
 /* maps.h: what an archive knows from its signed maps: the nodes' keys, the names that the
  * collections have had, and when their auditing was off. The archive keeps all of that after a node
  * or a collection has left the map, and beyond the retention period. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_MAPS_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_MAPS_H
 
 #include <internal/proto/map.h>
 
-#include "client/cli/audit/archive/format.h"
+#include "client/ops/audit/archive/format.h"
 
 /* A period in which the archived maps have a collection's auditing off. Its ends are the times of
  * those maps, which are later than the changes if the collector has missed a map. */

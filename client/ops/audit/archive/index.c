@@ -2,9 +2,9 @@
  *
  * An index is built with a counting sort, which scans the volume twice. A node may have put any
  * bytes into a block, so a scan skips the entries that it cannot decode. */
-#include "client/cli/audit/archive/index.h"
+#include "client/ops/audit/archive/index.h"
 
-#include "client/cli/audit/archive/array.h"
+#include "client/ops/audit/archive/array.h"
 
 #define INDEX_MAGIC 0x496F686Bu /* "khoI" */
 

@@ -3,7 +3,7 @@
  * A block must be signed with a node key that an admin's map lists for its data directory, must
  * have the next sequence, and must name the hash of its predecessor. A block that breaks a rule
  * still becomes the end of the chain, so that one flaw does not hide all later blocks. */
-#include "client/cli/audit/archive/chain.h"
+#include "client/ops/audit/archive/chain.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -1,11 +1,11 @@
 /* files.h: names and reads the files of an archive. Readers take no lock, because the collector
  * never changes the bytes that a head has committed. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_FILES_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_FILES_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_FILES_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_FILES_H
 
 #include <limits.h>
 
-#include "client/cli/audit/archive/maps.h"
+#include "client/ops/audit/archive/maps.h"
 
 struct path {
     char text[PATH_MAX + 32];

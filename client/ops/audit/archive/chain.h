@@ -1,9 +1,9 @@
 /* chain.h: judges whether a block continues a shard's chain, and describes what is wrong with it.
  * The collector and the verification use the same rules. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_CHAIN_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_CHAIN_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_CHAIN_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_CHAIN_H
 
-#include "client/cli/audit/archive/maps.h"
+#include "client/ops/audit/archive/maps.h"
 
 /* A block with flaws, or a log that was never collected. The archive may lack entries of its shard
  * from `from_ms` to `until_ms`. */

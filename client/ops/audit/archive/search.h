@@ -1,11 +1,11 @@
 /* search.h: finds the accesses to keys or groups in an archive, or its events. A search checks no
  * signature; verification.h does that. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_SEARCH_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_SEARCH_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_SEARCH_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_SEARCH_H
 
-#include "client/cli/audit/archive/access.h"
-#include "client/cli/audit/archive/chain.h"
-#include "client/cli/audit/archive/index.h"
+#include "client/ops/audit/archive/access.h"
+#include "client/ops/audit/archive/chain.h"
+#include "client/ops/audit/archive/index.h"
 
 struct search {
     /* The caller may change these after search_open(). */

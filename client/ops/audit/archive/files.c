@@ -2,7 +2,7 @@
  *
  * The collector may commit while a reader works. Before a reader concludes that a file is missing
  * or unexpected, it therefore reads the head again. */
-#include "client/cli/audit/archive/files.h"
+#include "client/ops/audit/archive/files.h"
 
 #include <errno.h>
 #include <fcntl.h>

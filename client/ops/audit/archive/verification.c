@@ -6,14 +6,14 @@
  * must equal one that is built from the volume.
  *
  * A difference is recorded as a change, and the replay resumes at the next checkpoint. */
-#include "client/cli/audit/archive/verification.h"
+#include "client/ops/audit/archive/verification.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
 
-#include "client/cli/audit/archive/array.h"
-#include "client/cli/audit/archive/index.h"
+#include "client/ops/audit/archive/array.h"
+#include "client/ops/audit/archive/index.h"
 
 struct replay {
     struct verification *result;

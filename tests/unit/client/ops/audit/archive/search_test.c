@@ -7,9 +7,9 @@
 #include <internal/proto/audit_directory.h>
 #include <internal/proto/wire.h>
 
-#include "client/cli/audit/archive/search.h"
-#include "client/cli/audit/archive/verification.h"
 #include "client/cli/audit/report.h"
+#include "client/ops/audit/archive/search.h"
+#include "client/ops/audit/archive/verification.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/unit.h"
 

@@ -1,10 +1,10 @@
 /* format.c: encodes and decodes the checkpoints and the items of an archive (format.h). It does
  * no I/O. Invalid bytes get an error. */
-#include "client/cli/audit/archive/format.h"
+#include "client/ops/audit/archive/format.h"
 
 #include <internal/proto/map_security.h>
 
-#include "client/cli/audit/archive/array.h"
+#include "client/ops/audit/archive/array.h"
 
 #define CHECKPOINT_MAGIC 0x4B6F686Bu /* "khoK" */
 #define CHECKPOINT_LABEL "kho archive"

@@ -4,11 +4,11 @@
  * Each function returns 0, -errno or a code of kho/error.h. After an error, `problem` says what has
  * failed, and only writer_close() may be called. Opening the archive again then discards what has
  * not been committed. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_WRITER_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_WRITER_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_WRITER_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_WRITER_H
 
-#include "client/cli/audit/archive/chain.h"
-#include "client/cli/audit/archive/files.h"
+#include "client/ops/audit/archive/chain.h"
+#include "client/ops/audit/archive/files.h"
 
 struct writer {
     /* The caller sets these, and may change the last three between two calls. */

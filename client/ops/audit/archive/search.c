@@ -11,15 +11,15 @@
  *
  * A volume that cannot be read is counted, so that the caller can say that entries may be missing.
  */
-#include "client/cli/audit/archive/search.h"
+#include "client/ops/audit/archive/search.h"
 
 #include <errno.h>
 #include <search.h>
 
 #include <internal/proto/wire.h>
 
-#include "client/cli/audit/archive/array.h"
-#include "client/cli/audit/archive/files.h"
+#include "client/ops/audit/archive/array.h"
+#include "client/ops/audit/archive/files.h"
 
 enum { DAMAGED_VOLUMES_MAX = 1000 };
 

@@ -62,8 +62,8 @@
  *    24   8 expected         the sequence that would have continued the chain
  *    32   8 previous_ms      the time of the chain's previous block, or 0
  *    40   … block            as the node sent it (proto/audit.h) */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_FORMAT_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_FORMAT_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_FORMAT_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_FORMAT_H
 
 #include <internal/proto/audit.h>
 

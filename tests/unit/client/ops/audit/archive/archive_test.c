@@ -5,8 +5,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "client/cli/audit/archive/index.h"
-#include "client/cli/audit/archive/verification.h"
+#include "client/ops/audit/archive/index.h"
+#include "client/ops/audit/archive/verification.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/unit.h"
 

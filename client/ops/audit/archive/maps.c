@@ -1,11 +1,11 @@
 /* maps.c: collects the node keys, and the collections' names and audit settings, from an archive's
  * maps (maps.h). It does no I/O. An unsigned map adds nothing, and neither does one whose signature
  * is checked and is invalid. */
-#include "client/cli/audit/archive/maps.h"
+#include "client/ops/audit/archive/maps.h"
 
 #include <internal/proto/map_signature.h>
 
-#include "client/cli/audit/archive/array.h"
+#include "client/ops/audit/archive/array.h"
 
 bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
                    const struct kho_id *key_id)

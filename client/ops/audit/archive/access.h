@@ -1,10 +1,10 @@
 /* access.h: merges the entries that several replicas have logged for one access. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_ACCESS_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_ACCESS_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 
 #include <kho/kho.h>
 
-#include "client/cli/audit/archive/format.h"
+#include "client/ops/audit/archive/format.h"
 
 enum { ACCESS_SOURCES_MAX = 16 };
 

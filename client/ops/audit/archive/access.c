@@ -8,9 +8,9 @@
  *
  * If a match is uncertain, the entries stay separate. Two reads are never merged, and neither is a
  * denial with a request that was served. A wrong match can therefore only misplace a probe. */
-#include "client/cli/audit/archive/access.h"
+#include "client/ops/audit/archive/access.h"
 
-#include "client/cli/audit/archive/array.h"
+#include "client/ops/audit/archive/array.h"
 
 enum {
     SAME_ACCESS_MS = 2000,

@@ -1,9 +1,9 @@
 /* verification.h: checks every signature, chain and index of an archive. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_VERIFICATION_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_VERIFICATION_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_VERIFICATION_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_VERIFICATION_H
 
-#include "client/cli/audit/archive/chain.h"
-#include "client/cli/audit/archive/files.h"
+#include "client/ops/audit/archive/chain.h"
+#include "client/ops/audit/archive/files.h"
 
 /* The verification ends early after this many changes. It also lists only this many gaps. */
 enum { FINDINGS_MAX = 1000 };

@@ -10,7 +10,7 @@
  * recomputed from the files, so the writer never signs a change that somebody else has made to a
  * volume or to the maps. For the same reason it accepts only checkpoints with its own auditor's
  * name. */
-#include "client/cli/audit/archive/writer.h"
+#include "client/ops/audit/archive/writer.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -20,7 +20,7 @@
 
 #include <internal/proto/audit_directory.h>
 
-#include "client/cli/audit/archive/index.h"
+#include "client/ops/audit/archive/index.h"
 #include "client/ops/base/atomic_file.h"
 
 #define DAY_MS UINT64_C(86400000)

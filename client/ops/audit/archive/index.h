@@ -28,10 +28,10 @@
  *                        bits 26 to 43: the entry's offset in the block, or 0 in BUCKET_GAPS
  *                        bits 44 to 61: the offset of its CLIENT entry, or 0 if it has none
  *                        bit 62: the entry is a range */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_INDEX_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_INDEX_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_INDEX_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_INDEX_H
 
-#include "client/cli/audit/archive/format.h"
+#include "client/ops/audit/archive/format.h"
 
 enum index_bucket {
     BUCKET_WIDE = KHO_PARTITIONS_MAX, /* the ranges that span partitions */

@@ -1,9 +1,9 @@
 /* collector.h: copies the audit logs of all shards into an open archive. */
-#ifndef KHO_CLIENT_CLI_AUDIT_COLLECTOR_H
-#define KHO_CLIENT_CLI_AUDIT_COLLECTOR_H
+#ifndef KHO_CLIENT_OPS_AUDIT_COLLECTOR_H
+#define KHO_CLIENT_OPS_AUDIT_COLLECTOR_H
 
-#include "client/cli/audit/archive/writer.h"
 #include "client/cli/cluster/connect.h"
+#include "client/ops/audit/archive/writer.h"
 
 struct collector {
     /* The caller sets these, and zeroes the rest. */

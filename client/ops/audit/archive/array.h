@@ -1,6 +1,6 @@
 /* array.h: arrays that grow by one element at a time, and need no separate capacity. */
-#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_ARRAY_H
-#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_ARRAY_H
+#ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_ARRAY_H
+#define KHO_CLIENT_OPS_AUDIT_ARCHIVE_ARRAY_H
 
 #include <stdlib.h>
 

@@ -8,7 +8,7 @@
  * because a shard whose log is not collected eventually refuses all audited requests. For the same
  * reason, a block that the shard cannot read is skipped, but only after many attempts, because the
  * shard then frees it. */
-#include "client/cli/audit/collector.h"
+#include "client/ops/audit/collector.h"
 
 #include <inttypes.h>
 #include <time.h>
@@ -17,9 +17,9 @@
 #include <internal/proto/map_signature.h>
 #include <kho/audit.h>
 
-#include "client/cli/audit/archive/array.h"
 #include "client/cli/audit/report.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/audit/archive/array.h"
 
 enum { STEP_MS = 25 };
 #define POLL_S        0.2
