@@ -3,12 +3,8 @@ kho_sources(KHO_TEST_LIB node client)
 add_library(kho_test_lib STATIC ${KHO_TEST_LIB} certs.c)
 target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_security)
 
-# The code of an audit archive that needs no cluster, and the imaginary site that fills one.
-set(KHO_ARCHIVE cli/audit/report.c
-  cli/util/print.c)
-list(TRANSFORM KHO_ARCHIVE PREPEND ${PROJECT_SOURCE_DIR}/client/)
-file(GLOB KHO_ARCHIVE_CODE CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/client/ops/audit/archive/*.c)
-add_library(kho_test_archive STATIC archive_site.c ${KHO_ARCHIVE_CODE} ${KHO_ARCHIVE})
+# The imaginary site that fills an audit archive.
+add_library(kho_test_archive STATIC archive_site.c)
 target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_agent)
 
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})

@@ -7,40 +7,9 @@
 
 #include <internal/program/args.h>
 
+#include "client/agent/audit/audit_job.h"
 #include "client/cli/util/print.h"
 #include "client/ops/audit/archive/files.h"
-
-char *node_text_escape(const void *bytes, size_t len)
-{
-    const uint8_t *from = bytes;
-    char *text = exit_if_null(malloc(3 * len + 1)), *to = text;
-    for (size_t i = 0; i < len; i++) {
-        if (from[i] < ' ' || from[i] > '~' || from[i] == '%')
-            to += snprintf(to, sizeof "%XX", "%%%02X", from[i]);
-        else
-            *to++ = (char)from[i];
-    }
-    *to = '\0';
-    return text;
-}
-
-json_t *gap_json(const struct gap *gap)
-{
-    struct gap_text message;
-    return exit_if_null(json_pack(
-        "{s:s, s:s, s:i, s:I, s:I, s:I, s:I, s:s}", "kind", gap_kind(gap), "node", gap->node,
-        "shard", gap->shard, "block", (json_int_t)gap->sequence, "expected_block",
-        (json_int_t)gap->expected, "from_ms", (json_int_t)gap->from_ms, "until_ms",
-        (json_int_t)gap->until_ms, "description", gap_describe(gap, &message)));
-}
-
-uint64_t archive_breaks(const struct checkpoint *head)
-{
-    uint64_t breaks = 0;
-    for (uint32_t i = 0; i < head->chain_count; i++)
-        breaks += head->chains[i].breaks;
-    return breaks;
-}
 
 /* Returns the chain of the cluster's present shards that is furthest behind, or NULL. */
 static const struct chain *slowest_chain(const struct checkpoint *head)
@@ -68,13 +37,13 @@ void coverage_json(json_t *json, const struct checkpoint *head, const struct gap
                    size_t gap_count)
 {
     const struct chain *slowest = slowest_chain(head);
-    json_t *chains = exit_if_null(json_array()), *list = exit_if_null(json_array());
+    json_t *chains = abort_if_null(json_array()), *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < head->chain_count; i++)
-        json_array_append_new(chains, exit_if_null(chain_json(&head->chains[i])));
+        json_array_append_new(chains, abort_if_null(chain_json(&head->chains[i])));
     for (size_t i = 0; i < gap_count; i++)
         json_array_append_new(list, gap_json(&gaps[i]));
     json_object_update_new(
-        json, exit_if_null(json_pack(
+        json, abort_if_null(json_pack(
                   "{s:I, s:I, s:I, s:I, s:o, s:o}", "complete_until_ms",
                   (json_int_t)(slowest != NULL ? slowest->collected_ms : 0), "expired_until_ms",
                   (json_int_t)head->expired_ms, "retention_s", (json_int_t)head->retention_s,

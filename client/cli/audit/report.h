@@ -6,12 +6,6 @@
 
 #include "client/ops/audit/archive/chain.h"
 
-/* Returns text from a node with '%' and all but printable ASCII as %XX. The caller frees it. */
-char *node_text_escape(const void *bytes, size_t len);
-
-json_t *gap_json(const struct gap *gap);
-/* Returns how many blocks have ever broken a chain, including those that have expired. */
-uint64_t archive_breaks(const struct checkpoint *head);
 /* Adds to a JSON object which period the archive covers, and these gaps. */
 void coverage_json(json_t *json, const struct checkpoint *head, const struct gap *gaps,
                    size_t gap_count);

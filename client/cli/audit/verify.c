@@ -9,16 +9,9 @@
 
 enum { SHOWN_MAX = 20 };
 
-static void progress_cb(const struct verification *state, void *arg)
-{
-    struct progress *progress = arg;
-    progress->total = state->head.volume - state->head.first_volume + 1;
-    progress_draw(progress, state->blocks, state->bytes, state->volumes);
-}
-
 static json_t *change_json(const struct change *change)
 {
-    json_t *json = exit_if_null(
+    json_t *json = abort_if_null(
         json_pack("{s:s, s:s}", "file", change->file, "description", change->message.text));
     if (change->node[0] != '\0')
         json_object_update_new(json,
@@ -29,10 +22,10 @@ static json_t *change_json(const struct change *change)
 
 static void result_print_json(const struct verification *result)
 {
-    json_t *changes = exit_if_null(json_array());
+    json_t *changes = abort_if_null(json_array());
     for (size_t i = 0; i < result->change_count; i++)
         json_array_append_new(changes, change_json(&result->changes[i]));
-    json_t *json = exit_if_null(json_pack(
+    json_t *json = abort_if_null(json_pack(
         "{s:I, s:I, s:I, s:s, s:I, s:o}", "volumes", (json_int_t)result->volumes, "blocks",
         (json_int_t)result->blocks, "bytes", (json_int_t)result->bytes, "signer",
         result->signer.name, "signed_ms", (json_int_t)result->head.time_ms, "changes", changes));
@@ -75,7 +68,7 @@ static int result_report(const struct verification *result, bool json)
                             "compare it with a copy or with another auditor's archive",
                             result->dir);
     if (archive_breaks(&result->head) > 0)
-        return report_error(CLI_EUNHEALTHY,
+        return report_error(OPS_EUNHEALTHY,
                             "the archive %s is intact, but a node's chain was already broken when "
                             "it was collected; find out what happened to that node",
                             result->dir);
@@ -87,20 +80,16 @@ static int verify_run(const struct args *args)
     const char *option = args_flag(args, "ca") ? "ca" : "certs";
     char error[CREDENTIALS_ERROR_SIZE];
     struct credentials *credentials;
-    struct progress progress;
     if (!args_flag(args, option))
-        return report_error(CLI_EUSAGE, "an archive is verified with the certificate of the "
+        return report_error(OPS_EUSAGE, "an archive is verified with the certificate of the "
                                         "cluster's CA; give it with --ca FILE, or use --certs DIR");
     int status = credentials_load_cas(args_text(args, option), &credentials, error);
     if (status != 0)
         return report_error(status, "%s: %s", args_source(args, option), error);
     struct verification verification = {.dir = args->words[0],
                                         .crypto = credentials_crypto(credentials),
-                                        .progress = progress_cb,
-                                        .progress_arg = &progress};
-    progress_init(&progress, "verify", 0);
+                                        .observer = &terminal_observer};
     status = verification_run(&verification);
-    progress_clear(&progress);
     int code = status != 0 ? report_unreadable_archive(verification.dir, status)
                            : result_report(&verification, args_flag(args, "json"));
     verification_fini(&verification);

@@ -16,50 +16,7 @@
 
 enum { GAPS_SHOWN_MAX = 5, FINGERPRINT_DIGITS = 18 };
 
-/* --- The fields of an access ------------------------------------------------------------------ */
-
-struct sender {
-    char *name, *purpose; /* escaped; empty if there is none */
-    const char *role;
-    char certificate[2 * KHO_FINGERPRINT_SIZE + 1];
-};
-
-static struct sender sender_of(const struct access *access)
-{
-    struct audit_client client = {0};
-    struct sender sender = {0};
-    if (access->client != NULL)
-        audit_client_decode(access->client->data, &client);
-    if (client.purpose[0] == '\0' && client.purpose_id != 0)
-        snprintf(client.purpose, sizeof client.purpose, "#%016" PRIx64, client.purpose_id);
-    sender.name = node_text_escape(client.name, strlen(client.name));
-    sender.purpose = node_text_escape(client.purpose, strlen(client.purpose));
-    sender.role = kho_role_name(client.role);
-    if (client.role != KHO_ROLE_NONE)
-        hex_encode(client.fingerprint, sizeof client.fingerprint, sender.certificate);
-    return sender;
-}
-
-static void sender_fini(struct sender *sender)
-{
-    free(sender->name);
-    free(sender->purpose);
-}
-
-static const char *action_name(const struct access *access)
-{
-#define ACTION_NAME(name, text) [AUDIT_ACTION_##name] = text,
-    static const char *const names[AUDIT_ACTION_END] = {AUDIT_ACTIONS(ACTION_NAME)};
-#undef ACTION_NAME
-    return names[access->action];
-}
-
-static const char *outcome_name(const struct access *access)
-{
-    static const char *const names[AUDIT_OUTCOME_END] = {"unknown", "ok", "absent", "denied",
-                                                         "failed"};
-    return names[access->outcome < AUDIT_OUTCOME_END ? access->outcome : 0];
-}
+/* --- Output ----------------------------------------------------------------------------------- */
 
 static const char *fingerprint_text(const struct access *access, struct small_text *text)
 {
@@ -67,25 +24,6 @@ static const char *fingerprint_text(const struct access *access, struct small_te
              access->fingerprint.low);
     return access->kind == AUDIT_KEYS ? text->text : "-";
 }
-
-/* Returns the names of the nodes that have logged an access, each once and sorted. */
-static json_t *nodes_json(const struct search *search, const struct access *access)
-{
-    json_t *nodes = exit_if_null(json_array());
-    for (size_t i = 0; i < access->source_count; i++) {
-        const char *name = search->head.chains[access->sources[i].chain].node;
-        size_t at = 0;
-        int order = 1;
-        while (at < json_array_size(nodes) &&
-               (order = strcmp(name, json_string_value(json_array_get(nodes, at)))) > 0)
-            at++;
-        if (order != 0)
-            json_array_insert_new(nodes, at, exit_if_null(json_string(name)));
-    }
-    return nodes;
-}
-
-/* --- Output ----------------------------------------------------------------------------------- */
 
 static json_t *details_json(const struct access *access)
 {
@@ -98,7 +36,7 @@ static json_t *details_json(const struct access *access)
     }
     bool has_key = access->kind == AUDIT_KEYS;
     return json_pack(
-        "{s:s, s:I, s:s*, s:s*, s:b}", "outcome", outcome_name(access), "collection_id",
+        "{s:s, s:I, s:s*, s:s*, s:b}", "outcome", access_outcome_name(access), "collection_id",
         (json_int_t)access->collection, "fingerprint",
         has_key ? fingerprint_text(access, &fingerprint) : NULL, "version",
         has_key && action_stores(access->action) ? version_text(access->version, &version) : NULL,
@@ -107,23 +45,26 @@ static json_t *details_json(const struct access *access)
 
 static json_t *access_json(const struct search *search, const struct access *access)
 {
-    struct sender sender = sender_of(access);
+    struct sender sender = access_sender(access);
     struct utc_text time;
-    json_t *json = exit_if_null(
-        json_pack("{s:s, s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:o, s:I, s:b}", "time",
-                  utc_text(access->time_ms, &time), "time_ms", (json_int_t)access->time_ms,
-                  "until_ms", (json_int_t)access->until_ms, "service", sender.name, "role",
-                  sender.role, "certificate", sender.certificate, "purpose", sender.purpose,
-                  "action", action_name(access), "nodes", nodes_json(search, access), "entries",
-                  (json_int_t)access->entries, "unverified", access->unverified));
-    json_object_update_new(json, exit_if_null(details_json(access)));
+    struct access_nodes logged = access_nodes(access, &search->head);
+    json_t *nodes = abort_if_null(json_array());
+    for (size_t i = 0; i < logged.count; i++)
+        json_array_append_new(nodes, json_string(logged.names[i]));
+    json_t *json = abort_if_null(json_pack(
+        "{s:s, s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:o, s:I, s:b}", "time",
+        utc_text(access->time_ms, &time), "time_ms", (json_int_t)access->time_ms, "until_ms",
+        (json_int_t)access->until_ms, "service", sender.name, "role", sender.role, "certificate",
+        sender.certificate, "purpose", sender.purpose, "action", access_action_name(access),
+        "nodes", nodes, "entries", (json_int_t)access->entries, "unverified", access->unverified));
+    json_object_update_new(json, abort_if_null(details_json(access)));
     sender_fini(&sender);
     return json;
 }
 
 static json_t *accesses_json(const struct search *search, const struct access *all, size_t count)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (size_t i = 0; i < count; i++)
         json_array_append_new(list, access_json(search, &all[i]));
     return list;
@@ -131,15 +72,15 @@ static json_t *accesses_json(const struct search *search, const struct access *a
 
 static json_t *unaudited_json(const struct search *search)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (size_t i = 0; i < search->unaudited_count; i++) {
         const struct unaudited_period *off = &search->unaudited[i];
         json_t *until =
             off->until_ms != UINT64_MAX ? json_integer((json_int_t)off->until_ms) : json_null();
         json_array_append_new(
             list,
-            exit_if_null(json_pack("{s:I, s:I, s:o}", "collection_id", (json_int_t)off->collection,
-                                   "from_ms", (json_int_t)off->from_ms, "until_ms", until)));
+            abort_if_null(json_pack("{s:I, s:I, s:o}", "collection_id", (json_int_t)off->collection,
+                                    "from_ms", (json_int_t)off->from_ms, "until_ms", until)));
     }
     return list;
 }
@@ -147,7 +88,7 @@ static json_t *unaudited_json(const struct search *search)
 static void result_print_json(const struct search *search)
 {
     json_t *list = accesses_json(search, search->accesses, search->access_count);
-    json_t *json = exit_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
+    json_t *json = abort_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
     if (!search->events) {
         json_object_set_new(json, "notes",
                             accesses_json(search, search->notes, search->note_count));
@@ -164,14 +105,14 @@ static const char *or_dash(const char *text)
 
 static void access_print(const struct access *access, const int widths[2], bool group)
 {
-    struct sender sender = sender_of(access);
+    struct sender sender = access_sender(access);
     struct utc_text time;
     struct small_text fingerprint;
     printf("%s  ", utc_text(access->time_ms, &time));
     if (group)
         printf("%-*s  ", FINGERPRINT_DIGITS, fingerprint_text(access, &fingerprint));
     printf("%-*s  %-7s  %-*s  %-7s  %s", widths[0], or_dash(sender.name), sender.role, widths[1],
-           or_dash(sender.purpose), action_name(access), outcome_name(access));
+           or_dash(sender.purpose), access_action_name(access), access_outcome_name(access));
     if (access->until_ms - access->time_ms >= 5000)
         printf(" (until %s)", utc_text(access->until_ms, &time));
     printf("%s%s\n", access->uncertain ? " (uncertain)" : "",
@@ -185,7 +126,7 @@ static void accesses_print(const struct search *search, bool group)
 {
     int widths[2] = {sizeof "SERVICE" - 1, sizeof "PURPOSE" - 1};
     for (size_t i = 0; i < search->access_count; i++) {
-        struct sender sender = sender_of(&search->accesses[i]);
+        struct sender sender = access_sender(&search->accesses[i]);
         widths[0] = (int)kho_max((size_t)widths[0], strlen(sender.name));
         widths[1] = (int)kho_max((size_t)widths[1], strlen(sender.purpose));
         sender_fini(&sender);
@@ -200,19 +141,18 @@ static void accesses_print(const struct search *search, bool group)
 
 static void event_print(const struct search *search, const struct access *event)
 {
-    struct sender sender = sender_of(event);
+    struct sender sender = access_sender(event);
     struct utc_text time;
     char *text = node_text_escape(event->text->data, event->text->len);
-    json_t *nodes = nodes_json(search, event);
-    printf("%s  %-7s  ", utc_text(event->time_ms, &time), action_name(event));
+    struct access_nodes nodes = access_nodes(event, &search->head);
+    printf("%s  %-7s  ", utc_text(event->time_ms, &time), access_action_name(event));
     if (sender.name[0] != '\0')
         printf("%s %s, ", sender.role, sender.name);
-    printf("on node%s", plural(json_array_size(nodes)));
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        printf(" %s", json_string_value(json_array_get(nodes, i)));
+    printf("on node%s", plural(nodes.count));
+    for (size_t i = 0; i < nodes.count; i++)
+        printf(" %s", nodes.names[i]);
     puts(event->unverified ? " (unverified)" : "");
     print_wrapped(stdout, (size_t)printf("    "), 4, "%s", text);
-    json_decref(nodes);
     free(text);
     sender_fini(&sender);
 }
@@ -339,7 +279,7 @@ static int search_command(const struct args *args, bool events)
         !time_option(args, "until", true, &period.until_ms))
         return EXIT_USAGE;
     if (period.from_ms > period.until_ms)
-        return report_error(CLI_EUSAGE, "--since is later than --until");
+        return report_error(OPS_EUSAGE, "--since is later than --until");
     int status = search_open(&search, args->words[0]);
     int code = status != 0 ? report_unreadable_archive(args->words[0], status) : EXIT_OK;
     search.period = period;
@@ -355,7 +295,7 @@ static int search_command(const struct args *args, bool events)
 static int who_run(const struct args *args)
 {
     if (args_flag(args, "group") == (args->word_count == 3))
-        return report_error(CLI_EUSAGE, "give either a KEY or --group KEY");
+        return report_error(OPS_EUSAGE, "give either a KEY or --group KEY");
     return search_command(args, false);
 }
 

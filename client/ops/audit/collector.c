@@ -4,24 +4,27 @@
  * arrive, and the archive is committed a few times per second. A request acknowledges only the
  * blocks that a commit has covered.
  *
- * A shard that fails is retried. A flawed block is logged and archived, and collection goes on,
+ * A shard that fails is retried. A flawed block is reported and archived, and collection goes on,
  * because a shard whose log is not collected eventually refuses all audited requests. For the same
  * reason, a block that the shard cannot read is skipped, but only after many attempts, because the
  * shard then frees it. */
 #include "client/ops/audit/collector.h"
 
+#include <errno.h>
 #include <inttypes.h>
-#include <time.h>
+#include <stdarg.h>
+#include <unistd.h>
 
-#include <internal/program/logger.h>
 #include <internal/proto/map_signature.h>
+#include <internal/security/credentials.h>
 #include <kho/audit.h>
 
-#include "client/cli/audit/report.h"
-#include "client/cli/util/progress.h"
-#include "client/ops/audit/archive/array.h"
+#include "client/ops/base/clock.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/policy/policy.h"
 
-enum { STEP_MS = 25 };
+enum { STEP_MS = 25, EXPIRE_S = 60, REMIND_S = 3600 };
 #define POLL_S        0.2
 #define RETRY_S       1.0
 #define COMMIT_S      0.2
@@ -44,13 +47,6 @@ struct source {
     bool rewound; /* source_rewind() has moved the cursor, and no block has arrived since */
 };
 
-uint64_t collector_now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 const char *collector_strerror(int status)
 {
     if (status == KHO_EUNAVAILABLE)
@@ -63,35 +59,42 @@ const char *collector_strerror(int status)
 
 static struct chain *chain_of(const struct source *source)
 {
-    return &source->collector->writer->head.chains[source->chain];
+    return &source->collector->writer.head.chains[source->chain];
 }
 
-static json_t *source_json(const struct source *source)
+__attribute__((format(printf, 3, 4))) static void
+notify(const struct collector *collector, struct collector_event event, const char *format, ...)
 {
-    return json_pack("{s:s, s:i}", "node", chain_of(source)->node, "shard",
-                     chain_of(source)->shard);
+    char message[OPS_MESSAGE_MAX];
+    va_list list;
+    va_start(list, format);
+    vsnprintf(message, sizeof message, format, list);
+    va_end(list);
+    collector->on_event(&event, message);
+}
+
+static struct collector_event event_of(const struct chain *chain, enum collector_severity severity,
+                                       const char *name, int status)
+{
+    return (struct collector_event){severity, name, status, .chain = chain};
 }
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-static void warn_if_not_listed(const struct map *map, const char *own_name)
+static void warn_if_not_listed(const struct collector *collector, const char *own_name)
 {
-    char name[KHO_PRINCIPAL_NAME_MAX + 1];
-    for (uint32_t i = 0; i < map->security.auditor_count; i++) {
-        map_auditor(&map->security, i, name);
-        if (strcmp(name, own_name) == 0)
-            return;
-    }
-    logger_event(LEVEL_WARNING, "auditor_not_listed", 0, NULL,
-                 "the cluster map does not list the auditor %s, so nodes may drop blocks before "
-                 "they are collected; ask an admin to run 'kho auditor add %s'",
-                 own_name, own_name);
+    struct kho_map map = policy_map(collector->connection);
+    if (!rules_has_auditor(&map, own_name))
+        notify(collector, event_of(NULL, COLLECTOR_WARNING, "auditor_not_listed", 0),
+               "the cluster map does not list the auditor %s, so nodes may drop blocks before "
+               "they are collected; ask an admin to run 'kho auditor add %s'",
+               own_name, own_name);
 }
 
 /* Archives the client's map if it has changed. The client has verified its signature. */
 static void map_follow(struct collector *collector)
 {
-    struct writer *writer = collector->writer;
+    struct writer *writer = &collector->writer;
     const void *bytes;
     size_t len;
     struct map map;
@@ -99,28 +102,28 @@ static void map_follow(struct collector *collector)
         kho_load64((const uint8_t *)bytes + 32) == collector->map_hash ||
         map_decode(bytes, len, &map) != 0 || !map_is_signed(&map))
         return;
-    collector->map_hash = kho_load64(map.bytes + 32);
-    warn_if_not_listed(&map, writer->crypto->self.name);
+    collector->map_hash = map.hash;
+    warn_if_not_listed(collector, writer->crypto->self.name);
     collector->error = writer_add_map(writer, &map);
     for (uint32_t i = collector->source_count; i < writer->head.chain_count; i++) {
-        struct source *source = exit_if_null(calloc(1, sizeof *source));
+        struct source *source = abort_if_null(calloc(1, sizeof *source));
         source->collector = collector;
         source->chain = i;
         source->cursor = chain_of(source)->sequence + 1;
-        collector->sources = array_extend(collector->sources, i, sizeof source);
-        collector->sources[collector->source_count++] = source;
+        *ARRAY_PUSH(collector->sources, collector->source_count) = source;
     }
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */
 
-static void gap_log(const struct writer *writer, const struct item *item)
+static void gap_notify(const struct collector *collector, const struct item *item)
 {
-    struct gap gap = gap_of(&writer->head, item);
+    struct gap gap = gap_of(&collector->writer.head, item);
     struct gap_text text;
-    bool broken = (gap.flaws & FLAWS_BROKEN) != 0;
-    logger_event(broken ? LEVEL_ERROR : LEVEL_WARNING, broken ? "chain_broken" : "gap",
-                 broken ? KHO_ECHECKSUM : 0, gap_json(&gap), "%s", gap_describe(&gap, &text));
+    struct collector_event broken = {COLLECTOR_ERROR, "chain_broken", KHO_ECHECKSUM, .gap = &gap};
+    struct collector_event intact = {COLLECTOR_WARNING, "gap", .gap = &gap};
+    notify(collector, (gap.flaws & FLAWS_BROKEN) != 0 ? broken : intact, "%s",
+           gap_describe(&gap, &text));
 }
 
 static void blocks_add(struct source *source, const struct kho_audit_result *result)
@@ -132,11 +135,11 @@ static void blocks_add(struct source *source, const struct kho_audit_result *res
         item.block = result->blocks + at;
         int status = audit_header_decode(item.block, result->len - at, &item.header);
         KHO_ASSERT(status == 0);
-        collector->error = writer_add_block(collector->writer, source->chain, &item);
+        collector->error = writer_add_block(&collector->writer, source->chain, &item);
         if (collector->error != 0)
             return;
         if ((item.flaws & ~logged) != 0)
-            gap_log(collector->writer, &item);
+            gap_notify(collector, &item);
         logged |= item.flaws;
         collector->blocks++;
         collector->bytes += item.header.length;
@@ -152,10 +155,11 @@ static void source_rewind(struct source *source, const struct kho_audit_result *
 {
     struct chain *chain = chain_of(source);
     if (!source->rewound)
-        logger_event(LEVEL_ERROR, "chain_broken", KHO_EROLLEDBACK, source_json(source),
-                     "node %s, shard %u: its log ends before block %" PRIu64 ", which has been "
-                     "collected; the node has lost its log, or was restored from a snapshot",
-                     chain->node, chain->shard, chain->sequence);
+        notify(source->collector,
+               event_of(chain_of(source), COLLECTOR_ERROR, "chain_broken", KHO_EROLLEDBACK),
+               "node %s, shard %u: its log ends before block %" PRIu64 ", which has been "
+               "collected; the node has lost its log, or was restored from a snapshot",
+               chain->node, chain->shard, chain->sequence);
     source->rewound = true;
     source->cursor = kho_max(result->oldest, 1);
 }
@@ -169,20 +173,22 @@ static void unreadable_skip(struct source *source, const struct kho_audit_result
     if (block >= result->next)
         return;
     source->cursor = block + 1;
-    logger_event(LEVEL_ERROR, "block_unreadable", KHO_EDAMAGED, source_json(source),
-                 "node %s, shard %u: the node cannot read block %" PRIu64 ", so it is skipped",
-                 chain_of(source)->node, chain_of(source)->shard, block);
+    notify(source->collector,
+           event_of(chain_of(source), COLLECTOR_ERROR, "block_unreadable", KHO_EDAMAGED),
+           "node %s, shard %u: the node cannot read block %" PRIu64 ", so it is skipped",
+           chain_of(source)->node, chain_of(source)->shard, block);
 }
 
 static void source_failed(struct source *source, int status)
 {
     struct collector *collector = source->collector;
     if (status != source->error)
-        logger_event(LEVEL_WARNING, "shard_failed", status, source_json(source),
-                     "cannot collect from node %s, shard %u: %s", chain_of(source)->node,
-                     chain_of(source)->shard,
-                     status == KHO_ENOMAP ? "it has no cluster map yet, as is normal while it joins"
-                                          : collector_strerror(status));
+        notify(source->collector,
+               event_of(chain_of(source), COLLECTOR_WARNING, "shard_failed", status),
+               "cannot collect from node %s, shard %u: %s", chain_of(source)->node,
+               chain_of(source)->shard,
+               status == KHO_ENOMAP ? "it has no cluster map yet, as is normal while it joins"
+                                    : collector_strerror(status));
     source->error = collector->shard_error = status;
     source->due_s = seconds_now() + RETRY_S;
     source->done = collector->once;
@@ -194,8 +200,8 @@ static void source_advanced(struct source *source, const struct kho_audit_result
 {
     struct chain *chain = chain_of(source);
     if (source->error != 0)
-        logger_event(LEVEL_INFO, "shard_recovered", 0, source_json(source),
-                     "collecting from node %s, shard %u again", chain->node, chain->shard);
+        notify(source->collector, event_of(chain_of(source), COLLECTOR_INFO, "shard_recovered", 0),
+               "collecting from node %s, shard %u again", chain->node, chain->shard);
     source->error = 0;
     if (source->goal == 0) {
         source->goal = result->next;
@@ -265,7 +271,7 @@ static void source_ask(struct source *source)
         source_failed(source, status);
         return;
     }
-    source->asked_ms = collector_now_ms();
+    source->asked_ms = wall_clock_ms();
     source->acknowledged = request.acknowledged;
     source->in_flight = true;
     collector->in_flight++;
@@ -273,17 +279,18 @@ static void source_ask(struct source *source)
 
 static void collector_commit(struct collector *collector)
 {
-    collector->writer->now_ms = collector_now_ms();
+    collector->writer.now_ms = wall_clock_ms();
     if (collector->error == 0)
-        collector->error = writer_commit(collector->writer);
+        collector->error = writer_commit(&collector->writer);
     collector->committed_s = seconds_now();
 }
 
-void collector_step(struct collector *collector)
+/* Sends the requests that are due, commits if that is due, and waits briefly for responses. */
+static void collector_step(struct collector *collector)
 {
     map_follow(collector);
     if (seconds_now() - collector->committed_s >=
-        (collector->writer->dirty ? COMMIT_S : IDLE_COMMIT_S))
+        (collector->writer.dirty ? COMMIT_S : IDLE_COMMIT_S))
         collector_commit(collector);
     double now_s = seconds_now();
     for (uint32_t i = 0; i < collector->source_count && collector->error == 0; i++) {
@@ -292,11 +299,12 @@ void collector_step(struct collector *collector)
             now_s >= source->due_s)
             source_ask(source);
     }
-    collector->writer->now_ms = collector_now_ms();
+    collector->writer.now_ms = wall_clock_ms();
     connection_sleep(collector->connection, STEP_MS);
 }
 
-bool collector_done(const struct collector *collector)
+/* Returns true if `once` is set, and each shard has been collected or has failed. */
+static bool collector_done(const struct collector *collector)
 {
     for (uint32_t i = 0; i < collector->source_count; i++)
         if (!collector->sources[i]->done && !chain_of(collector->sources[i])->departed)
@@ -304,7 +312,8 @@ bool collector_done(const struct collector *collector)
     return collector->once;
 }
 
-int collector_finish(struct collector *collector)
+/* Commits, acknowledges, waits for all requests and frees the sources. Returns `error`. */
+static int collector_finish(struct collector *collector)
 {
     collector->finishing = true;
     collector_commit(collector);
@@ -322,5 +331,192 @@ int collector_finish(struct collector *collector)
     for (uint32_t i = 0; i < collector->source_count; i++)
         free(collector->sources[i]);
     free(collector->sources);
+    collector->sources = NULL;
+    collector->source_count = 0;
+    collector->finishing = false;
     return collector->error;
+}
+
+/* --- The certificate -------------------------------------------------------------------------- */
+
+/* Loads the certificate, unless its files are unchanged. After an error, any earlier certificate
+ * stays in use. */
+static int certs_load(struct collector *collector, struct ops_error *error)
+{
+    char cause[CREDENTIALS_ERROR_SIZE];
+    struct credentials *loaded;
+    const struct crypto *old = collector->writer.crypto;
+    uint64_t stamp = credentials_files_stamp(collector->certs);
+    if (old != NULL && stamp == collector->certs_stamp)
+        return 0;
+    int status = credentials_load(collector->certs, NULL, wall_clock_ms() / 1000, &loaded, cause);
+    if (status != 0)
+        return ops_fail(error, status, "%s", cause);
+    const struct principal *self = &credentials_crypto(loaded)->self;
+    if (self->role != KHO_ROLE_AUDITOR) {
+        status = ops_fail(error, KHO_EDENIED,
+                          "only an auditor may read the audit log, but %s has the certificate of "
+                          "the %s %s; see 'kho help cert issue'",
+                          collector->certs, kho_role_name(self->role), self->name);
+    } else if (old != NULL && strcmp(self->name, old->self.name) != 0) {
+        collector->other_auditor = true;
+        status = ops_fail(error, KHO_ECERTNAME,
+                          "%s now has another auditor's certificate, but the archive %s belongs "
+                          "to the auditor %s; install that auditor's certificate again",
+                          collector->certs, collector->dir, old->self.name);
+    }
+    if (status != 0) {
+        credentials_unref(loaded);
+        return status;
+    }
+    credentials_unref(collector->credentials);
+    collector->credentials = loaded;
+    collector->certs_stamp = stamp;
+    collector->writer.crypto = credentials_crypto(loaded);
+    return 0;
+}
+
+/* Returns false if the collection must end, because the files have another auditor's certificate.
+ * The client watches the same files, and would acknowledge blocks in that auditor's name. It also
+ * reports why files are invalid, so other errors are ignored here. */
+static bool certs_reload(struct collector *collector, struct ops_error *error)
+{
+    (void)certs_load(collector, error);
+    return !collector->other_auditor;
+}
+
+/* --- The archive ------------------------------------------------------------------------------ */
+
+static void breaks_remind(struct collector *collector)
+{
+    const struct checkpoint *head = &collector->writer.head;
+    if (seconds_now() < collector->remind_s)
+        return;
+    collector->remind_s = seconds_now() + REMIND_S;
+    for (uint32_t i = 0; i < head->chain_count; i++) {
+        const struct chain *chain = &head->chains[i];
+        if (chain->breaks > 0)
+            notify(collector, event_of(chain, COLLECTOR_ERROR, "chain_was_broken", KHO_ECHECKSUM),
+                   "the chain of node %s, shard %u has been broken %" PRIu32
+                   " time%s; see 'kho audit verify'",
+                   chain->node, chain->shard, chain->breaks, plural(chain->breaks));
+    }
+}
+
+static int volumes_expire(struct collector *collector)
+{
+    struct writer *writer = &collector->writer;
+    struct utc_text time;
+    uint32_t before = writer->head.first_volume;
+    int status = writer_expire(writer, collector->retention_s);
+    uint32_t count = writer->head.first_volume - before;
+    const struct collector_event event = {COLLECTOR_INFO, "expired", .expired_volumes = count};
+    if (status == 0 && count > 0)
+        notify(collector, event,
+               "removed %" PRIu32 " volume%s with what was collected before %s UTC", count,
+               plural(count), utc_text(writer->head.expired_ms, &time));
+    return status;
+}
+
+/* Collects into the open archive until the collection must end. Returns the writer's error. */
+static int archive_fill(struct collector *collector, struct ops_error *error)
+{
+    struct ops_progress progress = {.what = "collect"};
+    double expire_s = 0, reload_s = 0;
+    collector->blocks = collector->bytes = collector->map_hash = 0;
+    collector->error = collector->shard_error = 0;
+    do {
+        if (seconds_now() >= reload_s) {
+            reload_s = seconds_now() + 1;
+            if (!certs_reload(collector, error))
+                break;
+            breaks_remind(collector);
+        }
+        if (seconds_now() >= expire_s) {
+            expire_s = seconds_now() + EXPIRE_S;
+            collector->error = volumes_expire(collector);
+        }
+        collector_step(collector);
+        progress.records = collector->blocks;
+        progress.bytes = collector->bytes;
+        if (collector->once)
+            ops_progress(collector->observer, &progress);
+    } while (collector->error == 0 && !collector_done(collector) &&
+             collector->may_continue(collector->arg));
+    ops_progress(collector->observer, NULL);
+    collector->breaks = archive_breaks(&collector->writer.head);
+    return collector_finish(collector);
+}
+
+/* Returns true if an error of writer_open() is permanent, because the files have been changed or
+ * belong to another cluster or release. */
+static bool archive_is_unusable(int status)
+{
+    return status == KHO_ECHECKSUM || status == KHO_ESIGNATURE || status == KHO_ECLUSTER ||
+           status == KHO_EVERSION || status == KHO_ECERTISSUER || status == KHO_ECERTNAME ||
+           status == -ENOENT;
+}
+
+int collector_run(struct collector *collector, struct connection *connection,
+                  struct ops_error *error)
+{
+    struct writer *writer = &collector->writer;
+    struct kho_map map = policy_map(connection);
+    struct kho_id cluster;
+    memcpy(cluster.bytes, map.cluster, sizeof cluster.bytes);
+    collector->connection = connection;
+    collector->retryable = false;
+    if (rules_counts(&map).level == KHO_SECURITY_OFF)
+        return ops_fail(error, KHO_EUNSIGNED,
+                        "the cluster is not secured, so it has no audit log; "
+                        "see 'kho help cluster init'");
+    if (!certs_reload(collector, error))
+        return KHO_ECERTNAME;
+    writer->now_ms = wall_clock_ms();
+    int status = writer_open(writer, &cluster);
+    bool unusable = archive_is_unusable(status);
+    if (status == 0 && writer->truncated)
+        notify(collector, event_of(NULL, COLLECTOR_ERROR, "archive_damaged", KHO_ECHECKSUM),
+               "%s: the last volume has been truncated; see 'kho audit verify'", writer->dir);
+    if (status == 0)
+        status = archive_fill(collector, error);
+    writer_close(writer);
+    if (collector->other_auditor)
+        return KHO_ECERTNAME;
+    if (unusable)
+        return ops_fail(error, status == KHO_ECLUSTER ? OPS_EUSAGE : KHO_ECHECKSUM,
+                        "cannot continue the archive %s: %s (%s); keep it, and collect "
+                        "into a new directory",
+                        writer->dir, writer->problem, status_code_name(status));
+    collector->retryable = true;
+    if (status != 0)
+        ops_fail(error, status, "%s: %s: %s", writer->dir, writer->problem, kho_strerror(status));
+    return status;
+}
+
+bool collector_has_committed(const struct collector *collector)
+{
+    return collector->blocks > 0 && !collector->writer.dirty;
+}
+
+int collector_init(struct collector *collector, struct ops_error *error)
+{
+    const char *dir = collector->dir;
+    collector->writer = (struct writer){.dir = dir, .volume_max = VOLUME_MAX};
+    int status = certs_load(collector, error);
+    if (status != 0)
+        return status;
+    int lock = collector->lock_fd = writer_lock(dir);
+    if (lock >= 0)
+        return 0;
+    credentials_unref(collector->credentials);
+    if (lock == -EWOULDBLOCK)
+        return ops_fail(error, -EBUSY, "another 'kho audit collect' is writing to %s", dir);
+    return ops_fail(error, lock, "cannot use the directory %s: %s", dir, kho_strerror(lock));
+}
+
+void collector_fini(struct collector *collector)
+{
+    close(collector->lock_fd);
+    credentials_unref(collector->credentials);
 }

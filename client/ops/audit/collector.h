@@ -1,38 +1,65 @@
-/* collector.h: copies the audit logs of all shards into an open archive. */
+/* collector.h: copies the audit logs of all shards into an auditor's archive. */
 #ifndef KHO_CLIENT_OPS_AUDIT_COLLECTOR_H
 #define KHO_CLIENT_OPS_AUDIT_COLLECTOR_H
 
-#include "client/cli/cluster/connect.h"
 #include "client/ops/audit/archive/writer.h"
+#include "client/ops/base/observer.h"
+#include "client/ops/cluster/connection.h"
+
+/* Something that the auditor should know, and that does not stop the collection. */
+struct collector_event {
+    enum collector_severity { COLLECTOR_INFO, COLLECTOR_WARNING, COLLECTOR_ERROR } severity;
+    const char *name; /* stable, such as "chain_broken" */
+    int status;
+    const struct chain *chain; /* the shard that it concerns, or NULL */
+    const struct gap *gap;     /* may be NULL */
+    uint32_t expired_volumes;
+};
 
 struct collector {
     /* The caller sets these, and zeroes the rest. */
-    struct connection *connection;
-    struct writer *writer;
+    const char *dir, *certs;
     bool once;             /* collect only what the shards have at first, and retry no failure */
+    uint32_t retention_s;  /* see writer_expire() */
     uint32_t skip_after_s; /* how long an unreadable block is retried before it is skipped */
+    const struct ops_observer *observer; /* gets the progress if `once` is set */
+    void (*on_event)(const struct collector_event *event, const char *message);
+    bool (*may_continue)(void *arg); /* is asked many times per second */
+    void *arg;
 
-    uint64_t blocks, bytes; /* collected so far */
-    int error;              /* of the writer. Nothing more is collected after it */
-    int shard_error;        /* the latest error of a shard */
+    /* The results of the latest collector_run(). */
+    uint64_t blocks, bytes;
+    uint64_t breaks; /* see archive_breaks() */
+    int shard_error; /* the latest error of a shard */
+    bool retryable;  /* its failure may pass, as a full disk does */
 
     /* Private. */
+    struct connection *connection;
+    struct credentials *credentials;
+    uint64_t certs_stamp;
+    bool other_auditor; /* the files now have another auditor's certificate */
+    int lock_fd;
+    struct writer writer;
+    int error;               /* of the writer. Nothing more is collected after it */
     struct source **sources; /* parallel to the writer's chains */
     uint32_t source_count, in_flight;
     uint64_t map_hash;
-    double committed_s;
+    double committed_s, remind_s;
     bool finishing;
 };
 
-/* Returns the wall time in milliseconds since 1970. */
-uint64_t collector_now_ms(void);
+/* Loads the auditor's certificate, and locks the archive. Returns 0, KHO_EDENIED for another role,
+ * -EBUSY if another collector has the lock, or the error of a file. */
+int collector_init(struct collector *collector, struct ops_error *error);
+void collector_fini(struct collector *collector);
+/* Opens the archive at its last commit, and collects until may_continue() returns false or, with
+ * `once`, until each shard has been collected or has failed. Returns 0, or a negative status if the
+ * archive cannot be written. It may be called again if `retryable` is set. */
+int collector_run(struct collector *collector, struct connection *connection,
+                  struct ops_error *error);
+/* Returns true if the running collector_run() has collected blocks, and all of them are durable. */
+bool collector_has_committed(const struct collector *collector);
 /* Like kho_strerror(), for the error of one shard. */
 const char *collector_strerror(int status);
-/* Sends the requests that are due, commits if that is due, and waits briefly for responses. */
-void collector_step(struct collector *collector);
-/* Returns true if `once` is set, and each shard has been collected or has failed. */
-bool collector_done(const struct collector *collector);
-/* Commits, acknowledges, waits for all requests and frees the collector. Returns its `error`. */
-int collector_finish(struct collector *collector);
 
 #endif

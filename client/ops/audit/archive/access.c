@@ -10,7 +10,11 @@
  * denial with a request that was served. A wrong match can therefore only misplace a probe. */
 #include "client/ops/audit/archive/access.h"
 
-#include "client/ops/audit/archive/array.h"
+#include <inttypes.h>
+
+#include "client/ops/audit/archive/sort.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
 
 enum {
     SAME_ACCESS_MS = 2000,
@@ -153,4 +157,74 @@ size_t accesses_merge(struct access *accesses, size_t count)
     count = repetitions_merge(accesses, count, true);
     array_sort(accesses, count, sizeof *accesses, by_time);
     return count;
+}
+
+/* --- The fields of an access ------------------------------------------------------------------ */
+
+char *node_text_escape(const void *bytes, size_t len)
+{
+    const uint8_t *from = bytes;
+    char *text = abort_if_null(malloc(3 * len + 1)), *to = text;
+    for (size_t i = 0; i < len; i++) {
+        if (from[i] < ' ' || from[i] > '~' || from[i] == '%')
+            to += snprintf(to, sizeof "%XX", "%%%02X", from[i]);
+        else
+            *to++ = (char)from[i];
+    }
+    *to = '\0';
+    return text;
+}
+
+struct sender access_sender(const struct access *access)
+{
+    struct audit_client client = {0};
+    struct sender sender = {0};
+    if (access->client != NULL)
+        audit_client_decode(access->client->data, &client);
+    if (client.purpose[0] == '\0' && client.purpose_id != 0)
+        snprintf(client.purpose, sizeof client.purpose, "#%016" PRIx64, client.purpose_id);
+    sender.name = node_text_escape(client.name, strlen(client.name));
+    sender.purpose = node_text_escape(client.purpose, strlen(client.purpose));
+    sender.role = kho_role_name(client.role);
+    if (client.role != KHO_ROLE_NONE)
+        hex_encode(client.fingerprint, sizeof client.fingerprint, sender.certificate);
+    return sender;
+}
+
+void sender_fini(struct sender *sender)
+{
+    free(sender->name);
+    free(sender->purpose);
+}
+
+const char *access_action_name(const struct access *access)
+{
+#define ACTION_NAME(name, text) [AUDIT_ACTION_##name] = text,
+    static const char *const names[AUDIT_ACTION_END] = {AUDIT_ACTIONS(ACTION_NAME)};
+#undef ACTION_NAME
+    return names[access->action];
+}
+
+const char *access_outcome_name(const struct access *access)
+{
+    static const char *const names[AUDIT_OUTCOME_END] = {"unknown", "ok", "absent", "denied",
+                                                         "failed"};
+    return names[access->outcome < AUDIT_OUTCOME_END ? access->outcome : 0];
+}
+
+struct access_nodes access_nodes(const struct access *access, const struct checkpoint *head)
+{
+    struct access_nodes nodes = {.count = 0};
+    for (size_t i = 0; i < access->source_count; i++) {
+        const char *name = head->chains[access->sources[i].chain].node;
+        size_t at = 0;
+        while (at < nodes.count && strcmp(nodes.names[at], name) < 0)
+            at++;
+        if (at < nodes.count && strcmp(nodes.names[at], name) == 0)
+            continue;
+        memmove(nodes.names + at + 1, nodes.names + at, (nodes.count - at) * sizeof name);
+        nodes.names[at] = name;
+        nodes.count++;
+    }
+    return nodes;
 }

@@ -1,4 +1,5 @@
-/* access.h: merges the entries that several replicas have logged for one access. */
+/* access.h: merges the entries that several replicas have logged for one access, and decodes them.
+ */
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_ACCESS_H
 
@@ -37,5 +38,27 @@ static inline bool action_stores(uint8_t action)
 
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
+
+/* Returns text from a node with '%' and all but printable ASCII as %XX. The caller frees it. */
+char *node_text_escape(const void *bytes, size_t len);
+
+struct sender {
+    char *name, *purpose; /* escaped; empty if there is none */
+    const char *role;
+    char certificate[2 * KHO_FINGERPRINT_SIZE + 1];
+};
+
+/* Returns who has made the access. The caller calls sender_fini(). */
+struct sender access_sender(const struct access *access);
+void sender_fini(struct sender *sender);
+const char *access_action_name(const struct access *access);
+const char *access_outcome_name(const struct access *access);
+
+struct access_nodes {
+    const char *names[ACCESS_SOURCES_MAX]; /* borrowed from the head */
+    size_t count;
+};
+/* Returns the nodes that have logged an access, each once and sorted by name. */
+struct access_nodes access_nodes(const struct access *access, const struct checkpoint *head);
 
 #endif

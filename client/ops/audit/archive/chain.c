@@ -127,6 +127,14 @@ static const struct flaw *worst_flaw(const struct gap *gap)
     return flaw;
 }
 
+uint64_t archive_breaks(const struct checkpoint *head)
+{
+    uint64_t breaks = 0;
+    for (uint32_t i = 0; i < head->chain_count; i++)
+        breaks += head->chains[i].breaks;
+    return breaks;
+}
+
 const char *gap_kind(const struct gap *gap)
 {
     return gap->uncollected ? "uncollected" : worst_flaw(gap)->kind;

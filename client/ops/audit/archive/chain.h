@@ -24,6 +24,8 @@ struct gap_text {
 int chain_extend(struct chain *chain, const struct crypto *crypto, const struct kho_id *cluster,
                  const struct maps *maps, struct item *item);
 
+/* Returns how many blocks have ever broken a chain, including those that have expired. */
+uint64_t archive_breaks(const struct checkpoint *head);
 /* Returns the gap of an item. `head` supplies the node's name. */
 struct gap gap_of(const struct checkpoint *head, const struct item *item);
 /* Returns true if the node has left the cluster, and the archive has no block of this chain. */

@@ -4,7 +4,7 @@
 
 #include <internal/proto/map_security.h>
 
-#include "client/ops/audit/archive/array.h"
+#include "client/ops/base/memory.h"
 
 #define CHECKPOINT_MAGIC 0x4B6F686Bu /* "khoK" */
 #define CHECKPOINT_LABEL "kho archive"
@@ -58,13 +58,6 @@ static bool chain_decode(const uint8_t *from, struct chain *ret)
     return map_name_valid(from + 16) && ret->sequence <= INT64_MAX;
 }
 
-static struct chain *chain_append(struct checkpoint *checkpoint)
-{
-    checkpoint->chains =
-        array_extend(checkpoint->chains, checkpoint->chain_count, sizeof *checkpoint->chains);
-    return &checkpoint->chains[checkpoint->chain_count++];
-}
-
 struct chain *checkpoint_find(const struct checkpoint *checkpoint, const struct kho_id *incarnation,
                               uint16_t shard)
 {
@@ -81,7 +74,7 @@ struct chain *checkpoint_chain(struct checkpoint *checkpoint, const struct kho_i
 {
     struct chain *chain = checkpoint_find(checkpoint, incarnation, shard);
     if (chain == NULL) {
-        chain = chain_append(checkpoint);
+        chain = ARRAY_PUSH(checkpoint->chains, checkpoint->chain_count);
         *chain = (struct chain){.incarnation = *incarnation, .shard = shard, .node = "?"};
     }
     return chain;
@@ -123,7 +116,8 @@ int checkpoint_decode(struct crypto_bytes bytes, struct checkpoint *ret_checkpoi
                  checkpoint.first_volume <= kho_max(checkpoint.volume, 1) &&
                  checkpoint.volume < INT32_MAX && checkpoint.length <= VOLUME_MAX;
     for (size_t i = 0; valid && i < count; i++)
-        valid = chain_decode(from + CHECKPOINT_HEADER + i * CHAIN_SIZE, chain_append(&checkpoint));
+        valid = chain_decode(from + CHECKPOINT_HEADER + i * CHAIN_SIZE,
+                             ARRAY_PUSH(checkpoint.chains, checkpoint.chain_count));
     if (!valid) {
         checkpoint_fini(&checkpoint);
         return KHO_ECHECKSUM;
@@ -184,7 +178,7 @@ int checkpoint_sign(const struct checkpoint *checkpoint, const struct crypto *cr
     size_t signed_len =
         CHECKPOINT_HEADER + (size_t)checkpoint->chain_count * CHAIN_SIZE + crypto->chain.len;
     size_t checked_len = signed_len + crypto->signature_size;
-    uint8_t *bytes = exit_if_null(calloc(1, checked_len + CHECKSUM_SIZE));
+    uint8_t *bytes = abort_if_null(calloc(1, checked_len + CHECKSUM_SIZE));
     struct statement statement;
     checkpoint_encode(checkpoint, crypto, bytes);
     int status = statement_make(crypto, (struct crypto_bytes){bytes, signed_len}, &statement);

@@ -3,8 +3,7 @@
  * An index is built with a counting sort, which scans the volume twice. A node may have put any
  * bytes into a block, so a scan skips the entries that it cannot decode. */
 #include "client/ops/audit/archive/index.h"
-
-#include "client/ops/audit/archive/array.h"
+#include "client/ops/base/memory.h"
 
 #define INDEX_MAGIC 0x496F686Bu /* "khoI" */
 
@@ -146,7 +145,7 @@ static uint32_t bucket_checksum(const uint8_t *rows, size_t count)
 
 uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_len)
 {
-    struct builder *builder = exit_if_null(calloc(1, sizeof *builder));
+    struct builder *builder = abort_if_null(calloc(1, sizeof *builder));
     struct period period;
     uint32_t total = 0;
     volume_scan(volume, row_count, builder, &period);
@@ -156,7 +155,7 @@ uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_le
         builder->end[i] = total;
     }
     *ret_len = ROWS_OFFSET + (size_t)total * INDEX_ROW;
-    uint8_t *index = exit_if_null(calloc(1, *ret_len));
+    uint8_t *index = abort_if_null(calloc(1, *ret_len));
     builder->rows = index + ROWS_OFFSET;
     volume_scan(volume, row_store, builder, NULL);
 

@@ -5,7 +5,7 @@
 
 #include <internal/proto/map_signature.h>
 
-#include "client/ops/audit/archive/array.h"
+#include "client/ops/base/memory.h"
 
 bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
                    const struct kho_id *key_id)
@@ -48,8 +48,7 @@ static bool setting_add(struct maps *maps, const struct map_collection *collecti
     }
     if (!collection->unaudited)
         return false;
-    maps->unaudited = array_extend(maps->unaudited, maps->unaudited_count, sizeof *maps->unaudited);
-    maps->unaudited[maps->unaudited_count++] =
+    *ARRAY_PUSH(maps->unaudited, maps->unaudited_count) =
         (struct unaudited_period){.collection = collection->id,
                                   .from_ms = maps_have_id(maps, collection->id) ? time_ms : 0,
                                   .until_ms = UINT64_MAX};
@@ -65,8 +64,8 @@ bool maps_add(struct maps *maps, const struct map *map)
         map_node(map, i, &node);
         if (maps_have_key(maps, &node.incarnation, &node.key_id))
             continue;
-        maps->keys = array_extend(maps->keys, maps->key_count, sizeof *maps->keys);
-        maps->keys[maps->key_count++] = (struct known_key){node.incarnation, node.key_id};
+        *ARRAY_PUSH(maps->keys, maps->key_count) =
+            (struct known_key){node.incarnation, node.key_id};
     }
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
@@ -74,9 +73,7 @@ bool maps_add(struct maps *maps, const struct map *map)
         changed |= setting_add(maps, &collection, kho_min(map->changed_ms, ARCHIVE_TIME_MAX_MS));
         if (maps_have_collection(maps, &collection))
             continue;
-        maps->collections =
-            array_extend(maps->collections, maps->collection_count, sizeof *maps->collections);
-        struct known_collection *known = &maps->collections[maps->collection_count++];
+        struct known_collection *known = ARRAY_PUSH(maps->collections, maps->collection_count);
         memcpy(known->name, collection.name, sizeof known->name);
         known->scheme = map_key_scheme(map, collection.id);
     }

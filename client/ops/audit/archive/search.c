@@ -18,14 +18,15 @@
 
 #include <internal/proto/wire.h>
 
-#include "client/ops/audit/archive/array.h"
 #include "client/ops/audit/archive/files.h"
+#include "client/ops/audit/archive/sort.h"
+#include "client/ops/base/memory.h"
 
 enum { DAMAGED_VOLUMES_MAX = 1000 };
 
 /* A key or a group that is searched for, in one collection. Its keys have fingerprints from `first`
  * to `last`. */
-struct target {
+struct search_target {
     uint32_t collection, tag;
     uint16_t partition;
     struct key_fingerprint first, last;
@@ -46,13 +47,14 @@ int search_open(struct search *search, const char *dir)
     return status == 0 ? archive_read_maps(dir, &search->head, NULL, &search->maps) : status;
 }
 
-static struct target target_make(const struct key_scheme *scheme, struct crypto_bytes key,
-                                 bool group)
+static struct search_target target_make(const struct key_scheme *scheme, struct crypto_bytes key,
+                                        bool group)
 {
     struct key_hash hash;
-    struct target target = {.collection = scheme->collection,
-                            .partition = (uint16_t)key_locate(scheme, key.data, key.len, &hash),
-                            .is_group = group};
+    struct search_target target = {.collection = scheme->collection,
+                                   .partition =
+                                       (uint16_t)key_locate(scheme, key.data, key.len, &hash),
+                                   .is_group = group};
     target.tag = audit_group_tag(scheme, hash);
     target.first = target.last = key_fingerprint(hash);
     if (group) {
@@ -76,9 +78,8 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         if (!group && known->scheme.separator != KHO_NO_SEPARATOR &&
             memchr(key.data, known->scheme.separator, key.len) == NULL)
             search->key_names_group = true;
-        struct target target = target_make(&known->scheme, key, group);
-        search->targets = array_extend(search->targets, search->target_count, sizeof target);
-        search->targets[search->target_count++] = target;
+        struct search_target target = target_make(&known->scheme, key, group);
+        *ARRAY_PUSH(search->targets, search->target_count) = target;
         search->wanted[target.partition] = search->wanted[BUCKET_WIDE] = true;
         status = 0;
     }
@@ -87,7 +88,7 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
 
 /* --- Candidates ------------------------------------------------------------------------------- */
 
-static bool row_matches(const struct index_row *row, const struct target *target)
+static bool row_matches(const struct index_row *row, const struct search_target *target)
 {
     bool tagged = (row->owner & 1) != 0;
     bool in_collection =
@@ -107,9 +108,7 @@ static bool row_matches(const struct index_row *row, const struct target *target
 
 static void candidate_add(struct search *search, const struct index_row *row, size_t target)
 {
-    search->candidates =
-        array_extend(search->candidates, search->candidate_count, sizeof *search->candidates);
-    search->candidates[search->candidate_count++] =
+    *ARRAY_PUSH(search->candidates, search->candidate_count) =
         (struct candidate){.row = *row, .volume = search->volume, .target = (uint32_t)target};
 }
 
@@ -195,7 +194,7 @@ static void other_groups_drop(struct search *search)
     size_t kept = 0;
     array_sort(all, search->candidate_count, sizeof *all, by_key);
     for (size_t start = 0, end; start < search->candidate_count; start = end) {
-        const struct target *target =
+        const struct search_target *target =
             is_key(&all[start]) ? &search->targets[all[start].target] : NULL;
         bool own = target == NULL || !target->is_group, other = false;
         for (end = start; end < search->candidate_count && by_key(&all[start], &all[end]) == 0;
@@ -225,9 +224,9 @@ static const struct crypto_bytes *body_intern(struct search *search,
     void *const *node = tfind(&body, &search->texts, bytes_compare);
     if (node != NULL)
         return *node;
-    struct crypto_bytes *copy = exit_if_null(malloc(sizeof *copy + body.len));
+    struct crypto_bytes *copy = abort_if_null(malloc(sizeof *copy + body.len));
     *copy = (struct crypto_bytes){memcpy(copy + 1, body.data, body.len), body.len};
-    exit_if_null(tsearch(copy, &search->texts, bytes_compare));
+    abort_if_null(tsearch(copy, &search->texts, bytes_compare));
     return copy;
 }
 
@@ -239,14 +238,13 @@ static bool entry_at(const struct item *item, uint32_t offset, struct audit_entr
 
 static void access_add(struct search *search, const struct access *access)
 {
-    search->accesses = array_extend(search->accesses, search->access_count, sizeof *access);
-    search->accesses[search->access_count++] = *access;
+    *ARRAY_PUSH(search->accesses, search->access_count) = *access;
 }
 
 static void keys_read(struct search *search, const struct candidate *candidate,
                       const struct audit_entry *entry, struct access access)
 {
-    const struct target *target = &search->targets[candidate->target];
+    const struct search_target *target = &search->targets[candidate->target];
     uint32_t stride = audit_key_stride(entry->action);
     for (uint32_t at = 0; at < entry->body_len; at += stride, access.place += stride) {
         const uint8_t *from = entry->body + at;
@@ -274,7 +272,7 @@ static int position_compare(struct audit_key key, uint16_t partition,
                                       : key_fingerprint_compare(key.fingerprint, fingerprint);
 }
 
-static void range_read(struct search *search, const struct target *target,
+static void range_read(struct search *search, const struct search_target *target,
                        const struct audit_entry *entry, struct access access)
 {
     struct audit_key first = audit_key_decode(entry->body);
@@ -331,8 +329,7 @@ static void gap_add(struct search *search, struct gap gap)
 {
     if (!periods_overlap((struct period){gap.from_ms, gap.until_ms}, search->period))
         return;
-    search->gaps = array_extend(search->gaps, search->gap_count, sizeof gap);
-    search->gaps[search->gap_count++] = gap;
+    *ARRAY_PUSH(search->gaps, search->gap_count) = gap;
 }
 
 /* Returns false if the volume does not have what the row points to. */
@@ -420,8 +417,7 @@ static void notes_separate(struct search *search)
             search->accesses[kept++] = access;
             continue;
         }
-        search->notes = array_extend(search->notes, search->note_count, sizeof access);
-        search->notes[search->note_count++] = access;
+        *ARRAY_PUSH(search->notes, search->note_count) = access;
     }
     search->access_count = kept;
 }
@@ -436,8 +432,7 @@ static void unaudited_select(struct search *search)
         if (!wanted || off->until_ms < search->head.expired_ms ||
             !periods_overlap((struct period){off->from_ms, off->until_ms}, search->period))
             continue;
-        search->unaudited = array_extend(search->unaudited, search->unaudited_count, sizeof *off);
-        search->unaudited[search->unaudited_count++] = *off;
+        *ARRAY_PUSH(search->unaudited, search->unaudited_count) = *off;
     }
 }
 

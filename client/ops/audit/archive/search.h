@@ -30,7 +30,7 @@ struct search {
     /* Private. */
     const char *dir;
     struct maps maps;
-    struct target *targets;
+    struct search_target *targets;
     size_t target_count;
     struct candidate *candidates;
     size_t candidate_count;

@@ -12,8 +12,8 @@
 #include <inttypes.h>
 #include <stdarg.h>
 
-#include "client/ops/audit/archive/array.h"
 #include "client/ops/audit/archive/index.h"
+#include "client/ops/base/memory.h"
 
 struct replay {
     struct verification *result;
@@ -27,10 +27,8 @@ __attribute__((format(printf, 3, 4))) static struct change *
 change_add(struct verification *result, const char *path, const char *format, ...)
 {
     va_list arguments;
-    result->changes = array_extend(result->changes, result->change_count, sizeof *result->changes);
-    struct change *change = &result->changes[result->change_count++];
+    struct change *change = ARRAY_PUSH(result->changes, result->change_count);
     const char *slash = strrchr(path, '/');
-    *change = (struct change){0};
     snprintf(change->file, sizeof change->file, "%.15s", slash != NULL ? slash + 1 : path);
     va_start(arguments, format);
     vsnprintf(change->message.text, sizeof change->message.text, format, arguments);
@@ -140,8 +138,7 @@ static void gap_add(struct verification *result, struct gap gap)
 {
     if (result->gap_count >= FINDINGS_MAX)
         return;
-    result->gaps = array_extend(result->gaps, result->gap_count, sizeof gap);
-    result->gaps[result->gap_count++] = gap;
+    *ARRAY_PUSH(result->gaps, result->gap_count) = gap;
 }
 
 static int item_replay(struct replay *replay, const uint8_t *header, const struct item *stored)
@@ -288,9 +285,14 @@ int verification_run(struct verification *verification)
     for (uint32_t number = head->first_volume;
          status == 0 && number <= head->volume && !gave_up(&replay); number++) {
         status = volume_verify(&replay, number);
-        if (verification->progress != NULL)
-            verification->progress(verification, verification->progress_arg);
+        const struct ops_progress progress = {.what = "verify",
+                                              .records = verification->blocks,
+                                              .bytes = verification->bytes,
+                                              .done = verification->volumes,
+                                              .total = head->volume - head->first_volume + 1};
+        ops_progress(verification->observer, &progress);
     }
+    ops_progress(verification->observer, NULL);
     if (status == 0 && !gave_up(&replay))
         checkpoint_compare(&replay, head);
     checkpoint_fini(&replay.state);

@@ -4,6 +4,7 @@
 
 #include "client/ops/audit/archive/chain.h"
 #include "client/ops/audit/archive/files.h"
+#include "client/ops/base/observer.h"
 
 /* The verification ends early after this many changes. It also lists only this many gaps. */
 enum { FINDINGS_MAX = 1000 };
@@ -20,9 +21,8 @@ struct change {
 struct verification {
     /* The caller sets these, and zeroes the rest. */
     const char *dir;
-    const struct crypto *crypto;                                   /* supplies the trusted CAs */
-    void (*progress)(const struct verification *state, void *arg); /* after each volume, or NULL */
-    void *progress_arg;
+    const struct crypto *crypto;         /* supplies the trusted CAs */
+    const struct ops_observer *observer; /* gets the progress after each volume */
 
     struct checkpoint head;
     struct principal signer;    /* of the head; zero if its signature is invalid */

@@ -22,6 +22,7 @@
 
 #include "client/ops/audit/archive/index.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/directory.h"
 
 #define DAY_MS UINT64_C(86400000)
 
@@ -57,21 +58,11 @@ static int sync_fd(int fd)
     return fsync(fd) == 0 ? 0 : -errno;
 }
 
-static int sync_parent(const char *dir)
-{
-    struct path path;
-    int fd = open(archive_path(dir, "..", &path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int status = fd >= 0 ? sync_fd(fd) : -errno;
-    if (fd >= 0)
-        close(fd);
-    return status;
-}
-
 int writer_lock(const char *dir)
 {
     struct path path;
-    int status = mkdir(dir, 0700) == 0 ? sync_parent(dir) : -errno;
-    if (status != 0 && status != -EEXIST)
+    int status = directory_create(dir);
+    if (status != 0)
         return status;
     int fd = open(archive_path(dir, "lock", &path), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0)

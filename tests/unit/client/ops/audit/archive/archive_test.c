@@ -383,10 +383,10 @@ static void retention_removes_only_old_volumes_and_is_no_change(void **state)
 }
 
 /* Removes the second volume, and says so in a head that `signer` signs. */
-static void expire_meanwhile(const struct verification *progress, void *signer)
+static void expire_meanwhile(void *signer, const struct ops_progress *progress)
 {
     struct path path;
-    if (progress->volumes != 1 || unlink(volume_path(dir, 2, &path)) != 0)
+    if (progress == NULL || progress->done != 1 || unlink(volume_path(dir, 2, &path)) != 0)
         return;
     site.writer.crypto = &((struct fake_crypto *)signer)->crypto;
     site.writer.head.first_volume = 3;
@@ -406,10 +406,9 @@ static void only_the_same_auditor_expires_a_volume_during_the_verification(void 
         struct fake_crypto signer;
         fake_crypto_init(&signer, cases[i].role, cases[i].name, 1);
         fill();
-        found = (struct verification){.dir = dir,
-                                      .crypto = site.parties.admin,
-                                      .progress = expire_meanwhile,
-                                      .progress_arg = &signer};
+        const struct ops_observer observer = {.progress = expire_meanwhile, .arg = &signer};
+        found =
+            (struct verification){.dir = dir, .crypto = site.parties.admin, .observer = &observer};
         assert_int_equal(verification_run(&found), 0);
         assert_int_equal(found.change_count == 0, cases[i].believed);
         teardown(state);

@@ -7,7 +7,6 @@
 #include <internal/proto/audit_directory.h>
 #include <internal/proto/wire.h>
 
-#include "client/cli/audit/report.h"
 #include "client/ops/audit/archive/search.h"
 #include "client/ops/audit/archive/verification.h"
 #include "tests/lib/archive_site.h"

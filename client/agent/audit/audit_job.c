@@ -1,0 +1,165 @@
+/* audit_job.c: runs ops/audit/collector.h until it is stopped, and logs its events.
+ *
+ * Without --once, it waits for a cluster that is down. After an error of the archive, such as a
+ * full disk, it opens the archive again and so resumes from the last commit. It ends only if the
+ * options are wrong, if the archive cannot be continued, or if the certificate is replaced by that
+ * of another auditor. */
+#include "client/agent/audit/audit_job.h"
+
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+
+enum { RETRY_MS = 1000, SKIP_AFTER_S = 600 };
+
+json_t *gap_json(const struct gap *gap)
+{
+    struct gap_text message;
+    return abort_if_null(json_pack(
+        "{s:s, s:s, s:i, s:I, s:I, s:I, s:I, s:s}", "kind", gap_kind(gap), "node", gap->node,
+        "shard", gap->shard, "block", (json_int_t)gap->sequence, "expected_block",
+        (json_int_t)gap->expected, "from_ms", (json_int_t)gap->from_ms, "until_ms",
+        (json_int_t)gap->until_ms, "description", gap_describe(gap, &message)));
+}
+
+static void event_cb(const struct collector_event *event, const char *message)
+{
+    static const enum log_level levels[] = {[COLLECTOR_INFO] = LEVEL_INFO,
+                                            [COLLECTOR_WARNING] = LEVEL_WARNING,
+                                            [COLLECTOR_ERROR] = LEVEL_ERROR};
+    json_t *facts = NULL;
+    if (event->gap != NULL)
+        facts = gap_json(event->gap);
+    else if (event->chain != NULL)
+        facts = json_pack("{s:s, s:i}", "node", event->chain->node, "shard", event->chain->shard);
+    else if (event->expired_volumes > 0)
+        facts = json_pack("{s:I}", "volumes", (json_int_t)event->expired_volumes);
+    logger_event(levels[event->severity], event->name, event->status, facts, "%s", message);
+}
+
+static bool may_continue(void *arg)
+{
+    struct job *job = arg;
+    struct audit_state *state = job->state;
+    if (state->failing && collector_has_committed(&state->collector)) {
+        job_report(job, LEVEL_INFO, "collection_recovered", 0, NULL, "collecting again");
+        state->failing = false;
+    }
+    return job_supervise(job);
+}
+
+static int collect_once(struct job *job, struct connection **ret_connection,
+                        struct ops_error *error)
+{
+    struct audit_state *state = job->state;
+    struct collector *collector = &state->collector;
+    struct target target;
+    if (target_from_args(&job->started, &target, error) != 0)
+        return error->status = OPS_EUSAGE;
+    int status = connection_create(&target, ret_connection, error);
+    target_fini(&target);
+    if (status == 0)
+        status = collector_run(collector, *ret_connection, error);
+    if (status != 0)
+        return status;
+    state->has_result = true;
+    if (collector->shard_error != 0)
+        return ops_fail(error, collector->shard_error, "not every shard was collected: %s",
+                        collector_strerror(collector->shard_error));
+    if (!job_supervise(job))
+        return ops_fail(error, KHO_ECANCELED, "stopped before every shard was collected");
+    if (collector->breaks > 0)
+        return ops_fail(error, OPS_EUNHEALTHY,
+                        "a node's chain is broken; see 'kho audit verify %s'", collector->dir);
+    return 0;
+}
+
+static int collect_until_stopped(struct job *job, struct connection **ret_connection,
+                                 struct ops_error *error)
+{
+    struct audit_state *state = job->state;
+    struct collector *collector = &state->collector;
+    job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
+               "collecting the audit logs into %s", collector->dir);
+    int status = job_connect(job, ret_connection, error);
+    if (status != 0 && status != KHO_ECANCELED)
+        return status;
+    while (job_supervise(job) && (status = collector_run(collector, *ret_connection, error)) != 0) {
+        if (!collector->retryable)
+            return status;
+        job_report(job, LEVEL_ERROR, "collection_failed", status, NULL,
+                   "%s; retrying, and the nodes keep their blocks meanwhile", error->message);
+        state->failing = true;
+        job_sleep(job, RETRY_MS);
+    }
+    logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");
+    return 0;
+}
+
+static int audit_run(struct job *job, struct ops_error *error)
+{
+    struct audit_state *state = job->state;
+    struct connection *connection = NULL;
+    int status = collector_init(&state->collector, error);
+    if (status != 0)
+        return status;
+    job_ready(job);
+    status = state->collector.once ? collect_once(job, &connection, error)
+                                   : collect_until_stopped(job, &connection, error);
+    connection_close(connection);
+    collector_fini(&state->collector);
+    return status;
+}
+
+static bool audit_configure(struct job *job, const struct args *args)
+{
+    struct collector *collector = &((struct audit_state *)job->state)->collector;
+    *collector = (struct collector){.dir = args->words[0],
+                                    .certs = args_text(args, "certs"),
+                                    .once = args_flag(args, "once"),
+                                    .skip_after_s = SKIP_AFTER_S,
+                                    .observer = collector->observer,
+                                    .on_event = event_cb,
+                                    .may_continue = may_continue,
+                                    .arg = job};
+    if (!args_period(args, "retention", DAY_S, &collector->retention_s) ||
+        !args_period(args, "skip-after", 0, &collector->skip_after_s))
+        return false;
+    return collector->certs != NULL ||
+           args_fail(args, "collecting the audit logs needs an auditor's certificate; give "
+                           "--certs, and see 'kho help cert issue'");
+}
+
+const struct option_spec audit_options[] = {
+    {"once", NULL, "Exit when the archive has everything from before this command."},
+    {"retention", "TIME", "Remove what was collected longer ago than this (default: keep all)."},
+    {"skip-after", "TIME",
+     "Skip a block that a node cannot read for this long (default 10m); --once skips only with "
+     "0s."},
+    JOB_OPTIONS,
+    {NULL, NULL, NULL},
+};
+
+const char audit_details[] =
+    "Follows the audit log of every shard until SIGTERM, checks each block's signature and "
+    "chain, and stores it in the directory DIR, which it creates. It needs an auditor's "
+    "certificate. Run it on a machine that the cluster's admins do not control.\n\n"
+    "Once 'kho auditor add' has listed the auditor, a node keeps each block until it is "
+    "durable in this archive, and refuses audited requests if its log fills up. The command "
+    "may be killed at any time. It waits for nodes that are down, and for space on a full "
+    "disk. A broken chain is logged and stays on record, and collection goes on.\n\n"
+    "With --once, the exit code is 3 if a node is unreachable, and 8 if a chain has ever been "
+    "broken.";
+
+const struct job_type audit_job = {
+    .command = {.words = "audit",
+                .arguments = "DIR",
+                .summary = "Copy the audit logs of all nodes into an archive.",
+                .details = audit_details,
+                .examples = "kho-agent audit /var/lib/kho-audit --certs pki/auditor/main",
+                .options = audit_options,
+                .words_min = 1,
+                .words_max = 1},
+    .state_size = sizeof(struct audit_state),
+    .configure = audit_configure,
+    .run = audit_run,
+};
