@@ -343,17 +343,19 @@ int access_policy_load(const struct server *server, struct access_policy *policy
     int index = map_collection_by_id(map, collection);
     if (index < 0)
         return KHO_ENOCOLLECTION;
-    const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
+    struct map_collection settings;
+    map_collection(map, (uint32_t)index, &settings);
     const struct audit_log *log = server->auditing.log;
-    bool audited = map->security.level != KHO_SECURITY_OFF &&
-                   (at[93] == 0 || (log != NULL && !audit_log_noted_off(log, map, collection)));
+    bool audited =
+        map->security.level != KHO_SECURITY_OFF &&
+        (!settings.unaudited || (log != NULL && !audit_log_noted_off(log, map, collection)));
     *policy =
         (struct access_policy){.collection = collection,
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
-                               .replicas = at[68] != 0 ? at[68] : map->replicas,
+                               .replicas = settings.replicas,
                                .audited = audited,
-                               .held = at[94] != 0,
-                               .quota_bytes = kho_load64(at + 96),
+                               .held = settings.held,
+                               .quota_bytes = settings.quota_bytes,
                                .keys = map_key_scheme(map, collection)};
     return 0;
 }
