@@ -60,15 +60,9 @@ foreach(layer ops http agent)
   endif()
 endforeach()
 
-# The command line links libkho statically, so that build/bin/kho runs from anywhere. Its record
-# formats do no I/O, and form a separate library that the tests and fuzzers link.
+# The command line links libkho statically, so that build/bin/kho runs from anywhere.
 kho_sources(KHO_CLI cli)
-file(GLOB KHO_CLI_FORMATS CONFIGURE_DEPENDS cli/transfer/format*.c)
 if(KHO_CLI)
-  list(REMOVE_ITEM KHO_CLI ${KHO_CLI_FORMATS})
-  add_library(kho_cli_formats STATIC ${KHO_CLI_FORMATS})
-  target_link_libraries(kho_cli_formats PRIVATE kho_flags PUBLIC PkgConfig::JANSSON PkgConfig::XXHASH
-    PkgConfig::ZLIB)
   # The files of the monitor's status page are compiled into the program.
   set(KHO_PAGE index.html page.css page.js)
   list(TRANSFORM KHO_PAGE PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/cli/monitor/page/)
@@ -80,7 +74,7 @@ if(KHO_CLI)
   target_link_libraries(kho_cli_page PRIVATE kho_flags)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
-  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_agent)
+  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_page kho_agent)
   set_source_files_properties(agent/common/kho_conf.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)

@@ -20,7 +20,7 @@ function(kho_failing_archive target side)
 endfunction()
 kho_failing_archive(kho_node_core node)
 kho_failing_archive(kho_client_core client)
-kho_failing_archive(kho_cli_formats client)
+kho_failing_archive(kho_ops client)
 kho_failing_archive(kho_node_driver node)
 kho_failing_archive(kho_static client)
 
@@ -40,7 +40,7 @@ foreach(call shard_create shard_destroy shard_start shard_accepted shard_receive
 endforeach()
 target_link_libraries(kho-failures PRIVATE kho_flags kho_static_failing kho_node_driver_failing
   kho_node_core_failing kho_client_core_failing kho_security
-  kho_cli_formats_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING kho_program
+  kho_ops_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING kho_program
   PkgConfig::LZ4 PkgConfig::ZSTD PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
 
 # The stride limits the run time; the default, --stride 1, tries every N. failure.sites makes every

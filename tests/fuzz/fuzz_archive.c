@@ -10,10 +10,10 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "client/cli/encryption/encrypted_file.h"
 #include "client/lib/erasure/verify.h"
 #include "client/ops/audit/archive/search.h"
 #include "client/ops/audit/archive/verification.h"
+#include "client/ops/encryption/encrypted_file.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/fake_receipt.h"
 

@@ -7,7 +7,7 @@
 
 #include <internal/base/hash.h>
 
-#include "client/cli/backup/point.h"
+#include "client/ops/backup/point.h"
 
 static struct point_block g_block;
 

@@ -4,7 +4,7 @@ foreach(source ${KHO_UNIT_TESTS})
   get_filename_component(name ${source} NAME_WE)
   add_executable(unit_${name} ${source})
   target_link_libraries(unit_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_client_core
-    $<TARGET_NAME_IF_EXISTS:kho_cli_formats> PkgConfig::CMOCKA m)
+    PkgConfig::JANSSON PkgConfig::CMOCKA m)
   # The benchmarks and the simulator define some of the same names, so no test may link both.
   if(source MATCHES "^bench/")
     target_link_libraries(unit_${name} PRIVATE $<TARGET_NAME_IF_EXISTS:kho_bench_lib>)
@@ -63,19 +63,9 @@ target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/healt
 target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
-# The file formats of a backup point, and of its encryption.
-target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
-target_sources(unit_encrypted_file_test PRIVATE
-  ${PROJECT_SOURCE_DIR}/client/cli/encryption/encrypted_file.c)
-
 # The audit archive.
 target_link_libraries(unit_archive_test PRIVATE kho_test_archive)
 target_link_libraries(unit_search_test PRIVATE kho_test_archive)
-
-# The retries of an import.
-target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
-  ${PROJECT_SOURCE_DIR}/client/cli/transfer/key_set.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
 # These tests make the N-th allocation fail.
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)

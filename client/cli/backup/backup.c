@@ -13,16 +13,16 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/backup/catalog.h"
-#include "client/cli/backup/copy.h"
-#include "client/cli/backup/pages.h"
-#include "client/cli/encryption/key_options.h"
+#include "client/agent/common/key_options.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/backup/catalog.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/copy/copy.h"
+#include "client/ops/copy/pages.h"
 
 struct backup {
     struct catalog catalog;

@@ -11,11 +11,11 @@
 #include <internal/program/logger.h>
 
 #include "client/cli/backup/backup.h"
-#include "client/cli/backup/follow.h"
-#include "client/cli/backup/mirror_state.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/print.h"
+#include "client/ops/mirror/mirror.h"
+#include "client/ops/mirror/mirror_state.h"
 
 /* Deletes the mirror's report, which would otherwise show an ever growing lag. */
 static int forget(struct remote *remote, const char *name)

@@ -11,14 +11,14 @@
 
 #include <internal/base/base.h>
 
+#include "client/agent/common/key_options.h"
 #include "client/cli/backup/backup.h"
-#include "client/cli/backup/catalog.h"
-#include "client/cli/backup/copy.h"
-#include "client/cli/encryption/key_options.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/backup/catalog.h"
+#include "client/ops/copy/copy.h"
 #include "client/ops/erasure/erased.h"
 
 enum { BLOCKS_IN_FLIGHT = 8 };

@@ -20,12 +20,12 @@
 #include "client/cli/cluster/create.h"
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/encryption/key_file.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/local/local_process.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/cluster/local_dir.h"
+#include "client/ops/encryption/key_file.h"
 #include "client/ops/pki/ca.h"
 
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };

@@ -1,0 +1,20 @@
+/* key_options.h: the options with which a command gets its master keys. */
+#ifndef KHO_CLIENT_AGENT_COMMON_KEY_OPTIONS_H
+#define KHO_CLIENT_AGENT_COMMON_KEY_OPTIONS_H
+
+#include <internal/program/args.h>
+#include <internal/security/key_source.h>
+
+/* Entries for a command's table of options. `use` says what the command does with the keys. */
+#define KEY_OPTIONS(use)                                                                           \
+    {"key-file", "FILE", use " the master keys in FILE (see 'kho key add')."},                     \
+        {"key-credential", "NAME", "Like --key-file, for a systemd credential."},                  \
+    {                                                                                              \
+        "key-command", "COMMAND", "Like --key-file, for the output of a shell command."            \
+    }
+
+/* Reads the keys. The keyring is empty if none of the options is given. Returns an exit code, after
+ * printing any error. */
+int key_options_load(const struct args *args, struct keyring *ret_keyring);
+
+#endif

@@ -1,0 +1,175 @@
+/* key.c: `kho key add`, `kho key ls` and `kho key rm`.
+ *
+ * Each command ends by reading the file, and reports the ids of its keys. None prints a key.
+ * key_file.c makes the changes. */
+#include "client/cli/backup/key.h"
+
+#include <strings.h>
+#include <unistd.h>
+
+#include <openssl/crypto.h>
+
+#include "client/cli/util/print.h"
+#include "client/ops/encryption/key_file.h"
+
+static const char *id_text(const struct master_key *master, struct small_text *text)
+{
+    snprintf(text->text, sizeof text->text, "%08x", key_id_short(&master->id));
+    return text->text;
+}
+
+static void print_keys_json(const char *path, const struct keyring *keyring)
+{
+    struct small_text id;
+    json_t *list = exit_if_null(json_array());
+    for (uint32_t i = 0; i < keyring->count; i++)
+        json_array_append_new(list, json_pack("{s:s, s:b}", "id", id_text(&keyring->keys[i], &id),
+                                              "current", i == 0));
+    print_json_result(json_pack("{s:o, s:o}", "file", text_json(path, strlen(path)), "keys", list),
+                      false);
+}
+
+static void print_keys(const struct keyring *keyring)
+{
+    static const char *const titles[] = {"ID", "STATE"};
+    struct small_text id;
+    struct table table;
+    table_init(&table, titles, KHO_COUNT_OF(titles));
+    for (uint32_t i = 0; i < keyring->count; i++) {
+        table_add(&table, id_text(&keyring->keys[i], &id));
+        table_add(&table, i == 0 ? "current" : "old");
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+static void print_added(const char *path, const struct keyring *keyring)
+{
+    struct small_text id;
+    id_text(&keyring->keys[0], &id);
+    if (keyring->count == 1)
+        printf("created %s with the master key %s\n", path, id.text);
+    else
+        printf("added the master key %s to %s; reload its node to rotate to it\n", id.text, path);
+    puts("Keep a copy of the file in a safe place. Without it, the data cannot be read.");
+}
+
+/* Reports the keys that the file has now. Returns an exit code. */
+static int report_keys(const struct args *args, bool added)
+{
+    struct keyring keyring;
+    int status = key_file_read(args->words[0], &keyring);
+    if (status != 0)
+        return exit_code_for_status(status);
+    if (args_flag(args, "json"))
+        print_keys_json(args->words[0], &keyring);
+    else if (added)
+        print_added(args->words[0], &keyring);
+    else
+        print_keys(&keyring);
+    OPENSSL_cleanse(&keyring, sizeof keyring);
+    return EXIT_OK;
+}
+
+static int add_run(const struct args *args)
+{
+    int status = key_file_add(args->words[0]);
+    return status == 0 ? report_keys(args, true) : exit_code_for_status(status);
+}
+
+static int ls_run(const struct args *args)
+{
+    return report_keys(args, false);
+}
+
+/* Returns true if the user confirms at the terminal, or has given --yes. */
+static bool confirm_removal(const struct args *args, const char *id)
+{
+    static const char warning[] = "any data that still needs it would be permanently lost";
+    char reply[8];
+    if (args_flag(args, "yes"))
+        return true;
+    if (!isatty(STDIN_FILENO)) {
+        report_message("key %s was not removed; check that no node or backup needs it, and then "
+                       "add --yes, because %s",
+                       id, warning);
+        return false;
+    }
+    fprintf(stderr, "Without key %s, %s.\nRemove it? [y/N] ", id, warning);
+    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
+        return true;
+    report_message("nothing was removed");
+    return false;
+}
+
+static int remove_key(const struct args *args, const struct keyring *keyring)
+{
+    const char *path = args->words[0];
+    struct small_text id;
+    for (uint32_t i = 0; i < keyring->count; i++) {
+        if (strcasecmp(id_text(&keyring->keys[i], &id), args->words[1]) != 0)
+            continue;
+        /* The first key needs no question, because its removal is refused. */
+        if (i > 0 && !confirm_removal(args, id.text))
+            return EXIT_USAGE;
+        return exit_code_for_status(key_file_remove(path, &keyring->keys[i].key));
+    }
+    /* The message omits the argument, because it may be a key that was given in place of its id. */
+    report_message("%s has no key with that id; 'kho key ls' lists the ids", path);
+    return EXIT_USAGE;
+}
+
+static int rm_run(const struct args *args)
+{
+    struct keyring keyring;
+    int status = key_file_read(args->words[0], &keyring);
+    int code = status == 0 ? remove_key(args, &keyring) : exit_code_for_status(status);
+    OPENSSL_cleanse(&keyring, sizeof keyring);
+    return code == EXIT_OK ? report_keys(args, false) : code;
+}
+
+static const struct option_spec rm_options[] = {
+    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_key_add = {
+    .words = "key add",
+    .arguments = "FILE",
+    .summary = "Create a key file, or put a new master key first.",
+    .details =
+        "A master key encrypts the data of a node or a backup. The command creates FILE with "
+        "mode 0600 and one random key. If FILE exists, the new key becomes its first and "
+        "current key, and the others stay to open older data. A file has at most 8 keys.\n\n"
+        "A running node rotates to the new key when it is reloaded. Keep a copy of the file "
+        "on another disk than the data, because a lost key cannot be recovered.",
+    .examples = "kho key add /etc/kho/master-key",
+    .words_min = 1,
+    .words_max = 1,
+    .run = add_run,
+};
+const struct command command_key_ls = {
+    .words = "key ls",
+    .arguments = "FILE",
+    .summary = "List the ids of the master keys in a file.",
+    .details =
+        "An id reveals nothing about its key. 'kho status --details' and the logs show the same "
+        "ids. The command fails if a node would refuse the file.",
+    .examples = "kho key ls /etc/kho/master-key",
+    .words_min = 1,
+    .words_max = 1,
+    .run = ls_run,
+};
+const struct command command_key_rm = {
+    .words = "key rm",
+    .arguments = "FILE ID",
+    .summary = "Remove an old master key from a file.",
+    .details = "The command cannot tell whether any data still needs the key. For a node, "
+               "'kho-node check' says which keys its files need. A backup needs the key with which "
+               "it was written. The current key cannot be removed.",
+    .examples = "kho key rm /etc/kho/master-key 5f0c91ab",
+    .options = rm_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = rm_run,
+};

@@ -1,0 +1,335 @@
+/* import.c: `kho import` stores the records of a file, or of standard input, in a collection. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/agent/common/key_options.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/health/health_store.h"
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/format/format_reader.h"
+#include "client/ops/transfer/csv_layout.h"
+#include "client/ops/transfer/import.h"
+
+/* Guesses the format from a file's name, ignoring a final ".gz". */
+static const struct format *guess_format(const char *file)
+{
+    size_t len = strlen(file);
+    if (len > 3 && strcasecmp(file + len - 3, ".gz") == 0)
+        len -= 3;
+    char *name = exit_if_null(strndup(file, len));
+    const struct format *format = format_guess(name);
+    free(name);
+    return format;
+}
+
+/* Fills in the options that say how to parse the file. Returns false after printing an error. */
+static bool parse_format_options(const struct args *args, struct import_options *options)
+{
+    static const char *const csv_options[] = {"delimiter", "header", "no-header", "no-quotes",
+                                              "allow-ragged"};
+    struct splitter_options *splitter = &options->splitter;
+    const char *name = args_text(args, "format");
+    splitter->source = args->words[1];
+    splitter->format = name != NULL ? format_find(name) : guess_format(splitter->source);
+    if (name == NULL && args_text(args, "delimiter") != NULL &&
+        (splitter->format == NULL || splitter->format == &format_lines))
+        splitter->format = &format_csv;
+    splitter->key_field = args_text(args, "key");
+    splitter->no_header = args_flag(args, "no-header");
+    splitter->force_header = args_flag(args, "header");
+    splitter->csv.no_quotes = args_flag(args, "no-quotes");
+    splitter->csv.allow_ragged = args_flag(args, "allow-ragged");
+    options->encoding = args_text(args, "encoding");
+    if (!parse_delimiter_option(args, &splitter->csv.delimiter))
+        return false;
+    if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding)) {
+        report_message("unknown encoding '%s': use a name from 'iconv -l', or binary",
+                       options->encoding);
+        return false;
+    }
+    if (splitter->no_header && splitter->force_header) {
+        report_message("--header and --no-header contradict each other; give one of them");
+        return false;
+    }
+    if (splitter->format == NULL) {
+        if (name != NULL)
+            report_message("unknown format '%s'; --format takes one of %s", name, format_names());
+        return name == NULL;
+    }
+    if (splitter->format->no_fields_reason != NULL && splitter->key_field != NULL) {
+        report_message("--key %s: %s", splitter->key_field, splitter->format->no_fields_reason);
+        return false;
+    }
+    for (size_t i = 0; i < sizeof csv_options / sizeof csv_options[0]; i++) {
+        if (args_text(args, csv_options[i]) != NULL && !format_is_csv(splitter->format)) {
+            report_message("--%s applies only to csv and tsv, but the format is %s; check --format",
+                           csv_options[i], splitter->format->name);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Opens the file. Returns 0, or an exit code after printing an error. */
+static int open_source(struct import_options *options)
+{
+    const char *file = options->splitter.source;
+    options->fd = strcmp(file, "-") == 0 ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC);
+    if (options->splitter.format == NULL) {
+        if (options->fd < 0 || isatty(options->fd) || !import_describe(options))
+            report_message("cannot guess the format of '%s'; give --format, one of %s", file,
+                           format_names());
+        return EXIT_USAGE;
+    }
+    struct stat stat;
+    if (options->fd < 0 || fstat(options->fd, &stat) != 0 || S_ISDIR(stat.st_mode)) {
+        int error = options->fd >= 0 && S_ISDIR(stat.st_mode) ? EISDIR : errno;
+        report_error(-error, "cannot read %s: %s", file, strerror(error));
+        return EXIT_OTHER;
+    }
+    off_t position = lseek(options->fd, 0, SEEK_CUR);
+    options->regular = S_ISREG(stat.st_mode) && position == 0;
+    options->size =
+        S_ISREG(stat.st_mode) && position >= 0 ? (uint64_t)(stat.st_size - position) : 0;
+    return 0;
+}
+
+static void print_counts(const struct import_counts *counts)
+{
+    static const char *const titles[] = {">RECORDS", ">STORED", ">SKIPPED", ">REPEATED",
+                                         ">FAILED",  ">BYTES",  ">TIME",    ">RECORDS/S"};
+    struct table table;
+    struct small_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    table_add(&table, human_count(counts->records, &text));
+    table_add(&table, human_count(counts->stored, &text));
+    table_add(&table, human_count(counts->skipped, &text));
+    table_add(&table, human_count(counts->repeated, &text));
+    table_add_marked(&table, human_count(counts->failed, &text),
+                     counts->failed > 0 ? MARK_BAD : MARK_NONE);
+    table_add(&table, human_bytes(counts->bytes, &text));
+    table_add(&table, human_seconds(counts->seconds, &text));
+    table_add(&table, human_count(counts->seconds > 0
+                                      ? (uint64_t)((double)counts->records / counts->seconds)
+                                      : counts->records,
+                                  &text));
+    table_print(&table);
+    table_fini(&table);
+}
+
+static bool has_delimiter(const struct csv_dialect *dialect)
+{
+    return dialect->delimiter != CSV_NO_DELIMITER &&
+           (dialect->columns > 1 || dialect->allow_ragged);
+}
+
+/* Shows how a CSV file was read, above all which row was taken for the header and not stored. */
+static void print_layout(const struct csv_layout *layout)
+{
+    enum { SHOWN_MAX = 200 };
+    struct key_text text;
+    char name[2];
+    if (has_delimiter(&layout->dialect))
+        printf("delimiter '%s', key in column %zu, ",
+               csv_delimiter_name(layout->dialect.delimiter, name), layout->key_column + 1);
+    else
+        printf("one column, ");
+    if (layout->header == NULL)
+        puts("no header");
+    else
+        printf("header: %s%s\n",
+               bytes_escape(layout->header,
+                            layout->header_len < SHOWN_MAX ? layout->header_len : SHOWN_MAX, &text),
+               layout->header_len > SHOWN_MAX ? "..." : "");
+}
+
+static void print_preview(const struct import_result *result)
+{
+    static const char *const titles[] = {">LINE", "KEY"};
+    struct table table;
+    struct key_text key;
+    struct small_text records, repeated, failed;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (size_t i = 0; i < result->key_count; i++) {
+        table_addf(&table, "%llu", (unsigned long long)result->keys[i].line);
+        table_add(&table, key_escape(result->keys[i].bytes, result->keys[i].len, &key));
+    }
+    if (result->key_count > 0)
+        table_print(&table);
+    table_fini(&table);
+    printf("dry run: %s record%s, %s repeated, %s failed; nothing was written\n",
+           human_count(result->counts.records, &records), plural(result->counts.records),
+           human_count(result->counts.repeated, &repeated),
+           human_count(result->counts.failed, &failed));
+}
+
+static void print_result_json(const struct import_result *result, bool dry_run)
+{
+    const struct import_counts *counts = &result->counts;
+    const struct csv_layout *layout = &result->layout;
+    json_t *json = exit_if_null(
+        json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:f}", "records", (json_int_t)counts->records,
+                  "stored", (json_int_t)counts->stored, "skipped", (json_int_t)counts->skipped,
+                  "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
+                  "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
+    json_object_set_new(json, "erased", json_integer((json_int_t)counts->erased));
+    if (layout->dialect.columns > 0)
+        json_object_set_new(json, "delimiter",
+                            has_delimiter(&layout->dialect)
+                                ? text_json(&layout->dialect.delimiter, 1)
+                                : json_null());
+    if (layout->header != NULL)
+        json_object_set_new(json, "header",
+                            json_stringn((char *)layout->header, layout->header_len));
+    if (dry_run) {
+        json_t *keys = exit_if_null(json_array());
+        struct key_text key;
+        for (size_t i = 0; i < result->key_count; i++)
+            json_array_append_new(
+                keys, json_string(key_escape(result->keys[i].bytes, result->keys[i].len, &key)));
+        json_object_set_new(json, "dry_run", json_true());
+        json_object_set_new(json, "keys", keys);
+    }
+    print_json_result(json, false);
+}
+
+static void print_result(const struct args *args, const struct import_result *result)
+{
+    bool dry_run = args_flag(args, "dry-run");
+    struct small_text erased;
+    if (args_flag(args, "json")) {
+        print_result_json(result, dry_run);
+        return;
+    }
+    if (result->layout.dialect.columns > 0)
+        print_layout(&result->layout);
+    if (dry_run)
+        print_preview(result);
+    else
+        print_counts(&result->counts);
+    if (result->counts.erased > 0)
+        printf("left out %s erased record%s\n", human_count(result->counts.erased, &erased),
+               plural(result->counts.erased));
+}
+
+/* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
+static int import_into_cluster(const struct args *args, struct import_options *options,
+                               struct import_result *ret_result)
+{
+    const char *name = options->collection;
+    int code;
+    struct connection *connection = connection_open(args, &code);
+    if (connection == NULL)
+        return code;
+    options->create = connection_collection_id(connection, name) == 0;
+    if (options->create && !args_flag(args, "create")) {
+        report_error(
+            KHO_ENOCOLLECTION,
+            "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
+            name, name);
+        code = exit_code_for_status(KHO_ENOCOLLECTION);
+    } else {
+        code = import_run(connection, options, ret_result);
+        print_result(args, ret_result);
+    }
+    connection_close(connection);
+    return code;
+}
+
+/* Reads the receipts that --erased names. Returns an exit code. */
+static int load_erased(const struct args *args, struct import_options *options)
+{
+    const char *path = args_text(args, "erased"), *name = args_text(args, "erased-from");
+    if (path == NULL)
+        return name == NULL ? EXIT_OK
+                            : report_error(CLI_EUSAGE, "--erased-from needs --erased DIR");
+    const struct erased_collection source = {.name = name != NULL ? name : options->collection};
+    struct ops_error error;
+    if (erased_load(&options->erased, path, &source, &terminal_observer, &error) != 0)
+        return report_failure(&error);
+    return EXIT_OK;
+}
+
+static int import_command(const struct args *args)
+{
+    struct import_options options = {.collection = args->words[0], .batch = 1000};
+    struct import_result result = {0};
+    if (refuse_reserved_collection(options.collection) ||
+        !args_number(args, "rate", 1, 1000000000, &options.rate) ||
+        !args_number(args, "batch", 1, 65536, &options.batch) ||
+        !parse_format_options(args, &options))
+        return EXIT_USAGE;
+    options.store_all = args_flag(args, "all");
+    options.drop_expiry = args_flag(args, "no-expiry");
+    options.allow_duplicates = args_flag(args, "allow-duplicates");
+    int code = key_options_load(args, &options.keyring);
+    if (code == 0)
+        code = load_erased(args, &options);
+    if (code == 0)
+        code = open_source(&options);
+    if (code == 0 && args_flag(args, "dry-run")) {
+        code = import_dry_run(&options, &result);
+        print_result(args, &result);
+    } else if (code == 0) {
+        code = import_into_cluster(args, &options, &result);
+    }
+    free(result.layout.header);
+    erased_fini(&options.erased);
+    if (options.fd > STDIN_FILENO)
+        close(options.fd);
+    return code;
+}
+
+static const struct option_spec import_options_table[] = {
+    {"format", "FORMAT", "One of the formats above (default: guessed from the name of FILE)."},
+    {"key", "FIELD", "The field that holds the key. In JSON it may be a path such as doc.code."},
+    {"dry-run", NULL, "Check the whole file and show the first keys, but write nothing."},
+    {"allow-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
+    {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},
+    {"delimiter", "CHAR", "CSV: one character, tab or none (default: detected)."},
+    {"header", NULL, "CSV: the first row is the header, even if it looks like a record."},
+    {"no-header", NULL, "CSV: the first row is a record, and --key is a column number."},
+    {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
+    {"allow-ragged", NULL, "CSV: accept rows with more columns than the first."},
+    {"create", NULL, "Create the collection if it does not exist."},
+    {"no-expiry", NULL, "Drop the expiry times that a file of the format records has."},
+    {"rate", "N", "Import at most N records per second."},
+    {"batch", "N", "Records per call (default: 1000)."},
+    {"all", NULL, "Store every record without checking whether the cluster already has it."},
+    {"erased", "DIR", "Leave out the keys that the receipts in DIR have erased."},
+    {"erased-from", "NAME", "Use the receipts of this collection (default: COLLECTION)."},
+    KEY_OPTIONS("Decrypt an encrypted export with"),
+    {NULL, NULL, NULL},
+};
+
+const struct command command_import = {
+    .words = "import",
+    .arguments = "COLLECTION FILE|-",
+    .summary = "Store the records of a file in a collection.",
+    .details =
+        "A record's value is its raw bytes, without the final line break. The formats and their "
+        "keys are:\n"
+        "deb822\tDebian control stanzas, separated by empty lines. The key is the Package field, "
+        "or --key.\n"
+        "json, jsonl\tJSON lines or a top-level array. The key is the member id, or --key.\n"
+        "csv, tsv\tDelimited text with a header row. The key is the first column, or --key.\n"
+        "lines\tPlain lines. The key is the file name and the line number, such as notes.txt:17.\n"
+        "records\tKeys and values as 'kho export' writes them (.kho).\n\n"
+        "The file may be compressed with gzip. Invalid records are reported and skipped. If "
+        "several records have the same key, only the last is kept. In both cases the exit code is "
+        "6.\n\n"
+        "Records that the cluster already has with the same value are skipped, so a second "
+        "run resumes an interrupted one. The import uses up to 48 bytes of memory per key.",
+    .examples = "kho import people people.csv --key id --dry-run\n"
+                "kho import people people.csv --key id --create\n"
+                "kho import notes notes.kho",
+    .options = import_options_table,
+    .words_min = 2,
+    .words_max = 2,
+    .run = import_command,
+};

@@ -1,0 +1,350 @@
+/* catalog.c: see catalog.h.
+ *
+ * The directory has no index that could disagree with it. File names say which points exist, and
+ * each header names the point that it follows. A point gets its name only after it has been synced,
+ * so readers need no lock.
+ *
+ * Failure: the kernel releases the lock of a backup that is killed, and the next backup removes its
+ * partial file. */
+#include "client/ops/backup/catalog.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <internal/base/base.h>
+
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+
+#define NAME_FORMAT "%s.%06u.%s"
+#define LOCK_FILE   "lock"
+#define PART_SUFFIX ".part" /* see atomic_file.h */
+
+static const char *kind_name(bool full)
+{
+    return full ? "full" : "incremental";
+}
+
+static char *path_join(const char *dir, const char *name)
+{
+    char *path;
+    return exit_if_null(asprintf(&path, "%s/%s", dir, name) >= 0 ? path : NULL);
+}
+
+/* Prints the failure of a system call, and returns -errno. */
+static int report_errno(const char *action, const char *path)
+{
+    int rc = -errno;
+    report_error(rc, "cannot %s %s: %s", action, path, kho_strerror(rc));
+    return rc;
+}
+
+/* --- The directory ---------------------------------------------------------------------------- */
+
+/* Returns true if `name` is exactly the name of a point followed by `suffix`. */
+static bool name_parse(const char *name, const char *suffix, struct catalog_entry *entry)
+{
+    size_t len = strlen(name) - kho_min(strlen(name), strlen(suffix));
+    const char *kind = memrchr(name, '.', len);
+    const char *number = kind != NULL ? memrchr(name, '.', (size_t)(kind - name)) : NULL;
+    if (number == NULL || !collection_name_valid(name, (size_t)(number - name)))
+        return false;
+    char expected[NAME_MAX + 1];
+    *entry = (struct catalog_entry){.number = (uint32_t)strtoul(number + 1, NULL, 10),
+                                    .full = kind[1] == 'f'};
+    memcpy(entry->collection, name, (size_t)(number - name));
+    snprintf(expected, sizeof expected, NAME_FORMAT "%s", entry->collection, entry->number,
+             kind_name(entry->full), suffix);
+    return entry->number != 0 && strcmp(name, expected) == 0;
+}
+
+static int entry_compare(const void *left, const void *right)
+{
+    const struct catalog_entry *a = left, *b = right;
+    int order = strcmp(a->collection, b->collection);
+    return order != 0 ? order : (a->number > b->number) - (a->number < b->number);
+}
+
+static int list_points(struct catalog *catalog)
+{
+    struct dirent **files;
+    int count = scandir(catalog->dir, &files, NULL, NULL);
+    if (count < 0)
+        return report_errno("read the directory", catalog->dir);
+    catalog->entries = exit_if_null(calloc((size_t)count + 1, sizeof *catalog->entries));
+    for (int i = 0; i < count; i++) {
+        struct catalog_entry entry;
+        char *path = path_join(catalog->dir, files[i]->d_name);
+        if (catalog->lock >= 0 && name_parse(files[i]->d_name, PART_SUFFIX, &entry))
+            (void)unlink(path); /* if it stays, it only wastes space */
+        if (name_parse(files[i]->d_name, "", &entry)) {
+            entry.path = path;
+            entry.keyring = catalog->keyring;
+            catalog->entries[catalog->count++] = entry;
+        } else {
+            free(path);
+        }
+        free(files[i]);
+    }
+    free(files);
+    qsort(catalog->entries, catalog->count, sizeof *catalog->entries, entry_compare);
+    return 0;
+}
+
+int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring)
+{
+    *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
+    return list_points(catalog);
+}
+
+static int sync_directory(const char *dir)
+{
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : report_errno("sync the directory", dir);
+    if (fd >= 0)
+        close(fd);
+    return rc;
+}
+
+static int create_directory(const char *dir)
+{
+    if (mkdir(dir, 0700) != 0)
+        return errno == EEXIST ? 0 : report_errno("create the directory", dir);
+    char *parent = path_join(dir, "..");
+    int rc = sync_directory(parent);
+    free(parent);
+    return rc;
+}
+
+/* The lock is on a file and not on the directory, because NFS locks only writable files. */
+static int lock_directory(struct catalog *catalog)
+{
+    char *path = path_join(catalog->dir, LOCK_FILE);
+    int rc = 0;
+    catalog->lock = open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (catalog->lock < 0 || flock(catalog->lock, LOCK_EX | LOCK_NB) != 0)
+        rc = errno == EWOULDBLOCK ? -EBUSY : report_errno("lock", path);
+    if (rc == -EBUSY)
+        report_error(rc, "another backup is writing to %s; wait until it has ended", catalog->dir);
+    free(path);
+    return rc;
+}
+
+int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring)
+{
+    *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
+    int rc = create_directory(dir);
+    if (rc == 0)
+        rc = lock_directory(catalog);
+    return rc == 0 ? list_points(catalog) : rc;
+}
+
+void catalog_fini(struct catalog *catalog)
+{
+    for (size_t i = 0; i < catalog->count; i++)
+        free(catalog->entries[i].path);
+    free(catalog->entries);
+    if (catalog->lock >= 0)
+        close(catalog->lock);
+}
+
+char *catalog_path(const struct catalog *catalog, const struct point *point)
+{
+    char name[NAME_MAX + 1];
+    snprintf(name, sizeof name, NAME_FORMAT, point->collection, point->number,
+             kind_name(point->parent == 0));
+    return path_join(catalog->dir, name);
+}
+
+int catalog_sync(const struct catalog *catalog)
+{
+    return sync_directory(catalog->dir);
+}
+
+const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
+                                         uint32_t number)
+{
+    for (size_t i = catalog->count; i-- > 0;) {
+        const struct catalog_entry *entry = &catalog->entries[i];
+        if (strcmp(entry->collection, collection) == 0 && (number == 0 || entry->number == number))
+            return entry;
+    }
+    return NULL;
+}
+
+/* --- Files ------------------------------------------------------------------------------------ */
+
+/* Prints the reader's error if `rc` is one, and returns `rc`. */
+static int report_read(const struct catalog_file *file, int rc)
+{
+    const char *path = file->entry->path, *problem;
+    int refusal =
+        rc < 0 && file->decrypter != NULL ? encrypted_reader_error(file->decrypter, &problem) : 0;
+    if (refusal != 0) {
+        report_error(refusal, "%s: %s", path, problem);
+        return refusal;
+    }
+    if (rc == KHO_ECHECKSUM)
+        report_error(rc, "%s is damaged at offset %llu: %s; replace it with an intact copy", path,
+                     (unsigned long long)file->reader.offset, file->reader.problem);
+    else if (rc < 0)
+        report_error(rc, "cannot read %s: %s", path, kho_strerror(rc));
+    return rc;
+}
+
+static ssize_t read_stored(void *arg, uint8_t *to, size_t space)
+{
+    FILE *stored = arg;
+    size_t got = fread(to, 1, space, stored);
+    return ferror(stored) ? -EIO : (ssize_t)got;
+}
+
+/* report_read() gets the cause of a failure from the decrypter. */
+static ssize_t read_decrypted(void *decrypter, char *to, size_t space)
+{
+    ssize_t got = encrypted_reader_read(decrypter, (uint8_t *)to, space);
+    if (got >= 0)
+        return got;
+    errno = EIO;
+    return -1;
+}
+
+/* Opens the file, and reads the point's header. */
+static int open_point(struct catalog_file *file)
+{
+    const cookie_io_functions_t functions = {.read = read_decrypted};
+    uint8_t start[ENCRYPTED_HEADER] = {0};
+    struct stat status;
+    file->stored = fopen(file->entry->path, "re");
+    if (file->stored == NULL || fstat(fileno(file->stored), &status) != 0 ||
+        pread(fileno(file->stored), start, sizeof start, 0) < 0)
+        return -errno;
+    uint32_t key_id;
+    if (!encrypted_key_id(start, &key_id))
+        return point_reader_init(&file->reader, file->stored, (uint64_t)status.st_size);
+    int rc =
+        encrypted_reader_create(file->entry->keyring, read_stored, file->stored, &file->decrypter);
+    if (rc != 0)
+        return rc;
+    rc =
+        point_reader_init(&file->reader, exit_if_null(fopencookie(file->decrypter, "r", functions)),
+                          encrypted_contents_size((uint64_t)status.st_size));
+    file->reader.point.encrypted = true;
+    file->reader.point.key_id = key_id;
+    return rc;
+}
+
+int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry)
+{
+    const struct point *point = &file->reader.point;
+    *file = (struct catalog_file){.entry = entry};
+    int rc = report_read(file, open_point(file));
+    if (rc != 0 || (strcmp(point->collection, entry->collection) == 0 &&
+                    point->number == entry->number && (point->parent == 0) == entry->full))
+        return rc;
+    report_error(KHO_EDAMAGED, "%s was renamed; give it its original name, " NAME_FORMAT,
+                 entry->path, point->collection, point->number, kind_name(point->parent == 0));
+    return KHO_EDAMAGED;
+}
+
+int catalog_file_next(struct catalog_file *file, struct point_block *block)
+{
+    return report_read(file, point_reader_next(&file->reader, block));
+}
+
+void catalog_file_close(struct catalog_file *file)
+{
+    point_reader_fini(&file->reader);
+    if (file->decrypter != NULL)
+        fclose(file->reader.in);
+    encrypted_reader_destroy(file->decrypter);
+    if (file->stored != NULL)
+        fclose(file->stored);
+}
+
+int catalog_verify(const struct catalog_entry *entry, struct point *ret_point)
+{
+    struct point_block *block = exit_if_null(calloc(1, sizeof *block));
+    struct catalog_file file;
+    struct progress progress;
+    int rc = catalog_file_open(&file, entry);
+    if (rc == 0) {
+        progress_init(&progress, "verify", file.reader.point.size);
+        while ((rc = point_reader_next(&file.reader, block)) > 0)
+            progress_draw(&progress, file.reader.records, file.reader.offset, file.reader.offset);
+        progress_clear(&progress);
+        rc = report_read(&file, rc);
+        if (rc == 0)
+            *ret_point = file.reader.point;
+    }
+    catalog_file_close(&file);
+    point_block_fini(block);
+    free(block);
+    return rc;
+}
+
+/* --- Chains ----------------------------------------------------------------------------------- */
+
+static int read_header(const struct catalog_entry *entry, struct point *ret_point)
+{
+    struct catalog_file file;
+    int rc = catalog_file_open(&file, entry);
+    if (rc == 0)
+        *ret_point = file.reader.point;
+    catalog_file_close(&file);
+    return rc;
+}
+
+int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
+                     const struct point *point, struct point *ret_previous)
+{
+    struct point previous;
+    if (entry == catalog->entries || entry[-1].number != entry->number - 1 ||
+        strcmp(entry[-1].collection, entry->collection) != 0) {
+        report_error(KHO_EDAMAGED,
+                     "the backup chain is incomplete: %s needs point %u, which is missing; put "
+                     "that file back",
+                     entry->path, entry->number - 1);
+        return KHO_EDAMAGED;
+    }
+    int rc = read_header(&entry[-1], &previous);
+    if (rc != 0)
+        return rc;
+    if (!point_follows(point, &previous)) {
+        report_error(KHO_EDAMAGED,
+                     "the backup chain is incomplete: %s does not continue %s; keep the files of "
+                     "different backup directories apart",
+                     entry->path, entry[-1].path);
+        return KHO_EDAMAGED;
+    }
+    *ret_previous = previous;
+    return 0;
+}
+
+int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
+                  struct chain *ret_chain)
+{
+    struct point point;
+    int rc = read_header(last, &point);
+    if (rc != 0)
+        return rc;
+    struct chain chain = {.first = last,
+                          .last = last,
+                          .point = point,
+                          .records = point.records,
+                          .encrypted = point.encrypted};
+    for (; !chain.first->full; chain.first--) {
+        rc = catalog_previous(catalog, chain.first, &point, &point);
+        if (rc != 0)
+            return rc;
+        chain.records += point.records;
+        chain.encrypted &= point.encrypted;
+    }
+    chain.full_started_ms = point.started_ms;
+    *ret_chain = chain;
+    return 0;
+}

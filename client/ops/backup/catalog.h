@@ -1,0 +1,79 @@
+/* catalog.h: the backup points in a directory, and the chains that they form.
+ *
+ * Point N of a collection is the file NAME.N.full or NAME.N.incremental, where N has at least six
+ * digits. The chain of a point is the latest full point up to it, and all points in between. Other
+ * files are ignored.
+ *
+ * Functions that return an int print an error before they return a negative status. That is
+ * KHO_ECHECKSUM for a damaged file, and KHO_EDAMAGED for an incomplete chain. */
+#ifndef KHO_CLIENT_OPS_BACKUP_CATALOG_H
+#define KHO_CLIENT_OPS_BACKUP_CATALOG_H
+
+#include "client/ops/backup/point.h"
+#include "client/ops/encryption/encrypted_file.h"
+
+struct catalog_entry {
+    char collection[COLLECTION_NAME_SIZE];
+    uint32_t number;
+    bool full;
+    char *path;
+    const struct keyring *keyring; /* that of the catalog */
+};
+
+struct catalog {
+    const char *dir;
+    const struct keyring *keyring;
+    struct catalog_entry *entries; /* sorted by collection, and then by number */
+    size_t count;
+    int lock; /* the file descriptor of the lock file, or -1 */
+};
+
+/* Lists the directory. Its name and the keyring, which may be empty, are borrowed. Call
+ * catalog_fini() in any case. */
+int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring);
+/* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
+ * backups (-EBUSY), and removes the files that an interrupted backup has left. */
+int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring);
+void catalog_fini(struct catalog *catalog);
+
+/* Returns the path for a point. The caller frees it. */
+char *catalog_path(const struct catalog *catalog, const struct point *point);
+/* Makes the names of new points durable. */
+int catalog_sync(const struct catalog *catalog);
+/* Returns the collection's point `number`, or its latest if that is 0. Returns NULL for none. */
+const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
+                                         uint32_t number);
+
+/* A point's file that is open for reading. */
+struct catalog_file {
+    const struct catalog_entry *entry;
+    FILE *stored;                       /* the file as it is on the disk */
+    struct encrypted_reader *decrypter; /* NULL if the file is not encrypted */
+    struct point_reader reader;
+};
+/* Reads the header into file->reader.point. Call catalog_file_close() in any case. */
+int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry);
+/* Works like point_reader_next(). */
+int catalog_file_next(struct catalog_file *file, struct point_block *block);
+void catalog_file_close(struct catalog_file *file);
+
+/* Reads and verifies a whole point, and returns its header. It shows the point's progress. */
+int catalog_verify(const struct catalog_entry *entry, struct point *ret_point);
+/* Checks that the incremental `point` of `entry` follows the entry before it, and returns the
+ * header of that one. `ret_previous` may equal `point`. */
+int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
+                     const struct point *point, struct point *ret_previous);
+
+struct chain {
+    const struct catalog_entry *first, *last; /* `first` is a full point */
+    struct point point;                       /* the header of `last` */
+    uint64_t full_started_ms;                 /* when `first` began */
+    uint64_t records;                         /* in all points */
+    bool encrypted;                           /* all points are encrypted */
+};
+/* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does
+ * not read their blocks. */
+int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
+                  struct chain *ret_chain);
+
+#endif

@@ -1,0 +1,128 @@
+/* point.h: writes and reads the file of one backup point. A point holds either all records of a
+ * collection (a full point), or the changes since the previous point (an incremental point).
+ *
+ * Numbers are little-endian. The file is a header, followed by blocks up to its end. If the backup
+ * has a master key, all of this is the contents of an encrypted file (encrypted_file.h).
+ *
+ *   off len header
+ *     0   4 magic           "khoB"
+ *     4   4 format          2. A reader refuses any other format. Later formats keep the size of
+ *                           the header and the place of its checksum
+ *     8   8 id              random; never zero
+ *    16   8 parent          the id of the previous point, or zero in a full point
+ *    24   4 number          counts the collection's points in the directory, from 1
+ *    28   4 collection_id
+ *    32  16 cluster         the id of the cluster
+ *    48  64 collection      the name, NUL-padded
+ *   112   1 reserved        0
+ *   113   1 replicas
+ *   114   2 separator       0xFFFF for none
+ *   116   4 retention_s
+ *   120   4 keep_deletes_s
+ *   124   4 expiry          0 or 1
+ *   128   8 started_ms      when the backup began, by the clock of its machine
+ *   136   8 records         including deletions
+ *   144   8 size            of the whole file
+ *   152  48 from            the feed cursor before this point; zero in a full point
+ *   200  48 to              the feed cursor after it
+ *   248   8 checksum        XXH3-64 of the preceding bytes
+ *
+ *   off len block
+ *     0   8 checksum        XXH3-64 of the rest of the block. The seed is the point's id plus the
+ *                           block's offset, so a block is valid only in its own place
+ *     8   4 stored_len
+ *    12   4 raw_len
+ *    16     stored_len bytes: 1 to 1,024 records, compressed together with LZ4
+ *
+ *   off len record
+ *     0   2 key_len         1 to 1,024
+ *     2   2 deleted         1 for a deletion, which has no value and no expiry time; otherwise 0
+ *     4   4 value_len       0 to 16 MiB
+ *     8   8 counter         the version that applications see
+ *    16   4 writer
+ *    20   4 expires_s
+ *    24     the key, then the value
+ *
+ * A key can appear more than once in a point. Its record with the highest version counts. */
+#ifndef KHO_CLIENT_OPS_BACKUP_POINT_H
+#define KHO_CLIENT_OPS_BACKUP_POINT_H
+
+#include <stdbool.h>
+#include <stdio.h>
+
+#include <kho/feed.h>
+
+enum {
+    POINT_HEADER = 256,
+    POINT_BLOCK_HEADER = 16,
+    POINT_BLOCK_RECORDS = 1024,
+    POINT_KEY_MAX = 1024,
+    POINT_VALUE_MAX = 16 << 20,
+    COLLECTION_NAME_SIZE = 65
+};
+
+/* Returns true if the first `len` bytes of the string are a valid name for a collection. */
+bool collection_name_valid(const char *name, size_t len);
+
+/* The header of a point. */
+struct point {
+    uint64_t id, parent;
+    uint32_t number;
+    uint8_t cluster[16];
+    char collection[COLLECTION_NAME_SIZE];
+    struct kho_collection_info settings; /* its `name` is not used */
+    uint64_t started_ms, records, size;
+    struct kho_feed_cursor from, to;
+    /* Not part of the header: the file is encrypted, and this is the short id of its master key. */
+    bool encrypted;
+    uint32_t key_id;
+};
+
+/* Returns true if `point` holds the changes since `previous`. */
+bool point_follows(const struct point *point, const struct point *previous);
+
+struct point_buffer {
+    uint8_t *bytes;
+    size_t len, capacity;
+};
+
+struct point_writer {
+    FILE *out;
+    struct point point; /* the caller sets `to` before point_writer_end() */
+    struct point_buffer raw, stored;
+    uint32_t pending; /* the records in `raw` */
+};
+
+/* These three return 0, -ENOMEM, or the -errno of a failed write. `out` is borrowed, and must be an
+ * empty file. Call point_writer_fini() in any case. */
+int point_writer_init(struct point_writer *writer, FILE *out, const struct point *point);
+int point_writer_add(struct point_writer *writer, const struct kho_result *record);
+/* Writes the last block and the header. Until then, a reader refuses the file. */
+int point_writer_end(struct point_writer *writer);
+void point_writer_fini(struct point_writer *writer);
+
+/* The records of one block, which point into `raw`. Zero it before its first use. */
+struct point_block {
+    struct kho_result records[POINT_BLOCK_RECORDS];
+    size_t count;
+    struct point_buffer raw;
+};
+void point_block_fini(struct point_block *block);
+
+struct point_reader {
+    FILE *in;
+    struct point point;
+    uint64_t offset, records; /* of the next block; the records before it */
+    struct point_buffer stored;
+    const char *problem; /* after KHO_ECHECKSUM or KHO_EVERSION: what is wrong at `offset` */
+};
+
+/* Reads the header, and compares the file's `size` with it. `in` is borrowed. Returns 0,
+ * KHO_EVERSION (another format), KHO_ECHECKSUM (any damage) or -errno. Call point_reader_fini() in
+ * any case. */
+int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size);
+/* Reads and verifies the next block. Returns 1, 0 at the end, KHO_ECHECKSUM or -errno. */
+int point_reader_next(struct point_reader *reader, struct point_block *block);
+void point_reader_fini(struct point_reader *reader);
+
+#endif

@@ -1,0 +1,99 @@
+/* copy.c: see copy.h. A batch becomes one request for its puts and one for its deletes. */
+#include "client/ops/copy/copy.h"
+
+#include <errno.h>
+#include <time.h>
+
+#include <internal/base/base.h>
+
+#include "client/cli/util/print.h"
+
+enum { HOLD_MAX_S = 3600, RETRIES = 7, FIRST_PAUSE_MS = 100 };
+
+double copy_now_s(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+/* Fills `items` with the batch's deletions, or with its other records. Returns their number. */
+static size_t select_items(const struct copy *copy, bool deleted, struct kho_item *items)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < copy->count; i++) {
+        const struct kho_result *record = &copy->records[i];
+        /* A deletion without a version says that the key has never had a record. */
+        if ((record->deleted != 0) != deleted || (deleted && record->version.counter == 0))
+            continue;
+        struct kho_item *item = &items[count++];
+        *item = (struct kho_item){.key = record->key,
+                                  .key_len = record->key_len,
+                                  .condition = KHO_IF_NEWER,
+                                  .version = record->version};
+        if (!deleted) {
+            item->value = record->value;
+            item->value_len = record->value_len;
+            item->expires_s = record->expires_s;
+        }
+    }
+    return count;
+}
+
+void copy_start(struct copy *copy)
+{
+    static const int operations[] = {KHO_OP_PUT, KHO_OP_DEL};
+    struct kho_item *items = exit_if_null(malloc((copy->count + 1) * sizeof *items));
+    copy->status = copy_now_s() - copy->read_s > HOLD_MAX_S ? -ETIME : 0;
+    for (size_t i = 0; copy->status == 0 && i < KHO_COUNT_OF(operations); i++) {
+        const struct kho_request request = {
+            .operation = operations[i],
+            .collection = copy->collection,
+            .items = items,
+            .count = select_items(copy, operations[i] == KHO_OP_DEL, items)};
+        if (request.count > 0)
+            copy->status = remote_submit(copy->remote, request, &copy->tags[i]);
+    }
+    free(items);
+}
+
+/* KHO_ECHANGED means that the copy already has this version or a newer one. */
+static int written_status(const struct kho_completion *written)
+{
+    for (size_t i = 0; written->status > 0 && i < written->count; i++)
+        if (written->records[i].status != 0 && written->records[i].status != KHO_ECHANGED)
+            return written->records[i].status;
+    return written->status < 0 ? written->status : 0;
+}
+
+int copy_wait(struct copy *copy)
+{
+    for (size_t i = 0; i < KHO_COUNT_OF(copy->tags); i++) {
+        struct kho_completion written = {0};
+        if (copy->tags[i] == 0)
+            continue;
+        int rc = kho_queue_wait(copy->remote->queue, copy->tags[i], -1, &written);
+        if (copy->status == 0)
+            copy->status = rc != 0 ? rc : written_status(&written);
+        kho_completions_release(&written, 1);
+        copy->tags[i] = 0;
+    }
+    return copy->status;
+}
+
+bool copy_is_transient(int status)
+{
+    /* After KHO_ECOLLECTIONGONE the name belongs to another collection. After -ENOMEM, all later
+     * pages may fail. */
+    if (status == KHO_ECOLLECTIONGONE || status == -ENOMEM)
+        return false;
+    return kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE || status == KHO_EPROMISED;
+}
+
+bool copy_retry(int status, unsigned *failures)
+{
+    if (!copy_is_transient(status) || *failures == RETRIES)
+        return false;
+    uv_sleep((unsigned)FIRST_PAUSE_MS << (*failures)++);
+    return true;
+}

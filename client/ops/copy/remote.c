@@ -1,0 +1,264 @@
+/* remote.c: see remote.h.
+ *
+ * Every request is private to the caller that waits for it. Only reports that nobody waits for, and
+ * the client's log events, reach kho_queue_take(). The next report discards them. */
+#include "client/ops/copy/remote.h"
+
+#include <uv.h>
+
+#include <internal/base/base.h>
+
+#include "client/cli/health/health_store.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+/* How long to wait for the map authority to confirm the map. Records can be copied without it. */
+enum { REFRESH_MS = 2000 };
+
+int remote_init(struct remote *remote, const struct args *args, struct connection *connection)
+{
+    struct kho_cluster_info info;
+    *remote = (struct remote){.connection = connection};
+    struct kho_options *options = connection_options(
+        args, connection->cluster, connection->local_dir, connection->deadline_ms);
+    int rc = options != NULL ? kho_cluster(connection->client, &info) : CLI_EUSAGE;
+    if (rc == 0) {
+        char id[2 * sizeof info.cluster + 1];
+        memcpy(remote->cluster, info.cluster, sizeof info.cluster);
+        hex_encode(info.cluster, sizeof info.cluster, id);
+        rc = kho_options_set(options, "cluster_id", id);
+    }
+    if (rc == 0)
+        rc = kho_queue_open(options, &remote->queue);
+    kho_options_destroy(options);
+    if (rc == 0) {
+        struct kho_completion connected;
+        rc = remote_call(remote, (struct kho_request){.operation = KHO_OP_CONNECT}, &connected);
+        kho_completions_release(&connected, 1);
+    }
+    if (rc != 0)
+        remote_fini(remote);
+    return rc;
+}
+
+int remote_open(struct remote *remote, const struct args *args)
+{
+    int code;
+    *remote = (struct remote){.connection = NULL};
+    struct connection *connection = connection_open(args, &code);
+    if (connection == NULL)
+        return code;
+    int rc = remote_init(remote, args, connection);
+    return rc == 0 ? EXIT_OK : report_error(rc, "cannot connect: %s", kho_strerror(rc));
+}
+
+void remote_fini(struct remote *remote)
+{
+    kho_queue_destroy(remote->queue);
+    connection_close(remote->connection);
+    *remote = (struct remote){.connection = NULL};
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag)
+{
+    request.tag = ++remote->last_tag;
+    request.flags = KHO_REQUEST_PRIVATE | KHO_REQUEST_BLOCK;
+    int rc = kho_queue_submit(remote->queue, &request);
+    if (rc == 0)
+        *ret_tag = request.tag;
+    return rc;
+}
+
+int remote_call(struct remote *remote, struct kho_request request,
+                struct kho_completion *ret_completion)
+{
+    uint64_t tag;
+    *ret_completion = (struct kho_completion){0};
+    int rc = remote_submit(remote, request, &tag);
+    if (rc == 0)
+        rc = kho_queue_wait(remote->queue, tag, -1, ret_completion);
+    if (rc == 0)
+        rc = ret_completion->status;
+    const char *detail = ret_completion->detail;
+    for (size_t i = 0; rc > 0; i++)
+        if (ret_completion->records[i].status != 0) {
+            rc = ret_completion->records[i].status;
+            detail = ret_completion->records[i].detail;
+        }
+    if (rc == KHO_EDENIED)
+        print_set_denial(detail);
+    return rc;
+}
+
+/* --- Collections ------------------------------------------------------------------------------ */
+
+int remote_collections(struct remote *remote, struct kho_completion *ret_completion)
+{
+    const struct kho_request request = {.operation = KHO_OP_COLLECTIONS, .deadline_ms = REFRESH_MS};
+    return remote_call(remote, request, ret_completion);
+}
+
+int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings)
+{
+    struct kho_completion listed;
+    int rc = remote_collections(remote, &listed);
+    if (rc == 0) {
+        *ret_settings = (struct kho_collection_info){.id = 0};
+        for (size_t i = 0; i < listed.count; i++)
+            if (strcmp(listed.collections[i].name, name) == 0)
+                *ret_settings = listed.collections[i];
+        ret_settings->name = NULL;
+    }
+    kho_completions_release(&listed, 1);
+    return rc;
+}
+
+int remote_epoch(struct remote *remote, uint64_t *ret_epoch)
+{
+    struct kho_completion listed;
+    int rc = remote_call(remote, (struct kho_request){.operation = KHO_OP_COUNTERS}, &listed);
+    for (size_t i = 0; rc == 0 && i < listed.count; i++)
+        if (strcmp(listed.counters[i].name, "map.epoch") == 0)
+            *ret_epoch = listed.counters[i].value;
+    kho_completions_release(&listed, 1);
+    return rc;
+}
+
+uint64_t remote_random_id(void)
+{
+    uint64_t id;
+    int rc = uv_random(NULL, NULL, &id, sizeof id, 0, NULL);
+    KHO_ASSERT(rc == 0);
+    return id;
+}
+
+void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE])
+{
+    snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.%s-%08x", name, purpose,
+             (uint32_t)remote_random_id());
+}
+
+bool remote_is_staging_name(const char *text, const char *name, const char *purpose)
+{
+    char example[COLLECTION_NAME_SIZE];
+    remote_staging_name(name, purpose, example);
+    size_t prefix_len = (size_t)(strrchr(example, '-') + 1 - example);
+    return strlen(text) == strlen(example) && memcmp(text, example, prefix_len) == 0 &&
+           text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
+}
+
+/* Returns the outcome of a change whose submission has returned `rc`. */
+static int admin_wait(struct remote *remote, int rc, struct waited_status *waited)
+{
+    if (rc != 0)
+        return rc;
+    connection_wait(remote->connection, &waited->done);
+    return waited->status;
+}
+
+/* Returns the client for a change of the map, after it has fetched the newest map. The connection's
+ * loop and its clock have stood still while the queue did the work. */
+static struct kho *admin_client(struct remote *remote)
+{
+    struct waited_status waited = {.done = false};
+    struct kho *client = remote->connection->client;
+    uv_run(&remote->connection->loop, UV_RUN_NOWAIT);
+    (void)admin_wait(remote, kho_map_refresh(client, REFRESH_MS, waited_status_cb, &waited),
+                     &waited); /* the change itself reports an authority that is down */
+    return client;
+}
+
+int remote_create_copy(struct remote *remote, const char *name,
+                       const struct kho_collection_info *settings)
+{
+    struct waited_status waited = {.done = false};
+    struct kho *client = admin_client(remote);
+    struct kho_cluster_info info;
+    int rc = kho_cluster(client, &info);
+    if (rc != 0)
+        return rc;
+    const struct kho_collection_info copy = {
+        .name = name,
+        .replicas = settings->replicas < info.replicas ? settings->replicas : 0,
+        .separator = settings->separator,
+        .keep_deletes_s = settings->keep_deletes_s,
+    };
+    rc = kho_collection_create_with(client, &copy, 0, waited_status_cb, &waited);
+    return admin_wait(remote, rc, &waited);
+}
+
+int remote_enable_expiry(struct remote *remote, const char *name,
+                         const struct kho_collection_info *settings)
+{
+    struct waited_status waited = {.done = false};
+    struct kho_collection_info named = *settings;
+    named.name = name;
+    const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY |
+                           (settings->held ? KHO_SET_HOLD : 0);
+    int rc = kho_collection_set(admin_client(remote), &named, which, 0, waited_status_cb, &waited);
+    return admin_wait(remote, rc, &waited);
+}
+
+int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_rename(admin_client(remote), name, to, take_over, 0, waited_status_cb,
+                                   &waited);
+    return admin_wait(remote, rc, &waited);
+}
+
+int remote_drop(struct remote *remote, const char *name)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_drop(admin_client(remote), name, 0, waited_status_cb, &waited);
+    return admin_wait(remote, rc, &waited);
+}
+
+/* --- Reports ---------------------------------------------------------------------------------- */
+
+int remote_prepare_reports(struct remote *remote)
+{
+    struct kho_collection_info health;
+    int rc = remote_find(remote, HEALTH_COLLECTION, &health);
+    if (rc != 0 || health.id != 0)
+        return rc;
+    admin_client(remote);
+    rc = connection_create_collection(remote->connection, HEALTH_COLLECTION);
+    return rc == 0 ? remote_find(remote, HEALTH_COLLECTION, &health) : rc;
+}
+
+/* Starts a request and never waits, not even for room in the queue. */
+static int submit_detached(struct remote *remote, struct kho_request request)
+{
+    struct kho_completion earlier;
+    while (kho_queue_take(remote->queue, &earlier, 1, 0) == 1) {
+        if (earlier.status == KHO_EBUSY)
+            kho_queue_cancel(remote->queue, earlier.tag);
+        kho_completions_release(&earlier, 1);
+    }
+    request.tag = ++remote->last_tag;
+    int rc = kho_queue_submit(remote->queue, &request);
+    return rc < 0 ? rc : 0;
+}
+
+int remote_report(struct remote *remote, const char *prefix, const char *collection,
+                  const json_t *report, bool wait)
+{
+    char key[HEALTH_KEY_SIZE];
+    char *text = report != NULL ? exit_if_null(json_dumps(report, JSON_COMPACT)) : NULL;
+    const struct kho_item item = {.key = key,
+                                  .key_len = health_key(prefix, collection, key),
+                                  .value = text,
+                                  .value_len = text != NULL ? strlen(text) : 0};
+    const struct kho_request request = {.operation = report != NULL ? KHO_OP_PUT : KHO_OP_DEL,
+                                        .collection = HEALTH_COLLECTION,
+                                        .items = &item,
+                                        .count = 1};
+    struct kho_completion written = {0};
+    int rc = wait ? remote_call(remote, request, &written) : submit_detached(remote, request);
+    kho_completions_release(&written, 1);
+    free(text);
+    return rc;
+}

@@ -1,0 +1,72 @@
+/* remote.h: a cluster, as backup, restore and mirror use it.
+ *
+ * Records travel through a completion queue. Its thread does the network I/O, so that it overlaps
+ * with the caller's file I/O and compression, and with the I/O of a second cluster. Changes of the
+ * map use an ordinary connection. No function prints an error unless it says so. */
+#ifndef KHO_CLIENT_OPS_COPY_REMOTE_H
+#define KHO_CLIENT_OPS_COPY_REMOTE_H
+
+#include <jansson.h>
+#include <kho/queue.h>
+
+#include "client/cli/cluster/connect.h"
+#include "client/ops/backup/point.h"
+
+struct remote {
+    struct connection *connection; /* NULL while the remote is closed */
+    struct kho_queue *queue;
+    uint8_t cluster[16];
+    uint64_t last_tag;
+};
+
+/* Takes ownership of the connection, even if it fails. `args` has the connection's etcd options.
+ * Returns 0, or an error after which the remote is closed. */
+int remote_init(struct remote *remote, const struct args *args, struct connection *connection);
+/* Opens the cluster that the arguments name. Returns an exit code, and prints any error. */
+int remote_open(struct remote *remote, const struct args *args);
+/* A closed or zeroed remote is allowed. */
+void remote_fini(struct remote *remote);
+
+/* Starts a request, whose tag and flags are ignored, and stores its tag for kho_queue_wait(). */
+int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag);
+/* Performs a request. Returns its status, or that of its first record that failed. The caller
+ * releases *ret_completion in any case. */
+int remote_call(struct remote *remote, struct kho_request request,
+                struct kho_completion *ret_completion);
+/* Lists the collections of the newest map that is reachable, like remote_call(). */
+int remote_collections(struct remote *remote, struct kho_completion *ret_completion);
+/* Looks up a collection's id and settings. The id is 0 if there is no such collection. */
+int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings);
+/* Returns the epoch of the map in which the queue looks up names. It contacts no node. */
+int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
+
+/* Returns random bits for a name or an id that must differ from those of other processes. */
+uint64_t remote_random_id(void);
+/* Makes up the name of a collection that will become `name` once it is complete. */
+void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);
+/* Returns true if remote_staging_name() could have returned `text`. */
+bool remote_is_staging_name(const char *text, const char *name, const char *purpose);
+/* Creates a collection for a copy, with at most as many replicas as the cluster has.
+ *
+ * Expiry and retention stay off until remote_enable_expiry(). If the copy deleted an expired record
+ * by itself, that deletion would get a new version. It would then shadow a later change from the
+ * source, such as one that has extended the record's life. remote_enable_expiry() also places the
+ * source's legal hold. A copy is always audited, because the settings in a backup or in another
+ * cluster must not be able to turn auditing off. */
+int remote_create_copy(struct remote *remote, const char *name,
+                       const struct kho_collection_info *settings);
+int remote_enable_expiry(struct remote *remote, const char *name,
+                         const struct kho_collection_info *settings);
+/* These work like kho_collection_rename() and kho_collection_drop(). */
+int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over);
+int remote_drop(struct remote *remote, const char *name);
+
+/* Creates kho.health unless it exists. */
+int remote_prepare_reports(struct remote *remote);
+/* Starts to write a job's report on a collection to kho.health, or to delete it if `report`
+ * (borrowed) is NULL. `prefix` is one of those in health_store.h. Without `wait`, the outcome is
+ * ignored, so a cluster that is down does not delay the caller. */
+int remote_report(struct remote *remote, const char *prefix, const char *collection,
+                  const json_t *report, bool wait);
+
+#endif

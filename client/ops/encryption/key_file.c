@@ -1,0 +1,165 @@
+/* key_file.c: changes a file of master keys.
+ *
+ * A change locks the temporary file of atomic_file.h, and only then reads the old keys, so two
+ * commands cannot lose each other's key. It keeps all other lines as they are. The directory is
+ * synced too, because data may be encrypted with a new key as soon as the command has ended.
+ *
+ * Failure: a file that a node would refuse is not changed. */
+#include "client/ops/encryption/key_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/rand.h>
+
+#include "client/cli/util/print.h"
+#include "client/ops/base/atomic_file.h"
+
+enum { KEY_LINE_SIZE = 2 * CIPHER_KEY_SIZE + 1 };
+
+/* All secrets of one change, which are wiped together. */
+struct change {
+    const struct cipher_key *removed; /* NULL if a key is added */
+    struct keyring old;
+    struct cipher_key key;
+    size_t len;
+    char text[KEY_LINE_SIZE + KEY_SOURCE_TEXT_MAX];
+};
+
+int key_file_read(const char *path, struct keyring *ret_keyring)
+{
+    char error[KEY_SOURCE_ERROR_SIZE];
+    int status = key_source_load(&(struct key_source){.file = path}, ret_keyring, error);
+    if (status != 0)
+        report_error(status, "%s", error);
+    return status;
+}
+
+static int write_error(const char *path, int status)
+{
+    report_error(status, "cannot change the key file %s: %s", path, strerror(-status));
+    return status;
+}
+
+/* Reads the old keys, of which there are none if the file does not exist. */
+static int old_keys_read(const char *path, struct change *change)
+{
+    struct stat info;
+    change->old.count = 0;
+    return lstat(path, &info) != 0 && errno == ENOENT && change->removed == NULL
+               ? 0
+               : key_file_read(path, &change->old);
+}
+
+static int new_key_append(struct change *change)
+{
+    if (RAND_priv_bytes(change->key.bytes, sizeof change->key.bytes) != 1)
+        return -EIO;
+    hex_encode(change->key.bytes, sizeof change->key.bytes, change->text);
+    change->text[KEY_LINE_SIZE - 1] = '\n';
+    change->len = KEY_LINE_SIZE;
+    return 0;
+}
+
+/* Appends the lines of the file, except those with the key that is removed. */
+static int old_lines_append(const char *path, struct change *change)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    char *line = change->text + change->len;
+    ssize_t len = read(fd, line, KEY_SOURCE_TEXT_MAX);
+    int status = len < 0 ? -errno : 0;
+    close(fd);
+    for (size_t left = len < 0 ? 0 : (size_t)len, line_len; left > 0; left -= line_len) {
+        const char *end = memchr(line, '\n', left);
+        line_len = end != NULL ? (size_t)(end - line) + 1 : left;
+        if (change->removed == NULL || key_source_parse_line(line, line_len, &change->key) != 1 ||
+            CRYPTO_memcmp(&change->key, change->removed, sizeof change->key) != 0) {
+            memmove(change->text + change->len, line, line_len);
+            change->len += line_len;
+        }
+        line += line_len;
+    }
+    return status == 0 && change->len > KEY_SOURCE_TEXT_MAX ? -EFBIG : status;
+}
+
+/* Checks the change against the old keys, and writes the new text. */
+static int text_write(const char *path, struct change *change, FILE *out)
+{
+    int status = old_keys_read(path, change);
+    if (status != 0)
+        return status;
+    if (change->removed == NULL && change->old.count == KEYRING_KEYS_MAX) {
+        report_error(-E2BIG, "%s already has %u keys; remove an unused one with 'kho key rm'", path,
+                     KEYRING_KEYS_MAX);
+        return -E2BIG;
+    }
+    if (change->removed != NULL &&
+        CRYPTO_memcmp(&change->old.keys[0].key, change->removed, sizeof *change->removed) == 0) {
+        report_error(CLI_EUSAGE,
+                     "%08x is the current key of %s; add a new one with 'kho key add', and remove "
+                     "this one when nothing needs it",
+                     key_id_short(&change->old.keys[0].id), path);
+        return CLI_EUSAGE;
+    }
+    if (change->removed == NULL)
+        status = new_key_append(change);
+    if (status == 0 && change->old.count > 0)
+        status = old_lines_append(path, change);
+    setbuf(out, NULL); /* A buffer would keep a copy of the keys. */
+    if (status == 0 && fwrite(change->text, 1, change->len, out) != change->len)
+        status = -errno;
+    return status == 0 ? 0 : write_error(path, status);
+}
+
+static int parent_sync(const char *path)
+{
+    char *resolved = realpath(path, NULL);
+    int fd = resolved == NULL ? -1 : open(dirname(resolved), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int status = fd >= 0 && fsync(fd) == 0 ? 0 : -errno;
+    if (fd >= 0)
+        close(fd);
+    free(resolved);
+    return status;
+}
+
+static int change_apply(const char *path, struct change *change)
+{
+    struct atomic_file file;
+    /* This first reading refuses a pipe or a device, which would otherwise be written directly. */
+    int status = old_keys_read(path, change);
+    if (status != 0)
+        return status;
+    status = atomic_file_open(&file, path);
+    if (status != 0)
+        return write_error(path, status);
+    status = text_write(path, change, file.out);
+    if (status != 0)
+        return atomic_file_close(&file, status);
+    status = atomic_file_close(&file, 0);
+    if (status == 0)
+        status = parent_sync(path);
+    return status == 0 ? 0 : write_error(path, status);
+}
+
+static int change_run(const char *path, const struct cipher_key *removed)
+{
+    struct change change = {.removed = removed};
+    int status = change_apply(path, &change);
+    OPENSSL_cleanse(&change, sizeof change);
+    return status;
+}
+
+int key_file_add(const char *path)
+{
+    return change_run(path, NULL);
+}
+
+int key_file_remove(const char *path, const struct cipher_key *key)
+{
+    return change_run(path, key);
+}

@@ -1,0 +1,252 @@
+/* format.h: the record formats of import and export. A splitter is a streaming parser that divides
+ * bytes into records. It does no I/O, and its memory is bounded by the longest record. A record's
+ * value is its raw bytes. Its key comes from one of its fields, from the file name and line number,
+ * or from a prefix, which is a header that the "records" format writes before each value.
+ *
+ * The caller feeds a splitter chunks of any size:
+ *
+ *      for (;;) {
+ *          while ((rc = splitter_next(s, &record)) != 0)    1: a record; negative: a bad one
+ *              ...
+ *          if (at the end)
+ *              break;
+ *          uint8_t *to = splitter_reserve(s, &space);
+ *          splitter_filled(s, read(fd, to, space));         at the end of the file: splitter_end()
+ *      } */
+#ifndef KHO_CLIENT_OPS_FORMAT_FORMAT_H
+#define KHO_CLIENT_OPS_FORMAT_FORMAT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum {
+    FORMAT_KEY_MAX = 1024,
+    FORMAT_VALUE_MAX = 16 << 20,
+    FORMAT_PREFIX_MAX = FORMAT_KEY_MAX + 64,
+    FORMAT_MESSAGE_MAX = 400,
+    FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
+};
+
+struct splitter;
+
+struct format_record {
+    const uint8_t *key; /* key and value are borrowed until the next call on the splitter */
+    size_t key_len;
+    const uint8_t *value;
+    size_t value_len;
+    uint32_t expires_s; /* as in struct kho_item; only the "records" format has it */
+    uint64_t line;      /* the line on which the record starts */
+};
+
+/* The constants and callbacks that define one format. */
+struct format {
+    const char *name;
+    const char *suffixes;         /* file name suffixes, separated by spaces */
+    const char *default_key;      /* name of the default key field, or NULL */
+    const char *separator;        /* what an export writes after each value */
+    const char *no_fields_reason; /* explains why --key is not supported; NULL if it is */
+    /* Writes the prefix that an export puts before a value, and returns its length. NULL if the
+     * format has no prefix. */
+    size_t (*write_prefix)(const struct format_record *record, uint8_t to[FORMAT_PREFIX_MAX]);
+    /* Text before the record count in an export's last line; NULL if there is no such line. */
+    const char *trailer_prefix;
+    /* Inspects the start of the file before the first scan; may be NULL. Returns 1 when it is done,
+     * 0 if it needs more bytes, or -EINVAL with the reason in s->message. */
+    int (*start)(struct splitter *s);
+    /* Searches for the end of the record, starting at s->scan. If it returns true, [s->begin,
+     * s->value_end) is the value including any prefix, and s->scan is the first byte after the
+     * record. */
+    bool (*scan)(struct splitter *s);
+    /* Sets the key of a scanned record, and also its value if the format has a prefix. Returns 1, 0
+     * if the bytes are not a record (such as a header), or an error with the reason in
+     * s->message. */
+    int (*key)(struct splitter *s, struct format_record *record);
+};
+
+extern const struct format format_deb822;
+extern const struct format format_json;
+extern const struct format format_jsonl;
+extern const struct format format_csv;
+extern const struct format format_tsv;
+extern const struct format format_lines;
+extern const struct format format_records;
+
+/* Returns the format with this name, or NULL. */
+const struct format *format_find(const char *name);
+/* Guesses the format from a file's suffix or well-known name. Returns NULL if neither is known. */
+const struct format *format_guess(const char *file);
+/* Returns the names of all formats, separated by commas. */
+const char *format_names(void);
+
+static inline bool format_is_csv(const struct format *format)
+{
+    return format == &format_csv || format == &format_tsv;
+}
+
+static inline bool format_is_json(const struct format *format)
+{
+    return format == &format_json || format == &format_jsonl;
+}
+
+static inline bool format_is_line_end(uint8_t c)
+{
+    return c == '\n' || c == '\r';
+}
+
+/* The delimiter of a file with a single column. It cannot occur between the fields of a row. */
+enum { CSV_NO_DELIMITER = '\n' };
+
+/* How the rows of a CSV or TSV file are written. */
+struct csv_dialect {
+    uint8_t delimiter; /* 0: not known yet */
+    bool no_quotes;    /* a quote is an ordinary character */
+    bool allow_ragged; /* rows may have more columns than the first */
+    bool sep_line;     /* the file starts with Excel's "sep=" line */
+    bool trim_key;     /* strip spaces around keys; set if the key column's name has them */
+    size_t columns;    /* the number of columns per row; 0: the first row decides */
+};
+
+/* Parses the argument of --delimiter: an ASCII character, "tab", "\t" or "none". Returns the
+ * delimiter, or 0 if the argument is invalid. */
+uint8_t csv_delimiter_parse(const char *text);
+/* Returns a delimiter as --delimiter accepts it. The result may point into `buffer`. */
+const char *csv_delimiter_name(uint8_t delimiter, char buffer[2]);
+
+struct splitter_options {
+    const struct format *format;
+    const char *source;     /* the file's name, for messages and the keys of lines; borrowed */
+    const char *key_field;  /* NULL: the format's default; borrowed */
+    bool no_header;         /* csv: the first row is a record */
+    bool force_header;      /* csv: the first row is the header, even if it looks like a record */
+    struct csv_dialect csv; /* what is known in advance; the rest is detected */
+    size_t value_max;       /* 0: 16 MiB */
+};
+
+enum splitter_stage {
+    SPLITTER_BYTE_ORDER_MARK,
+    SPLITTER_CONTENT,
+    SPLITTER_START,
+    SPLITTER_RECORDS
+};
+
+/* The state of the JSON scanner within one record. */
+struct json_scan {
+    size_t depth;        /* number of open brackets */
+    uint8_t last;        /* the last byte that was not white space */
+    bool line_start;     /* the next byte is the first of its line */
+    bool multiline;      /* the record contains a line end */
+    bool unclosed_array; /* the file has ended inside the top-level array */
+    size_t restarts;     /* how many of its later lines start with '{' */
+    size_t restart;      /* where the last of those lines starts, relative to the record */
+};
+
+/* Where the JSON scanner is in the file. */
+enum json_position {
+    JSON_AT_START,
+    JSON_IN_SEQUENCE, /* the file is a sequence of records, such as JSON lines */
+    JSON_ARRAY_OPENED,
+    JSON_IN_ARRAY,
+    JSON_ARRAY_CLOSED
+};
+
+struct splitter {
+    struct splitter_options options;
+    uint8_t *bytes;
+    size_t capacity;
+    size_t begin;     /* start of the current record */
+    size_t scan;      /* where the format continues scanning */
+    size_t seen;      /* [scan, seen) has been searched and holds no line end */
+    size_t value_end; /* end of the value, as far as it has been scanned */
+    size_t end;       /* number of buffered bytes */
+    uint64_t line;    /* line number of bytes[begin], from 1 */
+    enum splitter_stage stage;
+    bool scanned_cr; /* the last line ended with CR, so an LF that follows belongs to it */
+    /* The last byte counted for `line` was a CR, so a following LF is not counted. */
+    bool counted_cr;
+    bool ended;           /* splitter_end() was called: no more bytes will arrive */
+    bool refused;         /* the rest of the file is unreadable, so no more records are returned */
+    bool in_record;       /* part of the current record has been seen */
+    bool overlong;        /* the record is too long, and its first part was discarded */
+    bool midline;         /* bytes[scan] is in the middle of a line whose start was discarded */
+    uint64_t record_line; /* first line of an overlong record */
+    uint64_t short_rows;  /* csv: how many rows have omitted their last columns */
+    unsigned mode;        /* csv, json: state of the scan */
+    bool header_done;     /* csv: the first row was read; records: the last line was read */
+    size_t column;        /* csv: the key's column; records: the number of records read */
+    struct csv_dialect csv;
+    uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
+    size_t header_len;
+    /* csv: the line number of a header that might really be a record. It is 0 once the row is
+     * accepted as the header. */
+    uint64_t unverified_header_line;
+    uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
+    /* csv: how many rows look like several rows that stray quotes have joined. */
+    uint64_t joined_rows;
+    uint64_t first_joined_line;
+    struct json_scan json;
+    enum json_position json_position;
+    uint8_t key[FORMAT_KEY_MAX + 1];
+    char message[FORMAT_MESSAGE_MAX];
+};
+
+/* Borrows the strings of `options` until splitter_fini. */
+void splitter_init(struct splitter *s, const struct splitter_options *options);
+void splitter_fini(struct splitter *s);
+/* Returns the splitter to its initial state, but keeps its buffer. */
+void splitter_reset(struct splitter *s);
+
+/* Returns space for at least FORMAT_CHUNK more bytes, or NULL if there is no memory. Call it only
+ * after splitter_next() has returned 0. */
+uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space);
+/* Adds the `len` bytes that the caller has written to the reserved space. */
+void splitter_filled(struct splitter *s, size_t len);
+/* Marks the end of the file. */
+void splitter_end(struct splitter *s);
+
+/* Parses the next record. After an error, s->message gives the file, line, cause and remedy.
+ * Returns:
+ * - 1 for a record.
+ * - 0 if more bytes are needed or, after splitter_end(), if no record is left.
+ * - KHO_EMALFORMED, KHO_EKEYSIZE or KHO_EVALUESIZE if a bad record was skipped. The next call
+ *   continues after it.
+ * - -ENOMEM if a record that may be valid was skipped.
+ * - -EINVAL if the rest of the file cannot be read, for example because the header lacks the key's
+ *   column or a .kho file is corrupt. No records follow. */
+int splitter_next(struct splitter *s, struct format_record *ret_record);
+
+/* Returns true if the splitter has read an explicit end marker: the closing bracket of a JSON
+ * array, or the last line of the "records" format. Such a file is valid even if it has no records.
+ */
+bool splitter_saw_end_marker(const struct splitter *s);
+
+/* Returns the first CR or LF in [from, to), or `to` if there is none. */
+const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to);
+/* A helper for the formats' callbacks. Finds the first line that is not blank, without its
+ * indentation and cut to a few thousand bytes. Returns false if more bytes are needed. */
+bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len);
+/* A helper for the formats' callbacks. Finds the next complete line. It is [s->scan, *ret_end)
+ * without its terminator, and the following line starts at *ret_next. Returns false if more bytes
+ * are needed. */
+bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next);
+/* Discards the bytes [begin, to). */
+void splitter_skip(struct splitter *s, size_t to);
+/* Returns true if the range holds only spaces, tabs and carriage returns. */
+bool format_is_blank(const uint8_t *from, const uint8_t *to);
+/* Writes "file:line: " and the formatted message into s->message and returns `code`. */
+int splitter_fail(struct splitter *s, uint64_t line, int code, const char *message_format, ...)
+    __attribute__((format(printf, 4, 5)));
+/* Checks the length of a key and stores the key in `record`. */
+int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
+                     size_t len);
+
+/* The result of format_fit(), which checks whether an exported value would be imported again as one
+ * identical record. That function resets `s`, so it needs a splitter of its own. */
+enum format_fit {
+    FORMAT_FITS,
+    FORMAT_OTHER_KEY, /* the value is preserved, but an import would derive a different key */
+    FORMAT_INVALID    /* the value is not preserved; s->message gives the reason, if known */
+};
+enum format_fit format_fit(struct splitter *s, const struct format_record *record);
+
+#endif

@@ -1,0 +1,639 @@
+/* format_csv.c: CSV (RFC 4180) with any delimiter, and TSV. A row ends with LF, CRLF or CR outside
+ * quotes. A field that starts with a quote ends with one; inside it, a doubled quote stands for a
+ * quote, and delimiters and line ends are text. The value is the row's bytes without its line end.
+ * The key is one decoded field: the first, or the one that --key names. Empty rows are skipped.
+ *
+ * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. The
+ * sample is parsed with each candidate delimiter. The winner is the one with which the most rows
+ * have as many columns as the first row.
+ *
+ * A row is reported and skipped if its quotes are malformed or it has more columns than the first
+ * row. The file is refused if its delimiter, its header or its key column is unclear. */
+#include "client/ops/format/format.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include <kho/error.h>
+
+enum { SAMPLE_MAX = 64 << 10 };
+
+static const char COMMON_DELIMITERS[] = "\t;|,";
+/* These characters also occur in ordinary values. One of them is accepted as the delimiter only if
+ * it gives every sampled row the same number of columns. */
+static const char RARE_DELIMITERS[] = "\x1F\x01^~: ";
+
+/* --- Rows ------------------------------------------------------------------------------------- */
+
+enum csv_mode {
+    CSV_FIELD, /* at the first byte of a field */
+    CSV_PLAIN,
+    CSV_QUOTED,
+    CSV_CLOSED /* after a quote in a quoted field: its end, or the first of a pair */
+};
+
+/* Returns the state after the byte `c`. Text after a closing quote is scanned as unquoted, so that
+ * a stray quote invalidates only its own row. */
+static enum csv_mode next_mode(const struct csv_dialect *dialect, enum csv_mode mode, uint8_t c)
+{
+    if (mode == CSV_QUOTED)
+        return c == '"' ? CSV_CLOSED : CSV_QUOTED;
+    if (c == dialect->delimiter)
+        return CSV_FIELD;
+    return c == '"' && mode != CSV_PLAIN && !dialect->no_quotes ? CSV_QUOTED : CSV_PLAIN;
+}
+
+static bool csv_scan(struct splitter *s)
+{
+    for (size_t at = s->scan; at < s->end; at++) {
+        uint8_t c = s->bytes[at];
+        if (s->mode == CSV_QUOTED || !format_is_line_end(c)) {
+            s->mode = next_mode(&s->csv, s->mode, c);
+        } else if (at > s->begin || s->overlong) {
+            s->value_end = at;
+            s->scan = at + 1;
+            return true;
+        } else {
+            splitter_skip(s, at + 1); /* an empty row, or the LF of a CRLF */
+        }
+    }
+    s->value_end = s->scan = s->end;
+    return s->ended && (s->end > s->begin || s->overlong);
+}
+
+/* --- Detecting the dialect -------------------------------------------------------------------- */
+
+/* How well the start of the file parses with one candidate delimiter. */
+struct sample_stats {
+    size_t columns; /* columns in the first row; 0 if that row is malformed */
+    size_t rows;
+    size_t irregular_rows;    /* rows that are malformed or have another number of columns */
+    size_t multi_column_rows; /* rows with more than one column */
+};
+
+static struct sample_stats sample_stats(const struct splitter *s, uint8_t delimiter, bool no_quotes)
+{
+    struct csv_dialect dialect = {.delimiter = delimiter, .no_quotes = no_quotes};
+    struct sample_stats result = {0};
+    bool sample_is_whole_file = s->end - s->begin < SAMPLE_MAX, malformed = false;
+    size_t end = sample_is_whole_file ? s->end : s->begin + SAMPLE_MAX, row = s->begin, columns = 1;
+    enum csv_mode mode = CSV_FIELD;
+    for (size_t at = s->begin; at <= end; at++) {
+        if (at < end && (mode == CSV_QUOTED || !format_is_line_end(s->bytes[at]))) {
+            enum csv_mode next = next_mode(&dialect, mode, s->bytes[at]);
+            malformed |= mode == CSV_CLOSED && next == CSV_PLAIN && delimiter != '\t';
+            columns += next == CSV_FIELD;
+            mode = next;
+            continue;
+        }
+        /* A row that the end of the sample cuts short counts only if it is the first. */
+        if (at > row && (at < end || sample_is_whole_file || result.rows == 0)) {
+            malformed |= sample_is_whole_file && mode == CSV_QUOTED;
+            if (result.rows++ == 0 && !malformed)
+                result.columns = columns;
+            result.irregular_rows += malformed || columns != result.columns;
+            result.multi_column_rows += columns > 1;
+        }
+        row = at + 1;
+        columns = 1;
+        malformed = false;
+        mode = CSV_FIELD;
+    }
+    return result;
+}
+
+static int refuse_delimiter(struct splitter *s, char delimiter)
+{
+    return splitter_fail(s, s->line, -EINVAL,
+                         "the columns appear to be separated by '%c'; give --delimiter '%c', or "
+                         "--delimiter none if the file has one column",
+                         delimiter, delimiter);
+}
+
+/* Returns the length of the text at `at` if it could separate columns, else 0. That is two spaces,
+ * or a symbol that is unusual in the name of a column. */
+static size_t separator_len(const uint8_t *at, const uint8_t *end)
+{
+    static const uint16_t symbols[][2] = {{0xA1, 0xBF},     {0x60C, 0x60C},   {0x61B, 0x61B},
+                                          {0x2020, 0x2BFF}, {0x3000, 0x3002}, {0xFF01, 0xFF06},
+                                          {0xFF0C, 0xFF0C}, {0xFF1A, 0xFF1B}, {0xFF5C, 0xFF5C}};
+    if (*at == ' ')
+        return end - at >= 2 && at[1] == ' ' ? 2 : 0;
+    if (*at < 0x80)
+        return *at < ' ' || strchr("!#$%&*+=?\\^`~", *at) != NULL;
+    size_t len = (*at & 0xE0) == 0xC0 ? 2 : (*at & 0xF0) == 0xE0 ? 3 : 0;
+    if (len == 0 || (size_t)(end - at) < len)
+        return 0;
+    unsigned code_point = *at & 0x1F;
+    for (size_t i = 1; i < len; i++)
+        code_point = code_point << 6 | (at[i] & 0x3F);
+    for (size_t i = 0; i < sizeof symbols / sizeof symbols[0]; i++)
+        if (code_point >= symbols[i][0] && code_point <= symbols[i][1])
+            return len;
+    return 0;
+}
+
+/* Returns true if most lines in [at, end) that are not empty contain the text. */
+static bool most_lines_contain(const uint8_t *at, const uint8_t *end, const uint8_t *text,
+                               size_t len)
+{
+    size_t lines = 0, matches = 0;
+    while (at < end) {
+        const uint8_t *line_end = format_find_line_end(at, end);
+        lines += line_end > at;
+        matches += memmem(at, (size_t)(line_end - at), text, len) != NULL;
+        at = line_end + (line_end < end);
+    }
+    return 2 * matches > lines;
+}
+
+/* Called for a file that seems to have one column. Refuses it if most lines contain a symbol that
+ * looks like a delimiter but is not among those detected automatically. Returns 1 or -EINVAL. */
+static int refuse_unknown_delimiter(struct splitter *s)
+{
+    const uint8_t *line;
+    const uint8_t *end =
+        s->bytes + (s->end - s->begin < SAMPLE_MAX ? s->end : s->begin + SAMPLE_MAX);
+    size_t line_len;
+    (void)splitter_first_line(s, &line, &line_len);
+    while (line_len > 0 && line[line_len - 1] == ' ')
+        line_len--;
+    if (line_len == 0 || *line == '"')
+        return 1;
+    const uint8_t *line_end = line + line_len, *rest = format_find_line_end(line_end, end);
+    for (const uint8_t *at = line + 1; at < line_end; at++) {
+        size_t len = separator_len(at, line_end);
+        if (len == 0 || at + len == line_end ||
+            memmem(line, (size_t)(at - line), at, len) != NULL ||
+            !most_lines_contain(rest, end, at, len))
+            continue;
+        if (len == 1)
+            return refuse_delimiter(s, (char)*at);
+        return splitter_fail(s, s->line, -EINVAL,
+                             "the columns appear to be separated by '%.*s', which is not one ASCII "
+                             "character; replace it with a tab, or give --delimiter none if the "
+                             "file has one column",
+                             (int)len, (const char *)at);
+    }
+    return 1;
+}
+
+/* Detects the delimiter of a file whose first row has none of the common ones. Returns 1 or
+ * -EINVAL. */
+static int detect_rare_delimiter(struct splitter *s)
+{
+    char name[2];
+    for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
+        struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
+        if (found.columns == 1 && 2 * found.multi_column_rows >= found.rows)
+            return splitter_fail(s, s->line, -EINVAL,
+                                 "the first row has one column, but most rows contain the "
+                                 "delimiter '%s'; remove the lines above the header, or give "
+                                 "--delimiter none if the file has one column",
+                                 csv_delimiter_name((uint8_t)*c, name));
+    }
+    for (const char *c = RARE_DELIMITERS; *c != '\0'; c++) {
+        struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
+        if (found.columns < 2 || found.rows < 2 || found.irregular_rows > 0)
+            continue;
+        if (*c == ' ' && refuse_unknown_delimiter(s) < 0)
+            return -EINVAL;
+        if (*c == ' ' || s->options.no_header)
+            return refuse_delimiter(s, *c);
+        s->csv.delimiter = (uint8_t)*c;
+        return 1;
+    }
+    s->csv.delimiter = s->options.format == &format_tsv ? '\t' : ',';
+    return refuse_unknown_delimiter(s);
+}
+
+/* Sets s->csv.delimiter from a sample of the file. Returns 1, or -EINVAL if the choice is
+ * unclear. */
+static int detect_delimiter(struct splitter *s)
+{
+    struct sample_stats best = {.irregular_rows = SIZE_MAX};
+    uint8_t tied_delimiter = 0;
+    for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
+        struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
+        if (found.columns < 2)
+            continue;
+        if (found.irregular_rows < best.irregular_rows) {
+            best = found;
+            s->csv.delimiter = (uint8_t)*c;
+            tied_delimiter = 0;
+        } else if (found.irregular_rows == best.irregular_rows && found.columns >= best.columns) {
+            tied_delimiter = (uint8_t)*c;
+        }
+        /* A tab in the first row is almost always a delimiter, so look no further. */
+        if (*c == '\t')
+            return 1;
+    }
+    if (tied_delimiter != 0)
+        return splitter_fail(s, s->line, -EINVAL,
+                             "both '%c' and '%c' could be the delimiter; choose with --delimiter",
+                             s->csv.delimiter, tied_delimiter);
+    return s->csv.delimiter != 0 ? 1 : detect_rare_delimiter(s);
+}
+
+/* Returns the common delimiter that occurs in a line, or 0 if none or several do. */
+static uint8_t only_delimiter(const uint8_t *line, size_t len)
+{
+    uint8_t found = 0;
+    for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
+        if (memchr(line, *c, len) == NULL)
+            continue;
+        if (found != 0)
+            return 0;
+        found = (uint8_t)*c;
+    }
+    return found;
+}
+
+/* Consumes the line "sep=;", which may be quoted. A delimiter from the options takes precedence. */
+static bool consume_sep_line(struct splitter *s, const uint8_t *line, size_t len)
+{
+    size_t quote = len == 7 && line[0] == '"' && line[6] == '"';
+    if (len != 5 + 2 * quote || strncasecmp((const char *)line + quote, "sep=", 4) != 0)
+        return false;
+    uint8_t delimiter = csv_delimiter_parse((const char[]){(char)line[quote + 4], '\0'});
+    if (delimiter == 0)
+        return false;
+    if (s->csv.delimiter == 0)
+        s->csv.delimiter = delimiter;
+    s->csv.sep_line = true;
+    splitter_skip(s, (size_t)(line + len - s->bytes));
+    return true;
+}
+
+static int csv_start(struct splitter *s)
+{
+    const uint8_t *line;
+    size_t len;
+    char name[2], other_name[2];
+    if (!splitter_first_line(s, &line, &len))
+        return 0;
+    if (!s->csv.sep_line && consume_sep_line(s, line, len))
+        return csv_start(s);
+    uint8_t given = s->csv.delimiter, sole_delimiter = only_delimiter(line, len);
+    if (given != 0 && given != CSV_NO_DELIMITER && sole_delimiter != 0 &&
+        memchr(line, given, len) == NULL && memchr(line, '"', len) == NULL)
+        return splitter_fail(s, s->line, -EINVAL,
+                             "the first row does not contain the delimiter '%s', but it contains "
+                             "'%s'; give that as --delimiter, or none if the file has one column",
+                             csv_delimiter_name(given, name),
+                             csv_delimiter_name(sole_delimiter, other_name));
+    if (given == 0 && memchr(line, '"', len) == NULL)
+        s->csv.delimiter = sole_delimiter;
+    /* Wait for a sample only if it is needed, so that rows from a slow pipe are imported as they
+     * arrive. */
+    if (s->csv.delimiter != 0 && s->csv.delimiter != '\t')
+        return 1;
+    if (!s->ended && s->end - s->begin < SAMPLE_MAX)
+        return 0;
+    int rc = s->csv.delimiter != 0 ? 1 : detect_delimiter(s);
+    if (rc == 1 && s->csv.delimiter == '\t') {
+        /* Spreadsheets quote the fields of TSV, but most other programs do not. Treat quotes as
+         * ordinary characters if the sample parses cleanly only that way. */
+        struct sample_stats quoted = sample_stats(s, '\t', false),
+                            plain = sample_stats(s, '\t', true);
+        s->csv.no_quotes |=
+            plain.columns > 1 && plain.irregular_rows == 0 && quoted.irregular_rows > 0;
+    }
+    return rc;
+}
+
+/* --- Fields ----------------------------------------------------------------------------------- */
+
+struct field {
+    const uint8_t *begin, *end; /* as written; `end` is the delimiter or the end of the row */
+    bool quoted;
+};
+
+/* Finds the field that starts at `at`. Returns 0, or KHO_EMALFORMED with a message. */
+static int find_field(struct splitter *s, const struct format_record *row, const uint8_t *at,
+                      struct field *ret_field)
+{
+    const uint8_t *end = row->value + row->value_len;
+    enum csv_mode mode = CSV_FIELD;
+    *ret_field = (struct field){.begin = at, .end = end};
+    for (; at < end; at++) {
+        enum csv_mode next = next_mode(&s->csv, mode, *at);
+        if (next == CSV_FIELD)
+            break;
+        /* Text after a closing quote is an error, except in TSV, where a field may simply begin
+         * with a quotation. */
+        if (mode == CSV_CLOSED && next == CSV_PLAIN && s->csv.delimiter != '\t')
+            return splitter_fail(s, row->line, KHO_EMALFORMED,
+                                 "text follows a closing quote in the row that begins here; write "
+                                 "a quote inside a quoted field twice, or give --no-quotes");
+        mode = next;
+    }
+    if (mode == CSV_QUOTED)
+        return splitter_fail(s, row->line, KHO_EMALFORMED,
+                             "a quote in the row that begins here is never closed, so the rest of "
+                             "the file is skipped; close it, or give --no-quotes");
+    ret_field->end = at;
+    ret_field->quoted = mode == CSV_CLOSED;
+    return 0;
+}
+
+/* Decodes a field into s->key and returns its length. Bytes that do not fit are only counted. */
+static size_t decode_field(struct splitter *s, struct field field)
+{
+    size_t len = 0;
+    for (const uint8_t *at = field.begin + field.quoted; at < field.end - field.quoted; at++) {
+        if (len < sizeof s->key)
+            s->key[len] = *at;
+        len++;
+        at += field.quoted && *at == '"';
+    }
+    return len;
+}
+
+/* Returns a field without the spaces around it. If the rest is enclosed in quotes, the field is
+ * marked as quoted, so that decode_field() removes them. */
+static struct field trim_field(const struct splitter *s, struct field field)
+{
+    while (field.begin < field.end && *field.begin == ' ')
+        field.begin++;
+    while (field.begin < field.end && field.end[-1] == ' ')
+        field.end--;
+    field.quoted = !s->csv.no_quotes && field.end - field.begin >= 2 && *field.begin == '"' &&
+                   field.end[-1] == '"';
+    return field;
+}
+
+/* Checks a whole row and finds the field in the key's column, if the row has it. Returns the number
+ * of columns, or KHO_EMALFORMED. */
+static int split_row(struct splitter *s, const struct format_record *row, struct field *ret_key)
+{
+    const uint8_t *at = row->value;
+    for (int columns = 1;; columns++) {
+        struct field field;
+        int rc = find_field(s, row, at, &field);
+        if (rc < 0)
+            return rc;
+        if ((size_t)columns == s->column + 1)
+            *ret_key = field;
+        if (field.end == row->value + row->value_len)
+            return columns;
+        at = field.end + 1;
+    }
+}
+
+/* Sets s->column and returns true if the header has a column that --key names. */
+static bool find_named_column(struct splitter *s, const struct format_record *header, bool trim)
+{
+    const char *name = s->options.key_field;
+    const uint8_t *at = header->value;
+    struct field field;
+    for (size_t column = 0; find_field(s, header, at, &field) == 0; column++) {
+        size_t len = decode_field(s, trim ? trim_field(s, field) : field);
+        if (len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0) {
+            s->column = column;
+            s->csv.trim_key = trim;
+            return true;
+        }
+        if (field.end == header->value + header->value_len)
+            break;
+        at = field.end + 1;
+    }
+    return false;
+}
+
+/* Sets s->column from --key, which is a name in `header` or a number from 1. `header` is NULL if
+ * the file has none. Returns 0 or -EINVAL. */
+static int choose_key_column(struct splitter *s, const struct format_record *header, uint64_t line)
+{
+    const char *name = s->options.key_field;
+    if (name == NULL)
+        return 0;
+    if (header != NULL &&
+        (find_named_column(s, header, false) || find_named_column(s, header, true))) {
+        s->unverified_header_line = 0; /* A row in which --key names a column is a header. */
+        return 0;
+    }
+    char *rest;
+    unsigned long number = strtoul(name, &rest, 10);
+    if (*name >= '1' && *name <= '9' && *rest == '\0' && number <= 10000) {
+        s->column = number - 1;
+        return 0;
+    }
+    if (header == NULL)
+        return splitter_fail(
+            s, line, -EINVAL,
+            "without a header row --key is a column's number from 1, not \"%.60s\"", name);
+    return splitter_fail(
+        s, line, -EINVAL,
+        "the header row has no column \"%.60s\"; give --key a column name or number, "
+        "or --no-header if the file has no header",
+        name);
+}
+
+/* Returns true if the header field that was decoded into s->key looks like a number, a date or a
+ * long serial number, rather than a column's name. */
+static bool looks_like_data(struct splitter *s, size_t len)
+{
+    size_t digits = 0;
+    if (len > FORMAT_KEY_MAX)
+        return false;
+    s->key[len] = '\0';
+    for (size_t i = 0; i < len; i++)
+        digits += s->key[i] >= '0' && s->key[i] <= '9';
+    return strspn((char *)s->key, "0123456789+-.,:/ ") == len ? digits > 0 : digits >= 8;
+}
+
+/* What a field holds. FIELD_FORMATTED is a date, a time, an email address or the like. */
+enum field_kind { FIELD_EMPTY, FIELD_TEXT, FIELD_NUMBER, FIELD_FORMATTED };
+
+/* Sets *ret_number for FIELD_NUMBER. */
+static enum field_kind classify_field(struct splitter *s, struct field field, double *ret_number)
+{
+    size_t len = decode_field(s, trim_field(s, field));
+    if (len == 0 || len > FORMAT_KEY_MAX)
+        return len == 0 ? FIELD_EMPTY : FIELD_TEXT;
+    char *text = (char *)s->key, *rest;
+    text[len] = '\0';
+    const char *at_sign = strchr(text, '@');
+    if (at_sign != NULL && at_sign > text && strchr(at_sign, '.') != NULL &&
+        strchr(text, ' ') == NULL)
+        return FIELD_FORMATTED;
+    if (strspn(text, "0123456789+-.,:/ eETZ") != len || strpbrk(text, "0123456789") == NULL ||
+        strchr("eETZ", *text) != NULL)
+        return FIELD_TEXT;
+    char *decimal_comma = strchr(text, ',');
+    if (decimal_comma != NULL)
+        *decimal_comma = '.';
+    *ret_number = strtod(text, &rest);
+    return *rest == '\0' ? FIELD_NUMBER : FIELD_FORMATTED;
+}
+
+static bool is_year(double number)
+{
+    return number >= 1700 && number <= 2200 && number == (int)number;
+}
+
+/* Returns true if the supposed header looks like a record: it has numbers, dates or email addresses
+ * in the same columns as `row`, the first record. Numbers that look like column labels, such as
+ * years or 1, 2, 3, do not count. `row` must be well-formed. */
+static bool header_resembles_record(struct splitter *s, const struct format_record *row)
+{
+    struct format_record header = {.value = s->header, .value_len = s->header_len};
+    const uint8_t *above_at = header.value, *below_at = row->value;
+    size_t numbers = 0;
+    bool formatted = false, ascending = true, consecutive = true;
+    bool years_above = true, years_below = true;
+    double previous = 0;
+    for (size_t column = 0;; column++) {
+        struct field above, below;
+        double number = 0, number_below = 0;
+        if (find_field(s, &header, above_at, &above) < 0 ||
+            find_field(s, row, below_at, &below) < 0)
+            return false;
+        enum field_kind kind = classify_field(s, above, &number);
+        enum field_kind kind_below = classify_field(s, below, &number_below);
+        /* The first row is a real header if it has text above a number, or if the key column has no
+         * name, as is usual for an index column. */
+        if ((kind == FIELD_TEXT && kind_below == FIELD_NUMBER) ||
+            (kind == FIELD_EMPTY && column == s->column))
+            return false;
+        formatted |= kind == FIELD_FORMATTED && kind_below == FIELD_FORMATTED;
+        if (kind == FIELD_NUMBER && (kind_below == FIELD_NUMBER || kind_below == FIELD_EMPTY)) {
+            ascending &= numbers == 0 || number > previous;
+            consecutive &= numbers == 0 || number == previous + 1 ||
+                           (is_year(number) && number == previous - 1);
+            years_above &= is_year(number);
+            years_below &= is_year(number_below);
+            previous = number;
+            numbers++;
+        }
+        if (above.end == header.value + header.value_len ||
+            below.end == row->value + row->value_len)
+            break;
+        above_at = above.end + 1;
+        below_at = below.end + 1;
+    }
+    bool labels = (years_above && !years_below) || (numbers >= 2 && consecutive) ||
+                  (numbers >= 3 && ascending);
+    return formatted || (numbers > 0 && !labels);
+}
+
+/* Returns true if a row repeats the header, as it does where files were concatenated. In a file
+ * with one column, such a row may well be a record. */
+static bool repeats_header(const struct splitter *s, const struct format_record *row)
+{
+    size_t mark = row->value_len > 3 && memcmp(row->value, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
+    return s->header != NULL && s->csv.columns > 1 && row->value_len - mark == s->header_len &&
+           memcmp(row->value + mark, s->header, s->header_len) == 0;
+}
+
+static int read_header(struct splitter *s, const struct format_record *row)
+{
+    struct field key = {0};
+    s->unverified_header_line = s->options.force_header ? 0 : row->line;
+    if (split_row(s, row, &key) < 0 || choose_key_column(s, row, row->line) < 0)
+        return -EINVAL;
+    int columns = split_row(s, row, &key);
+    if (!s->options.force_header && (size_t)columns > s->column &&
+        looks_like_data(s, decode_field(s, key)))
+        return splitter_fail(s, row->line, -EINVAL,
+                             "the first row looks like a record, because its key column holds "
+                             "\"%.60s\"; give --no-header to store it, or --header to skip it",
+                             s->key);
+    s->csv.columns = (size_t)columns;
+    s->header = malloc(row->value_len);
+    if (s->header == NULL) {
+        s->refused = true; /* Otherwise the next row would be taken for the header. */
+        return splitter_fail(s, row->line, -ENOMEM, "there is not enough memory for the header");
+    }
+    memcpy(s->header, row->value, row->value_len);
+    s->header_len = row->value_len;
+    return 0;
+}
+
+/* Returns true if a row spans several lines that would each be a complete row. In TSV, two stray
+ * quotes have most likely joined them. With other delimiters, the row may also be valid, for
+ * example if a field holds a postal address with commas and line breaks. */
+static bool joins_rows(const struct splitter *s, const struct format_record *row)
+{
+    const uint8_t *end = row->value + row->value_len;
+    if (s->csv.columns < 2 || format_find_line_end(row->value, end) == end)
+        return false;
+    for (const uint8_t *at = row->value; at < end;) {
+        size_t columns = 1;
+        for (; at < end && !format_is_line_end(*at); at++)
+            columns += *at == s->csv.delimiter;
+        if (columns != s->csv.columns)
+            return false;
+        while (at < end && format_is_line_end(*at))
+            at++;
+    }
+    return true;
+}
+
+static int csv_key(struct splitter *s, struct format_record *record)
+{
+    if (!s->header_done) {
+        s->header_done = true;
+        if (!s->options.no_header)
+            return read_header(s, record);
+        if (choose_key_column(s, NULL, record->line) < 0)
+            return -EINVAL;
+    }
+    if (repeats_header(s, record)) {
+        s->repeated_headers++;
+        return 0;
+    }
+    struct field key = {0};
+    int columns = split_row(s, record, &key);
+    if (columns < 0)
+        return columns;
+    if (s->header != NULL && s->unverified_header_line != 0 && header_resembles_record(s, record))
+        return splitter_fail(s, s->unverified_header_line, -EINVAL,
+                             "the first row looks like a record, because it has numbers, dates or "
+                             "addresses where the next row has them; give --no-header to store "
+                             "it, or --header to skip it");
+    s->unverified_header_line = 0;
+    if (s->csv.columns == 0)
+        s->csv.columns = (size_t)columns;
+    if (key.begin == NULL)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the row has %d column%s, but the key is in column %zu", columns,
+                             columns == 1 ? "" : "s", s->column + 1);
+    if ((size_t)columns > s->csv.columns && !s->csv.allow_ragged)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the row has %d columns instead of %zu; check its quotes and "
+                             "delimiters, or give --allow-ragged",
+                             columns, s->csv.columns);
+    bool joined = !s->csv.allow_ragged && joins_rows(s, record);
+    if (joined && s->csv.delimiter == '\t')
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "quotes join several complete rows into the one that begins here; "
+                             "give --no-quotes, or --allow-ragged if it really is one row");
+    if (joined && s->joined_rows++ == 0)
+        s->first_joined_line = record->line;
+    if (s->csv.trim_key)
+        key = trim_field(s, key);
+    s->short_rows += (size_t)columns < s->csv.columns;
+    return splitter_set_key(s, record, s->key, decode_field(s, key));
+}
+
+const struct format format_csv = {
+    .name = "csv",
+    .suffixes = ".csv .psv",
+    .separator = "\n",
+    .start = csv_start,
+    .scan = csv_scan,
+    .key = csv_key,
+};
+
+const struct format format_tsv = {
+    .name = "tsv",
+    .suffixes = ".tsv .tab",
+    .separator = "\n",
+    .start = csv_start,
+    .scan = csv_scan,
+    .key = csv_key,
+};

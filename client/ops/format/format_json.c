@@ -1,0 +1,216 @@
+/* format_json.c: JSON, as a sequence of values (JSON lines, or pretty-printed values one after
+ * another) or as the elements of a top-level array. An import accepts both forms, whether the
+ * format is "json" or "jsonl". The value is the record's text, unaltered. The key is the string or
+ * number that --key names, by default the member "id": a string is decoded, and a number is taken
+ * as it is written.
+ *
+ * The scanner only follows strings and brackets to find where a record ends, so an array of any
+ * size needs the memory of one element. The syntax is checked once the record is complete.
+ *
+ * A record without a usable key is reported and skipped. So is invalid JSON in a sequence, where
+ * the next line that starts with '{' starts the next record. In an array nothing marks the next
+ * record, so invalid JSON ends the import. */
+#include "client/ops/format/format.h"
+
+#include <ctype.h>
+#include <errno.h>
+
+#include <kho/error.h>
+
+#include "client/ops/format/format_json_text.h"
+
+enum json_mode {
+    JSON_BEFORE, /* before the first byte of a record */
+    JSON_INSIDE,
+    JSON_IN_STRING,
+    JSON_IN_ESCAPE,
+    JSON_AFTER,      /* after the closing bracket of a record in a sequence */
+    JSON_TO_LINE_END /* in a line that is not a bracketed value */
+};
+
+static bool in_array(const struct splitter *s)
+{
+    return s->json_position == JSON_ARRAY_OPENED || s->json_position == JSON_IN_ARRAY;
+}
+
+static bool end_record(struct splitter *s, size_t value_end, size_t next)
+{
+    s->value_end = value_end;
+    s->scan = next;
+    return true;
+}
+
+/* Ends an invalid record, whose brackets are still open at `at`, in a sequence. If the record's
+ * line was cut off after '[', ',' or ':', the scanner has mistaken the next record for a nested
+ * value. So if exactly one later line starts with '{', the broken record ends before that line,
+ * which is scanned again. */
+static bool end_broken_record(struct splitter *s, size_t at)
+{
+    if (s->json.restarts == 1 && !s->overlong && at - s->begin <= s->options.value_max)
+        at = s->begin + s->json.restart;
+    return end_record(s, at, at);
+}
+
+/* Handles a byte before a record. Returns true if it is the record's first byte. */
+static bool starts_record(struct splitter *s, size_t at)
+{
+    uint8_t c = s->bytes[at];
+    /* A '[' at the start normally opens an array of records. But in JSON lines with a numeric
+     * --key, each line is itself an array, and the key is an index into it. */
+    bool unwraps = s->options.format == &format_json || !isdigit((uint8_t)*s->options.key_field);
+    if ((c == ' ' || c == '\t') && !in_array(s))
+        return false; /* The indentation of a line is part of its value. */
+    if (c == '[' && unwraps &&
+        (s->json_position == JSON_AT_START || s->json_position == JSON_ARRAY_CLOSED)) {
+        s->json_position = JSON_ARRAY_OPENED;
+    } else if (c == ']' && s->json_position == JSON_ARRAY_OPENED) {
+        s->json_position = JSON_ARRAY_CLOSED;
+    } else if (!json_text_is_space(c)) {
+        s->json_position = in_array(s) ? JSON_IN_ARRAY : JSON_IN_SEQUENCE;
+        s->mode = in_array(s) || c == '{' || c == '[' ? JSON_INSIDE : JSON_TO_LINE_END;
+        return true;
+    }
+    splitter_skip(s, at + 1);
+    s->overlong = false;
+    return false;
+}
+
+/* Handles a byte of a record outside strings. Returns true if the record has ended. */
+static bool scan_structure(struct splitter *s, size_t at)
+{
+    struct json_scan *json = &s->json;
+    uint8_t c = s->bytes[at];
+    bool line_start = json->line_start;
+    json->line_start = format_is_line_end(c);
+    json->multiline |= json->line_start;
+    if (json_text_is_space(c))
+        return false;
+    if (in_array(s) && json->depth == 0 && (c == ',' || c == ']')) {
+        if (c == ']')
+            s->json_position = JSON_ARRAY_CLOSED;
+        return end_record(s, s->value_end, at + 1);
+    }
+    if (!in_array(s) && line_start && c == '{') {
+        if (json->last != '[' && json->last != ',' && json->last != ':')
+            return end_broken_record(s, at);
+        json->restarts++;
+        json->restart = at - s->begin;
+    }
+    json->last = c;
+    s->value_end = at + 1;
+    if (c == '"')
+        s->mode = JSON_IN_STRING;
+    else if (c == '{' || c == '[')
+        json->depth++;
+    else if ((c == '}' || c == ']') && json->depth > 0 && --json->depth == 0 && !in_array(s))
+        s->mode = JSON_AFTER;
+    return false;
+}
+
+static bool json_scan(struct splitter *s)
+{
+    for (size_t at = s->scan; at < s->end; at++) {
+        uint8_t c = s->bytes[at];
+        if (s->mode == JSON_BEFORE && !starts_record(s, at))
+            continue;
+        if (s->mode == JSON_IN_STRING || s->mode == JSON_IN_ESCAPE) {
+            if (!format_is_line_end(c)) {
+                bool escaped = s->mode == JSON_IN_ESCAPE;
+                if (escaped || c == '\\' || c == '"')
+                    s->mode = escaped ? JSON_IN_STRING : c == '"' ? JSON_INSIDE : JSON_IN_ESCAPE;
+                s->value_end = at + 1;
+                continue;
+            }
+            /* A string cannot contain a line end, so the record is invalid. */
+            s->mode = s->json.multiline || in_array(s) ? JSON_INSIDE : JSON_TO_LINE_END;
+        }
+        if (s->mode == JSON_INSIDE) {
+            if (scan_structure(s, at))
+                return true;
+        } else if (format_is_line_end(c)) {
+            return end_record(s, at, at + 1);
+        } else if (s->mode == JSON_AFTER && c == '{') {
+            return end_record(s, s->value_end, at);
+        } else if (!json_text_is_space(c)) {
+            s->mode = JSON_TO_LINE_END;
+        }
+    }
+    s->scan = s->end;
+    if (!s->ended || (s->mode == JSON_BEFORE && !in_array(s)))
+        return false;
+    if (in_array(s)) {
+        /* The file ends inside the array. Return an empty record, even after an overlong element,
+         * so that json_key() reports the unclosed array. */
+        splitter_skip(s, s->end);
+        s->overlong = false;
+        s->json.unclosed_array = true;
+        return true;
+    }
+    bool complete = s->mode == JSON_AFTER || s->mode == JSON_TO_LINE_END;
+    return complete ? end_record(s, s->end, s->end) : end_broken_record(s, s->end);
+}
+
+static int json_key(struct splitter *s, struct format_record *record)
+{
+    struct json_text text = {record->value, record->value + record->value_len}, key;
+    const char *path = s->options.key_field;
+    size_t offset;
+    if (s->json.unclosed_array)
+        return splitter_fail(s, record->line, -EINVAL,
+                             "the file ends before the JSON array is closed; it is truncated, or a "
+                             "bracket or a quote is missing");
+    const char *error = json_text_check(text, &offset);
+    if (error != NULL && s->json_position != JSON_IN_SEQUENCE)
+        return splitter_fail(s, record->line, -EINVAL,
+                             "invalid JSON at byte %zu of the array element that begins here: %s; "
+                             "the rest of the file is skipped",
+                             offset + 1, error);
+    if (error != NULL)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "invalid JSON at byte %zu of the record that begins here: %s",
+                             offset + 1, error);
+    ssize_t rc = json_text_find(text, path, &key);
+    if (rc == 0)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the record has no member \"%.60s\"; name the key with --key%s", path,
+                             json_text_wraps_array(text)
+                                 ? ". If this object wraps the array of records, "
+                                   "extract the array first, for example with jq"
+                                 : "");
+    if (rc > 0 && (*key.begin == '-' || isdigit(*key.begin)))
+        return splitter_set_key(s, record, key.begin, (size_t)(key.end - key.begin));
+    if (rc > 0 && *key.begin != '"')
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the member \"%.60s\" is neither a string nor a number; name another "
+                             "with --key",
+                             path);
+    if (rc > 0)
+        rc = json_text_decode(key, s->key, sizeof s->key);
+    if (rc == -ENOMEM)
+        return splitter_fail(s, record->line, -ENOMEM,
+                             "there is not enough memory to read the record");
+    if (rc < 0)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the member \"%.60s\" contains an unpaired surrogate, which has no "
+                             "UTF-8 form; name another with --key",
+                             path);
+    return splitter_set_key(s, record, s->key, (size_t)rc);
+}
+
+const struct format format_json = {
+    .name = "json",
+    .suffixes = ".json",
+    .default_key = "id",
+    .separator = "", /* An export writes the brackets and the commas of the array. */
+    .scan = json_scan,
+    .key = json_key,
+};
+
+const struct format format_jsonl = {
+    .name = "jsonl",
+    .suffixes = ".jsonl .ndjson",
+    .default_key = "id",
+    .separator = "\n",
+    .scan = json_scan,
+    .key = json_key,
+};

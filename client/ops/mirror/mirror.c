@@ -1,0 +1,529 @@
+/* follow.c: the main loop of a mirror (see follow.h).
+ *
+ * The mirror becomes the holder of its state in the target (mirror_state.h). It then reads the
+ * source's feed, and writes each page to the copy while the next page is fetched. The cursor
+ * advances when a page has been acknowledged. A heartbeat stores it once per second, and reports
+ * the lag to both clusters.
+ *
+ * The first copy is made in a staging collection, which takes the name when the first round is
+ * complete. The same happens after KHO_ECURSOR, so the name always belongs to a complete copy.
+ *
+ * Failure: every step is stored in the state before it is taken, and pages may be repeated, so the
+ * mirror can be killed at any time. It waits for a cluster that is down. It ends only if it is
+ * refused: the name belongs to a collection that it did not make, or another mirror is running. */
+#include "client/ops/mirror/mirror.h"
+
+#include <errno.h>
+
+#include <internal/base/address.h>
+#include <internal/base/base.h>
+#include <internal/base/notify.h>
+#include <internal/program/logger.h>
+
+#include "client/cli/health/health_store.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/daemon_config.h"
+#include "client/cli/util/member.h"
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/copy/copy.h"
+#include "client/ops/copy/pages.h"
+#include "client/ops/mirror/mirror_state.h"
+
+enum { PAUSE_MS = 250, INSPECT_S = 10, ONCE_PATIENCE_S = 30 };
+
+/* One of the two clusters. */
+struct side {
+    const char *role; /* "source" or "target" */
+    const struct args *args;
+    const char *addresses, *dir;
+    struct remote remote;
+};
+
+struct mirror {
+    const char *name;
+    bool once, take_over;
+    uint32_t deadline_ms;
+    struct side source, target;
+    struct mirror_claim claim;
+    bool holding;                        /* this process has stored the state */
+    struct kho_collection_info settings; /* of the source */
+    uint32_t named_id;           /* of the collection that has the name in the target, or 0 */
+    uint64_t checked_epoch;      /* of the target's map when check_target() last passed */
+    double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
+    /* The side of the latest call, which a failure is blamed on. */
+    const struct side *calling;
+    int failure;      /* the error that was logged last; 0 if a page has been copied since */
+    double failing_s; /* when the failures began */
+    bool refused;     /* the mirror has logged an error that ends it */
+    uint64_t records, bytes;
+    struct progress progress;
+};
+
+/* --- Signals, systemd and failures ------------------------------------------------------------ */
+
+/* Returns KHO_ECANCELED if the mirror must stop. */
+static int supervise(void)
+{
+    return daemon_supervise() ? 0 : KHO_ECANCELED;
+}
+
+static int refuse(struct mirror *mirror, int status, const char *cause)
+{
+    progress_clear(&mirror->progress);
+    report_error(status, "cannot mirror %s to %s: %s", mirror->name, mirror->target.addresses,
+                 cause);
+    mirror->refused = true;
+    return status;
+}
+
+/* Logs a failure unless it repeats the last one, and pauses. Returns false if the mirror must end
+ * instead. With --once, somebody is waiting, so the mirror does not try for long. */
+static bool recover(struct mirror *mirror, int status)
+{
+    char cause[2 * PRINT_COLUMNS + 256];
+    if (mirror->refused || status == KHO_ECANCELED)
+        return false;
+    if (mirror->failure == 0)
+        mirror->failing_s = copy_now_s();
+    snprintf(cause, sizeof cause, "in the %s cluster: %s", mirror->calling->role,
+             kho_strerror(status));
+    if (mirror->once &&
+        (!copy_is_transient(status) || copy_now_s() - mirror->failing_s > ONCE_PATIENCE_S)) {
+        refuse(mirror, status, cause);
+        return false;
+    }
+    progress_clear(&mirror->progress);
+    if (status != mirror->failure)
+        logger_event(LEVEL_WARNING, "mirror_waiting", status,
+                     json_pack("{s:s}", "cluster", mirror->calling->role),
+                     "the mirror of %s is waiting after an error %s", mirror->name, cause);
+    mirror->failure = status;
+    uv_sleep(PAUSE_MS);
+    return true;
+}
+
+/* Returns the side's cluster for a call. */
+static struct remote *call(struct mirror *mirror, struct side *side)
+{
+    mirror->calling = side;
+    return &side->remote;
+}
+
+/* --- The state -------------------------------------------------------------------------------- */
+
+/* Refuses if `status`, which comes from the claim, means that the mirror must not run. */
+static int check_claim(struct mirror *mirror, int status)
+{
+    const char *holder = mirror->claim.state.holder;
+    char cause[2 * PRINT_COLUMNS];
+    struct key_text escaped;
+    mirror->calling = &mirror->target;
+    if (status == KHO_EMALFORMED)
+        return refuse(mirror, status,
+                      "its state in kho.mirror has another format version, or is forged");
+    if (status != -EBUSY)
+        return status;
+    mirror->holding = false;
+    if (holder[0] == '\0')
+        return refuse(mirror, status, "another process has taken over or promoted the copy");
+    snprintf(cause, sizeof cause, "another mirror is running (%.96s); stop that one first",
+             bytes_escape(holder, strlen(holder), &escaped));
+    return refuse(mirror, status, cause);
+}
+
+static int save(struct mirror *mirror)
+{
+    double begun_s = copy_now_s();
+    int rc = check_claim(mirror, mirror_claim_save(&mirror->claim));
+    if (rc == 0) {
+        mirror->holding = true;
+        mirror->saved_s = begun_s;
+    }
+    return rc;
+}
+
+static void report(struct mirror *mirror, struct side *side, bool wait)
+{
+    const struct mirror_state *state = &mirror->claim.state;
+    json_t *json = exit_if_null(
+        json_pack("{s:s, s:b}", "role", side->role, "filling", state->staging[0] != '\0'));
+    member_set_count(json, "updated_at_ms", health_now_ms());
+    member_set_count(json, "copied_until_ms",
+                     state->copied_until_ms != 0 ? state->copied_until_ms
+                                                 : state->staging_since_ms);
+    (void)remote_report(&side->remote, HEALTH_PREFIX_MIRROR, mirror->name, json, wait);
+    json_decref(json);
+}
+
+/* --- The collections -------------------------------------------------------------------------- */
+
+static int inspect_source(struct mirror *mirror)
+{
+    struct kho_collection_info found;
+    mirror->inspected_s = copy_now_s();
+    int rc = remote_find(call(mirror, &mirror->source), mirror->name, &found);
+    if (rc != 0 || found.id == 0)
+        return rc != 0 ? rc : KHO_ENOCOLLECTION;
+    mirror->settings = mirror->claim.state.settings = found;
+    return 0;
+}
+
+/* Checks that the name in the target is free or belongs to the mirror's own copy. */
+static int inspect_target(struct mirror *mirror)
+{
+    struct mirror_state *state = &mirror->claim.state;
+    struct kho_collection_info named;
+    int rc = remote_find(call(mirror, &mirror->target), mirror->name, &named);
+    if (rc != 0)
+        return rc;
+    mirror->named_id = named.id;
+    bool own = mirror_state_adopt(state, named.id);
+    bool same_source = memcmp(state->source, mirror->source.remote.cluster, 16) == 0;
+    if (own && same_source)
+        return 0;
+    if (named.id != 0 && (!mirror->take_over || mirror->holding))
+        return refuse(mirror, KHO_ECOLLECTIONEXISTS,
+                      "the target has a collection of that name that is not a mirror of this "
+                      "cluster; rename it, or replace it with --once --take-over");
+    /* Start from nothing. A staging collection of another source is of no use. */
+    rc = state->staging[0] != '\0' ? remote_drop(&mirror->target.remote, state->staging) : 0;
+    if (rc != 0 && rc != KHO_ENOCOLLECTION)
+        return rc;
+    *state = (struct mirror_state){.named_id = named.id, .settings = mirror->settings};
+    memcpy(state->source, mirror->source.remote.cluster, sizeof state->source);
+    return 0;
+}
+
+/* Writes address the copy by its name, so this inspects the target again whenever its map has
+ * changed. Returns KHO_ECOLLECTIONGONE if the copy was dropped or renamed. */
+static int check_target(struct mirror *mirror)
+{
+    uint64_t epoch = 0;
+    int rc = remote_epoch(call(mirror, &mirror->target), &epoch);
+    if (rc != 0 || epoch == mirror->checked_epoch)
+        return rc;
+    rc = inspect_target(mirror);
+    if (rc == 0 && mirror->named_id == 0 && mirror->claim.state.staging[0] == '\0')
+        rc = KHO_ECOLLECTIONGONE;
+    if (rc == 0)
+        mirror->checked_epoch = epoch;
+    return rc;
+}
+
+/* Abandons the cursor, and the staging collection that it may belong to. */
+static int plan_staging(struct mirror *mirror)
+{
+    struct mirror_state *state = &mirror->claim.state;
+    struct remote *target = call(mirror, &mirror->target);
+    int rc = state->staging[0] != '\0' ? remote_drop(target, state->staging) : 0;
+    if (rc != 0 && rc != KHO_ENOCOLLECTION)
+        return rc;
+    remote_staging_name(mirror->name, MIRROR_STAGING, state->staging);
+    state->staging_id = 0;
+    state->staging_since_ms = health_now_ms();
+    state->cursor = (struct kho_feed_cursor){{0}};
+    return 0;
+}
+
+/* Creates the staging collection that the state names, unless it exists. */
+static int create_staging(struct mirror *mirror)
+{
+    struct mirror_state *state = &mirror->claim.state;
+    struct remote *target = call(mirror, &mirror->target);
+    struct kho_collection_info found;
+    int rc = remote_find(target, state->staging, &found);
+    if (rc == 0 && found.id == 0) {
+        rc = remote_create_copy(target, state->staging, &mirror->settings);
+        if (rc == 0)
+            rc = remote_find(target, state->staging, &found);
+    }
+    if (rc != 0)
+        return rc;
+    if (found.id != state->staging_id)
+        state->cursor = (struct kho_feed_cursor){{0}};
+    state->staging_id = found.id;
+    logger_event(LEVEL_INFO, "mirror_filling", 0, json_pack("{s:s}", "staging", state->staging),
+                 "copying all records of %s to %s", mirror->name, state->staging);
+    return save(mirror);
+}
+
+/* Gives the name to the staging collection, which is complete. The cursor is stored first, so that
+ * it is valid whichever name the collection has after a crash. */
+static int publish_staging(struct mirror *mirror)
+{
+    struct mirror_state *state = &mirror->claim.state;
+    int rc = inspect_target(mirror);
+    uint32_t replaced_id = mirror->named_id;
+    if (rc == 0)
+        rc = save(mirror);
+    if (rc != 0 || state->staging[0] == '\0')
+        return rc;
+    rc = remote_rename(&mirror->target.remote, state->staging, mirror->name, replaced_id != 0);
+    /* The client that writes the pages did not make the rename. Until it has the new map, nodes
+     * that also lack that map would accept its writes to the name, and store them in the old copy.
+     */
+    if (rc == 0)
+        rc = inspect_target(mirror);
+    if (rc != 0 || state->staging[0] != '\0')
+        return rc != 0 ? rc : KHO_EUNAVAILABLE;
+    progress_clear(&mirror->progress);
+    logger_event(LEVEL_INFO, "mirror_filled", 0, NULL, "the copy of %s is complete", mirror->name);
+    if (replaced_id != 0)
+        logger_event(LEVEL_WARNING, "mirror_replaced", 0, NULL,
+                     "the previous collection in the target is now named %s.%u; drop it when you "
+                     "no longer need it",
+                     mirror->name, replaced_id);
+    return save(mirror);
+}
+
+/* --- Following the feed ----------------------------------------------------------------------- */
+
+/* Stores the state and inspects the source when these are due. It runs before every write to the
+ * copy, so that a process stops writing soon after another one has become the holder.
+ */
+static int heartbeat(struct mirror *mirror)
+{
+    int rc = supervise();
+    if (rc != 0 || copy_now_s() - mirror->saved_s < MIRROR_HEARTBEAT_MS / 1000.0)
+        return rc;
+    rc = save(mirror);
+    report(mirror, &mirror->source, false);
+    report(mirror, &mirror->target, false);
+    return rc == 0 && copy_now_s() - mirror->inspected_s >= INSPECT_S ? inspect_source(mirror) : rc;
+}
+
+/* The target is checked after the write too, so that the cursor never passes a page that went to
+ * another collection. */
+static int copy_page(struct mirror *mirror, const struct page *page)
+{
+    int rc = check_target(mirror);
+    if (rc != 0)
+        return rc;
+    const struct mirror_state *state = &mirror->claim.state;
+    struct copy copy = {.remote = call(mirror, &mirror->target),
+                        .collection = state->staging[0] != '\0' ? state->staging : mirror->name,
+                        .records = page->completion.records,
+                        .count = page->completion.count,
+                        .read_s = page->requested_s};
+    copy_start(&copy);
+    rc = copy_wait(&copy);
+    return rc == 0 ? check_target(mirror) : rc;
+}
+
+/* Advances the cursor past a page that has been copied. */
+static int finish_page(struct mirror *mirror, const struct kho_completion *page)
+{
+    struct mirror_state *state = &mirror->claim.state;
+    state->cursor = *page->feed_cursor;
+    mirror->records += page->count;
+    for (size_t i = 0; i < page->count; i++)
+        mirror->bytes += page->records[i].value_len;
+    if (mirror->failure != 0)
+        logger_event(LEVEL_INFO, "mirror_resumed", 0, NULL, "the mirror of %s has resumed",
+                     mirror->name);
+    mirror->failure = 0;
+    progress_draw(&mirror->progress, mirror->records, mirror->bytes, 0);
+    if (state->staging[0] != '\0')
+        return page->done ? publish_staging(mirror) : 0;
+    state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
+    return 0;
+}
+
+/* Copies pages. Returns 0 at the end of a round if --once is given, and otherwise only an error
+ * that repeating the call cannot overcome. */
+static int copy_pages(struct mirror *mirror, struct pages *pages)
+{
+    struct page page = {.requested_s = 0};
+    bool held = false, done = false;
+    int rc = 0;
+    while (rc == 0 && !(done && mirror->once)) {
+        rc = heartbeat(mirror);
+        if (rc == 0 && !held) {
+            mirror->calling = &mirror->source;
+            rc = pages_next(pages, MIRROR_HEARTBEAT_MS / 4, &page);
+            held = rc > 0;
+            rc = held ? 0 : rc;
+        } else if (rc == 0 && (rc = copy_page(mirror, &page)) == 0) {
+            rc = finish_page(mirror, &page.completion);
+            done = page.completion.done != 0;
+            held = false;
+            kho_completions_release(&page.completion, 1);
+            if (rc != 0)
+                break;
+        }
+        if (rc != 0 && copy_is_transient(rc) && recover(mirror, rc))
+            rc = 0;
+    }
+    kho_completions_release(&page.completion, 1);
+    return rc;
+}
+
+static int connect_side(struct mirror *mirror, struct side *side)
+{
+    int rc = 0;
+    if (call(mirror, side)->connection != NULL)
+        return 0;
+    struct connection *connection =
+        connection_open_at(side->args, side->addresses, side->dir, mirror->deadline_ms, &rc);
+    if (rc == -EPERM) { /* The options are invalid, and the error has been printed. */
+        mirror->refused = true;
+        return CLI_EUSAGE;
+    }
+    return connection != NULL ? remote_init(&side->remote, side->args, connection) : rc;
+}
+
+/* Returns true if the mirror can continue at its cursor, and false if it must start a new copy. An
+ * existing staging collection with a zero cursor is not reused, because it could hold a page of a
+ * source that has since been replaced.
+ */
+static bool can_resume(const struct mirror_state *state)
+{
+    static const struct kho_feed_cursor start;
+    if (state->staging[0] == '\0')
+        return state->copied_until_ms != 0;
+    return state->staging_id == 0 || memcmp(&state->cursor, &start, sizeof start) != 0;
+}
+
+/* Connects, and becomes the holder of a state that names an existing collection to write to. */
+static int prepare(struct mirror *mirror)
+{
+    struct mirror_state *state = &mirror->claim.state;
+    int rc = connect_side(mirror, &mirror->source);
+    if (rc == 0)
+        rc = connect_side(mirror, &mirror->target);
+    if (rc == 0 && memcmp(mirror->source.remote.cluster, mirror->target.remote.cluster, 16) == 0)
+        return refuse(mirror, CLI_EUSAGE, "--to must name another cluster than the source");
+    if (rc == 0 && !mirror->holding)
+        rc = check_claim(mirror, mirror_claim_load(&mirror->claim));
+    if (rc == 0)
+        rc = inspect_source(mirror);
+    if (rc == 0)
+        rc = inspect_target(mirror);
+    if (rc == 0 && !can_resume(state))
+        rc = plan_staging(mirror);
+    if (rc == 0)
+        rc = save(mirror);
+    if (rc == 0 && state->staging[0] != '\0')
+        rc = create_staging(mirror);
+    if (rc != 0)
+        return rc;
+    /* Without reports the copy is just as good, and `kho status` creates the collection too. */
+    (void)remote_prepare_reports(&mirror->source.remote);
+    (void)remote_prepare_reports(&mirror->target.remote);
+    return 0;
+}
+
+/* Opens the feed at the state's cursor, and follows it like copy_pages(). */
+static int follow_feed(struct mirror *mirror)
+{
+    struct pages pages;
+    int rc = prepare(mirror);
+    if (rc != 0)
+        return rc;
+    pages_init(&pages, &mirror->source.remote, mirror->name, &mirror->claim.state.cursor);
+    rc = copy_pages(mirror, &pages);
+    pages_fini(&pages);
+    return rc;
+}
+
+/* Returns 0 if --once is given and the copy has caught up, and otherwise why the mirror ends. */
+static int follow(struct mirror *mirror)
+{
+    int rc;
+    while ((rc = supervise()) == 0 && (rc = follow_feed(mirror)) != 0) {
+        if (rc == KHO_ECURSOR) {
+            progress_clear(&mirror->progress);
+            logger_event(LEVEL_WARNING, "mirror_restarted", rc, NULL,
+                         "%s was replaced in the source, or its changes are no longer known; the "
+                         "mirror makes a new copy",
+                         mirror->name);
+            rc = plan_staging(mirror);
+        }
+        /* A name has passed to another collection, or a page was too old. */
+        bool reopen = rc == KHO_ECOLLECTIONGONE || rc == -ETIME;
+        if (rc != 0 && !reopen && !recover(mirror, rc))
+            break;
+    }
+    return rc;
+}
+
+/* --- Starting and stopping -------------------------------------------------------------------- */
+
+/* Returns the exit code for the status with which the mirror has ended. */
+static int finish(struct mirror *mirror, int status)
+{
+    struct small_text records;
+    progress_clear(&mirror->progress);
+    if (mirror->holding) {
+        int rc = mirror_claim_release(&mirror->claim);
+        if (status == 0 && rc != 0)
+            status = refuse(mirror, rc, kho_strerror(rc));
+        report(mirror, &mirror->source, mirror->failure == 0);
+        report(mirror, &mirror->target, mirror->failure == 0);
+    }
+    if (status == KHO_ECANCELED && mirror->once)
+        refuse(mirror, status, "it was interrupted; run it again to continue");
+    if (mirror->refused)
+        return exit_code_for_status(status);
+    logger_event(LEVEL_INFO, mirror->once ? "mirror_caught_up" : "stopped", 0,
+                 json_pack("{s:I}", "records", (json_int_t)mirror->records),
+                 "the mirror of %s has %s; %s change%s copied", mirror->name,
+                 mirror->once ? "caught up" : "stopped", human_count(mirror->records, &records),
+                 plural(mirror->records));
+    return EXIT_OK;
+}
+
+/* The target has its own etcd, if any, but gets the same credentials as the source. It also gets
+ * the source's certificate unless --to-certs names another one. */
+static void target_args_init(struct args *target, const struct args *args)
+{
+    static const char *const shared[] = {"etcd-user", "etcd-password-file", "etcd-ca",
+                                         "etcd-cert", "etcd-key",           NULL};
+    const char *etcd = args_text(args, "to-etcd");
+    *target = (struct args){.program = args->program, .command = args->command};
+    args_add_default(target, "etcd", etcd != NULL ? etcd : "", "--to-etcd");
+    if (etcd != NULL)
+        args_copy_defaults(target, args, shared);
+    if (args_flag(args, "to-certs"))
+        args_add_default(target, "certs", args_text(args, "to-certs"), "--to-certs");
+    args_copy_defaults(target, args, (const char *const[]){"certs", "purpose", NULL});
+}
+
+int follow_run(const struct args *args, const char *name)
+{
+    char message[ADDRESS_MESSAGE_SIZE];
+    struct args target_args;
+    struct mirror mirror = {
+        .name = name,
+        .once = args_flag(args, "once"),
+        .take_over = args_flag(args, "take-over"),
+        .deadline_ms = CONNECT_DEADLINE_MS,
+        .source = {.role = "source", .args = args},
+        .target = {.role = "target", .args = &target_args, .addresses = args_text(args, "to")},
+    };
+    if (!address_list_check(mirror.target.addresses, message, sizeof message))
+        return report_error(CLI_EUSAGE, "--to: %s", message);
+    if (!args_duration(args, "deadline", &mirror.deadline_ms) || !logger_start(args))
+        return EXIT_USAGE;
+    /* The mirror creates and renames collections in the target. */
+    if (!certs_role_check(args, args_flag(args, "to-certs") ? "to-certs" : "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
+    char *addresses = cluster_addresses(args, &mirror.source.dir);
+    if (addresses == NULL)
+        return EXIT_USAGE;
+    mirror.source.addresses = addresses;
+    target_args_init(&target_args, args);
+    mirror_claim_init(&mirror.claim, &mirror.target.remote, name);
+    progress_init(&mirror.progress, "mirror", 0);
+    daemon_signals_watch();
+    kho_notify("READY=1");
+    logger_event(LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
+                 "mirroring %s from %s to %s", name, addresses, mirror.target.addresses);
+    int code = finish(&mirror, follow(&mirror));
+    remote_fini(&mirror.source.remote);
+    remote_fini(&mirror.target.remote);
+    args_fini(&target_args);
+    free(addresses);
+    return code;
+}

@@ -1,0 +1,60 @@
+/* mirror_state.h: what a mirror stores in the target cluster: which collection is its copy, how far
+ * the copy has come, and which process maintains it.
+ *
+ * The state is a JSON object in the reserved collection kho.mirror, under the name of the
+ * mirrored collection. Every write of it is conditional, so only one process can continue from a
+ * given state. That process is the holder. It rewrites the state regularly to show that it lives.
+ */
+#ifndef KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
+#define KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
+
+#include "client/ops/copy/remote.h"
+
+#define MIRROR_STAGING "mirroring" /* the purpose in the name of a staging collection */
+
+enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
+
+struct mirror_state {
+    char holder[MIRROR_HOLDER_SIZE]; /* "HOST:PID:NONCE"; empty after a clean stop */
+    uint8_t source[16];              /* the id of the source cluster */
+    /* The id of the one collection with the name that the mirror may write to or replace, or 0. */
+    uint32_t named_id;
+    /* That collection has every write from before this time; 0 if it is not a complete copy. */
+    uint64_t copied_until_ms;
+    /* The collection that is being filled and will take over the name, or an empty string. The name
+     * is stored before the collection is created, and the id afterwards. */
+    char staging[COLLECTION_NAME_SIZE];
+    uint32_t staging_id;
+    uint64_t staging_since_ms;
+    struct kho_feed_cursor cursor; /* of `staging` if there is one, else of the named collection */
+    /* The source's retention_s, keep_deletes_s, expiry and held, which apply after a promotion. */
+    struct kho_collection_info settings;
+};
+
+/* One process's access to the state. */
+struct mirror_claim {
+    struct remote *target;
+    const char *name;
+    char self[MIRROR_HOLDER_SIZE];
+    struct mirror_state state;
+    struct kho_version version; /* of the stored state; zero if there is none */
+};
+
+/* Both pointers are borrowed. */
+void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const char *name);
+/* Reads the state, which is zero if none is stored, and writes nothing. If it has another holder,
+ * this waits until that one proves to be alive (-EBUSY) or has been silent for too long. Returns 0,
+ * -EBUSY, KHO_EMALFORMED or an error of the cluster. */
+int mirror_claim_load(struct mirror_claim *claim);
+/* Stores the state, with this process as its holder. Returns 0, -EBUSY if another process has
+ * changed the state, or an error of the cluster, after which the call may be repeated. */
+int mirror_claim_save(struct mirror_claim *claim);
+/* These work like mirror_claim_save(), but store the state without a holder, or delete it. */
+int mirror_claim_release(struct mirror_claim *claim);
+int mirror_claim_delete(struct mirror_claim *claim);
+
+/* Updates the state after a rename or a drop. `named_id` is the id of the collection
+ * that has the name, or 0. Returns false if that collection is not the mirror's. */
+bool mirror_state_adopt(struct mirror_state *state, uint32_t named_id);
+
+#endif

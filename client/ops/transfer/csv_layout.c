@@ -1,0 +1,189 @@
+/* csv_layout.c: see csv_layout.h. The key of a layout is "csv/" followed by the collection's id in
+ * decimal. The value, with little-endian numbers, is:
+ *
+ *   offset length field
+ *        0      1 version, 1
+ *        1      1 delimiter
+ *        2      1 flags: 1 no quotes, 2 ragged rows are allowed, 4 "sep=" line,
+ *                 8 imports had different columns, 16 keys are trimmed
+ *        3      1 reserved, 0
+ *        4      4 number of columns
+ *        8      4 key column, from 0
+ *       12        the header row; empty if the file had none */
+#include "client/ops/transfer/csv_layout.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/base.h>
+
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+#define LAYOUT_COLLECTION "kho.imports"
+
+enum { VERSION = 1, FIXED_LEN = 12, KEY_MAX = 16 };
+enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
+
+struct layout_call {
+    bool done;
+    int status;
+    struct csv_layout *layout; /* receives the result of a get; NULL for a put */
+};
+
+static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layout)
+{
+    if (len < FIXED_LEN || value[0] != VERSION || value[1] == 0)
+        return KHO_EMALFORMED;
+    *ret_layout = (struct csv_layout){
+        .dialect = {.delimiter = value[1],
+                    .no_quotes = (value[2] & NO_QUOTES) != 0,
+                    .allow_ragged = (value[2] & ALLOW_RAGGED) != 0,
+                    .sep_line = (value[2] & SEP_LINE) != 0,
+                    .trim_key = (value[2] & TRIM_KEY) != 0,
+                    .columns = kho_load32(value + 4)},
+        .key_column = kho_load32(value + 8),
+        .header_len = len - FIXED_LEN,
+        .mixed = (value[2] & MIXED) != 0,
+    };
+    if (len > FIXED_LEN)
+        ret_layout->header =
+            memcpy(exit_if_null(malloc(len - FIXED_LEN)), value + FIXED_LEN, len - FIXED_LEN);
+    return 0;
+}
+
+/* Returns FIXED_LEN + header_len bytes, which the caller frees. */
+static uint8_t *encode(const struct csv_layout *layout)
+{
+    const struct csv_dialect *dialect = &layout->dialect;
+    uint8_t *value = exit_if_null(calloc(1, FIXED_LEN + layout->header_len));
+    value[0] = VERSION;
+    value[1] = dialect->delimiter;
+    value[2] = (dialect->no_quotes ? NO_QUOTES : 0) | (dialect->allow_ragged ? ALLOW_RAGGED : 0) |
+               (dialect->sep_line ? SEP_LINE : 0) | (layout->mixed ? MIXED : 0) |
+               (dialect->trim_key ? TRIM_KEY : 0);
+    kho_store32(value + 4, (uint32_t)dialect->columns);
+    kho_store32(value + 8, (uint32_t)layout->key_column);
+    if (layout->header != NULL)
+        memcpy(value + FIXED_LEN, layout->header, layout->header_len);
+    return value;
+}
+
+static void result_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct layout_call *call = arg;
+    (void)client;
+    (void)count;
+    call->done = true;
+    call->status = results[0].status;
+    if (call->status == 0 && call->layout != NULL)
+        call->status = decode(results[0].value, results[0].value_len, call->layout);
+}
+
+/* Puts `value` as the layout of a collection or, if `value` is NULL, gets that layout. */
+static int call_and_wait(struct connection *connection, const char *collection,
+                         const uint8_t *value, size_t value_len, struct csv_layout *ret_layout)
+{
+    char key[KEY_MAX];
+    int key_len =
+        snprintf(key, sizeof key, "csv/%u", connection_collection_id(connection, collection));
+    struct kho_item item = {
+        .key = key, .key_len = (size_t)key_len, .value = value, .value_len = value_len};
+    struct layout_call call = {.layout = ret_layout};
+    int rc = (value != NULL ? kho_put : kho_get)(connection->client, LAYOUT_COLLECTION, &item, 1,
+                                                 connection->deadline_ms, result_cb, &call, NULL);
+    if (rc != 0)
+        return rc;
+    connection_wait(connection, &call.done);
+    return call.status;
+}
+
+/* Returns 0 or a negative error code. */
+static int load(struct connection *connection, const char *collection,
+                struct csv_layout *ret_layout)
+{
+    *ret_layout = (struct csv_layout){0};
+    if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
+        return 0;
+    int rc = call_and_wait(connection, collection, NULL, 0, ret_layout);
+    return rc == KHO_ENOTFOUND ? 0 : rc;
+}
+
+static const char *cause_text(int status)
+{
+    return status == KHO_EDENIED ? "access is denied; an admin must create that collection, and "
+                                   "grant read on it for an export or write for an import"
+                                 : kho_strerror(status);
+}
+
+int csv_layout_load(struct connection *connection, const char *collection,
+                    struct csv_layout *ret_layout)
+{
+    int rc = load(connection, collection, ret_layout);
+    if (rc != 0)
+        report_error(
+            rc, "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION ": %s",
+            collection, cause_text(rc));
+    return exit_code_for_status(rc);
+}
+
+/* Returns 0 or a negative error code. */
+static int store(struct connection *connection, const char *collection,
+                 const struct csv_layout *layout)
+{
+    int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
+                 ? 0
+                 : connection_create_collection(connection, LAYOUT_COLLECTION);
+    uint8_t *value = encode(layout);
+    if (rc == 0)
+        rc = call_and_wait(connection, collection, value, FIXED_LEN + layout->header_len, NULL);
+    free(value);
+    return rc;
+}
+
+void csv_layout_save(struct connection *connection, const char *collection,
+                     const struct csv_layout *layout)
+{
+    struct csv_layout old, merged = *layout;
+    int rc = load(connection, collection, &old);
+    if (merged.header == NULL && old.dialect.delimiter == merged.dialect.delimiter &&
+        old.dialect.columns == merged.dialect.columns) {
+        merged.header = old.header;
+        merged.header_len = old.header_len;
+    }
+    merged.dialect.allow_ragged |= old.dialect.allow_ragged;
+    merged.mixed = old.mixed || (old.dialect.delimiter != 0 &&
+                                 (old.dialect.delimiter != merged.dialect.delimiter ||
+                                  old.dialect.columns != merged.dialect.columns));
+    if (old.header != NULL && (merged.header == NULL || merged.header_len != old.header_len ||
+                               memcmp(merged.header, old.header, old.header_len) != 0)) {
+        struct key_text text;
+        merged.mixed = true;
+        report_message(
+            "warning: %s was imported before with another header (%s); an export now uses the "
+            "columns of this file, which may not describe the older records",
+            collection,
+            bytes_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
+    }
+    if (rc == 0)
+        rc = store(connection, collection, &merged);
+    if (rc != 0)
+        report_message(
+            "warning: the records were imported, but the CSV header of %s could not be saved in "
+            "the collection " LAYOUT_COLLECTION
+            ": %s; run the import again later, or export with --header",
+            collection, cause_text(rc));
+    free(old.header);
+}
+
+bool parse_delimiter_option(const struct args *args, uint8_t *ret_delimiter)
+{
+    const char *text = args_text(args, "delimiter");
+    *ret_delimiter = text != NULL ? csv_delimiter_parse(text) : 0;
+    if (text == NULL || *ret_delimiter != 0)
+        return true;
+    report_message(
+        "invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
+        text);
+    return false;
+}

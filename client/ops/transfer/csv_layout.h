@@ -1,0 +1,39 @@
+/* csv_layout.h: remembers the header and the dialect of the CSV or TSV file that a collection was
+ * imported from, so that an export on any machine can write them again.
+ *
+ * This information is the collection's layout. It is not stored in the collection itself, where
+ * applications would mistake it for one of their records. It is a record in the collection
+ * "kho.imports", which the first such import creates. Its key is the collection's id, which
+ * survives a rename and is never reused. */
+#ifndef KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
+#define KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
+
+#include <internal/program/args.h>
+
+#include "client/cli/cluster/connect.h"
+#include "client/ops/format/format.h"
+
+struct csv_layout {
+    struct csv_dialect dialect; /* `delimiter` is 0 if there is no layout */
+    size_t key_column;          /* from 0 */
+    uint8_t *header;            /* without its line end; NULL if the file had none */
+    size_t header_len;
+    bool mixed; /* an earlier import into the collection had other columns */
+};
+
+/* Reads the layout of a collection, which is all zeros if there is none. The caller frees its
+ * header. Returns 0, or an exit code after printing the error. */
+int csv_layout_load(struct connection *connection, const char *collection,
+                    struct csv_layout *ret_layout);
+
+/* Stores the layout of a collection, and warns if it replaces a different header. If `layout` has
+ * no header, the stored header is kept, provided that the delimiter and the number of columns are
+ * the same. A failure is only a warning, because the records are stored regardless. */
+void csv_layout_save(struct connection *connection, const char *collection,
+                     const struct csv_layout *layout);
+
+/* Parses the --delimiter option of import and export. Stores 0 in `*ret_delimiter` if the option is
+ * absent. Returns false after printing an error. */
+bool parse_delimiter_option(const struct args *args, uint8_t *ret_delimiter);
+
+#endif

@@ -1,0 +1,695 @@
+/* importer.c: see importer.h.
+ *
+ * advance() moves records from the reader into the current batch. It sends the batch when it is
+ * full, or when no other batch is in flight. Every completed read, batch or timer calls advance()
+ * again. A regular file is read synchronously. A pipe or a terminal is polled, so that slow input
+ * does not delay the handling of responses.
+ *
+ * Duplicate keys: for a regular file, a first pass (the look-ahead) finds the last record of each
+ * key. With input that can be read only once, such as a pipe, a record replaces an earlier one with
+ * the same key in the current batch. If the earlier one may be in flight, the record waits until
+ * all batches have completed. Unless duplicates are allowed, each replaced record is reported, and
+ * the import continues but exits with an error.
+ *
+ * Failure: an invalid record is skipped, and the first few are reported. An error that would affect
+ * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
+ * flight complete, and a second run continues where this one stopped. */
+#include "client/ops/transfer/import.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+#include "client/ops/format/format_encoding.h"
+#include "client/ops/format/format_json_text.h"
+#include "client/ops/format/format_reader.h"
+#include "client/ops/transfer/import_batch.h"
+#include "client/ops/transfer/key_set.h"
+
+enum { BATCHES_MAX = 8, REPORTED_MAX = 10, THROTTLE_MS = 10 };
+
+struct import {
+    struct connection *connection;
+    const struct import_options *options;
+    struct import_counts counts;
+    struct encrypted_reader *decrypter; /* NULL without a master key */
+    struct format_reader reader;
+    struct progress progress;
+    struct key_set key_set;
+    bool looked_ahead;
+    uint64_t expected;           /* number of records found by the look-ahead */
+    struct format_record record; /* read, but not yet in a batch */
+    bool have_record;
+    bool first_wraps_array; /* the first record is a JSON object around an array of objects */
+    bool waits_for_batches; /* `record` waits until no batch is in flight */
+    uint64_t number;        /* number of the next record */
+    uint64_t read_bytes;
+    struct batch *current;
+    struct batch *waiting; /* batches that wait for space in the client's buffer */
+    unsigned in_flight;
+    uint64_t reported;
+    int exit;
+    bool stopping;
+    bool reached_eof;
+    bool finished;
+    double begun;
+    double throttle_begun; /* start of the rate measurement; reset after a stall to avoid a burst */
+    uint64_t throttled_records; /* records added to batches since then */
+    bool uses_poll;             /* the input is a pipe, a terminal or a socket */
+    bool polling;
+    bool readable;  /* the poll has fired since the last read */
+    int file_flags; /* the input's flags before libuv changed them */
+    uv_poll_t poll;
+    uv_timer_t throttle;
+};
+
+static void advance(struct import *im);
+static void batch_continue(struct batch *batch);
+
+static bool may_report(struct import *im)
+{
+    im->reported++;
+    if (im->reported == REPORTED_MAX + 1) {
+        progress_clear(&im->progress);
+        report_message("further failed records are counted but not listed");
+    }
+    if (im->reported <= REPORTED_MAX)
+        progress_clear(&im->progress);
+    return im->reported <= REPORTED_MAX;
+}
+
+static void stop_reading(struct import *im, int code)
+{
+    im->exit = more_serious_exit_code(im->exit, code);
+    im->stopping = true;
+}
+
+/* Stops reading. The batches in flight still complete and are counted. */
+static void interrupted_cb(void *arg)
+{
+    struct import *im = arg;
+    progress_clear(&im->progress);
+    report_message("interrupted; run the import again to continue");
+    stop_reading(im, EXIT_OTHER);
+    advance(im);
+}
+
+/* --- Batches ---------------------------------------------------------------------------------- */
+
+static void report_slot(struct import *im, const struct batch *batch, const struct slot *slot)
+{
+    struct key_text key;
+    bool first_stop = batch_error_stops_import(slot->status) && !im->stopping;
+    bool refuses_expiry = slot->status == KHO_ENOEXPIRY;
+    if (!may_report(im) && !first_stop)
+        return;
+    report_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
+                 (unsigned long long)slot->line,
+                 key_escape(batch->bytes + slot->key, slot->key_len, &key),
+                 kho_strerror(slot->status),
+                 !first_stop      ? ""
+                 : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
+                                  : "; the import stops here; run it again to continue");
+}
+
+static void batch_finish(struct batch *batch)
+{
+    struct import *im = batch->owner;
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct slot *slot = &batch->slots[i];
+        switch (slot->state) {
+        case SLOT_STORED:
+            im->counts.stored++;
+            im->counts.bytes += slot->value_len;
+            break;
+        case SLOT_SKIPPED:
+            im->counts.skipped++;
+            break;
+        case SLOT_REPEATED:
+            break;
+        case SLOT_WAITING:
+        case SLOT_SAME_HASH:
+        case SLOT_FAILED:
+            im->counts.failed++;
+            report_slot(im, batch, slot);
+            im->exit = more_serious_exit_code(im->exit, exit_code_for_status(slot->status));
+            if (batch_error_stops_import(slot->status))
+                im->stopping = true;
+            break;
+        }
+    }
+    im->in_flight--;
+    batch_destroy(batch);
+}
+
+static void results_cb(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct batch *batch = arg;
+    struct import *im = batch->owner;
+    (void)client;
+    if (batch->step != BATCH_PUT)
+        batch_apply_read_results(batch, results, count);
+    else
+        batch_apply_put_results(batch, results, count);
+    batch_continue(batch);
+    advance(im);
+}
+
+static void capacity_cb(struct kho *client, int status, void *arg)
+{
+    struct import *im = arg;
+    struct batch *batch = im->waiting;
+    (void)client;
+    (void)status;
+    im->waiting = NULL;
+    while (batch != NULL) {
+        struct batch *next = batch->next;
+        batch->next = NULL;
+        batch_continue(batch);
+        batch = next;
+    }
+    advance(im);
+}
+
+/* Starts the batch's next call, or finishes the batch if no record is waiting. */
+static void batch_continue(struct batch *batch)
+{
+    struct import *im = batch->owner;
+    if (batch_collect_waiting(batch) == 0) {
+        batch_finish(batch);
+        return;
+    }
+    struct kho *client = im->connection->client;
+    int rc = (batch->step == BATCH_PUT   ? kho_put
+              : batch->step == BATCH_GET ? kho_get
+                                         : kho_stat)(client, im->options->collection, batch->items,
+                                                     batch->item_count, im->connection->deadline_ms,
+                                                     results_cb, batch, NULL);
+    if (rc == KHO_EBUSY) {
+        batch->next = im->waiting;
+        im->waiting = batch;
+        kho_on_capacity(client, capacity_cb, im);
+        return;
+    }
+    if (rc == 0)
+        return;
+    for (size_t i = 0; i < batch->count; i++) {
+        struct slot *slot = &batch->slots[i];
+        if (slot->state != SLOT_WAITING && slot->state != SLOT_SAME_HASH)
+            continue;
+        slot->state = SLOT_FAILED;
+        slot->status = rc;
+    }
+    batch_finish(batch);
+}
+
+static void send_current(struct import *im)
+{
+    struct batch *batch = im->current;
+    im->current = NULL;
+    if (batch == NULL)
+        return;
+    im->in_flight++;
+    batch->step = im->options->store_all ? BATCH_PUT : BATCH_STAT;
+    batch_continue(batch);
+}
+
+/* --- Records ---------------------------------------------------------------------------------- */
+
+/* Counts and reports a duplicate key. `other` is "an earlier" or "a later": the position of the
+ * other record with this key, relative to the current one. */
+static void count_duplicate(struct import *im, const char *other)
+{
+    struct key_text key;
+    im->counts.repeated++;
+    if (!im->options->allow_duplicates && may_report(im))
+        report_message("%s:%llu: duplicate key '%s': %s record has the same key",
+                       im->options->splitter.source, (unsigned long long)im->record.line,
+                       key_escape(im->record.key, im->record.key_len, &key), other);
+}
+
+/* Marks the record with the same key in the current batch as replaced. */
+static void replace_in_current(struct import *im)
+{
+    for (size_t i = im->current->count; i > 0; i--) {
+        struct slot *slot = &im->current->slots[i - 1];
+        bool same = slot->state == SLOT_WAITING && slot->key_len == im->record.key_len &&
+                    memcmp(im->current->bytes + slot->key, im->record.key, slot->key_len) == 0;
+        if (same) {
+            slot->state = SLOT_REPEATED;
+            return;
+        }
+    }
+}
+
+/* Checks the current record for a duplicate key. Returns 1 to import it, 0 to skip it, or -1 if it
+ * must wait for the batches in flight. */
+static int resolve_duplicate(struct import *im)
+{
+    struct key_set_entry *entry = key_set_insert(&im->key_set, im->record.key, im->record.key_len);
+    if (im->looked_ahead) {
+        if (entry->number == im->number || entry->number == UINT64_MAX)
+            return 1;
+        count_duplicate(im, "a later");
+        return 0;
+    }
+    if (entry->number != UINT64_MAX) {
+        if (im->current != NULL && entry->number >= im->current->first)
+            replace_in_current(im);
+        else if (im->in_flight > 0)
+            return -1;
+        count_duplicate(im, "an earlier");
+    }
+    entry->number = im->number;
+    return 1;
+}
+
+/* Returns true if the rate limit allows another record. */
+static bool rate_allows_record(struct import *im)
+{
+    double rate = (double)im->options->rate, now = seconds_now();
+    if (im->options->rate == 0)
+        return true;
+    double behind = (now - im->throttle_begun) * rate - (double)im->throttled_records;
+    if (behind > rate / 4 + 1) {
+        im->throttle_begun = now;
+        im->throttled_records = 0;
+        behind = 0;
+    }
+    return behind >= 0;
+}
+
+static size_t batch_capacity(const struct import *im)
+{
+    uint64_t capacity = im->options->batch;
+    uint64_t records_per_20ms = im->options->rate / 50; /* the records of 20 ms */
+    if (im->options->rate > 0 && capacity > records_per_20ms)
+        capacity = records_per_20ms > 0 ? records_per_20ms : 1;
+    return (size_t)capacity;
+}
+
+/* Returns true, and counts the current record, if a receipt has erased it. */
+static bool skip_erased(struct import *im)
+{
+    bool erased = erased_contains(&im->options->erased, im->record.key, im->record.key_len,
+                                  (struct kho_version){0});
+    im->counts.erased += erased;
+    return erased;
+}
+
+/* Adds the current record to a batch, or skips it as erased or as a duplicate. Returns false if it
+ * must wait. */
+static bool add_to_batch(struct import *im)
+{
+    int decision = skip_erased(im) ? 0 : resolve_duplicate(im);
+    if (decision < 0) {
+        im->waits_for_batches = true;
+        send_current(im);
+        return false;
+    }
+    im->have_record = false;
+    im->waits_for_batches = false;
+    im->counts.records++;
+    uint64_t number = im->number++;
+    if (decision == 0)
+        return true;
+    if (im->current == NULL)
+        im->current = batch_create(im, batch_capacity(im), number);
+    if (im->options->drop_expiry)
+        im->record.expires_s = 0;
+    batch_add(im->current, &im->record, number);
+    im->throttled_records++;
+    if (batch_full(im->current))
+        send_current(im);
+    return true;
+}
+
+/* --- Reading ---------------------------------------------------------------------------------- */
+
+/* The reader's callback. A pipe or terminal is read only once per poll event, so that the event
+ * loop can handle responses in between. */
+static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
+{
+    struct import *im = arg;
+    if (im->uses_poll && !im->readable)
+        return -EAGAIN;
+    im->readable = false;
+    for (;;) {
+        ssize_t got = read(im->options->fd, to, space);
+        if (got >= 0) {
+            im->read_bytes += (uint64_t)got;
+            return got;
+        }
+        if (errno == EAGAIN && !im->uses_poll)
+            poll(&(struct pollfd){.fd = im->options->fd, .events = POLLIN}, 1, -1);
+        else if (errno != EINTR)
+            return -errno;
+    }
+}
+
+/* The reader's callback for an encrypted file. */
+static ssize_t decrypt_cb(void *arg, uint8_t *to, size_t space)
+{
+    struct import *im = arg;
+    const char *problem;
+    if (im->decrypter == NULL) {
+        int rc = encrypted_reader_create(&im->options->keyring, read_cb, im, &im->decrypter);
+        if (rc != 0)
+            return rc;
+    }
+    ssize_t got = encrypted_reader_read(im->decrypter, to, space);
+    if (encrypted_reader_error(im->decrypter, &problem) != 0)
+        im->reader.read_problem = problem;
+    return got;
+}
+
+static void start_reader(struct import *im)
+{
+    im->read_bytes = 0;
+    format_reader_init(&im->reader, &im->options->splitter, im->options->encoding,
+                       im->options->keyring.count > 0 ? decrypt_cb : read_cb, im);
+}
+
+static void end_reader(struct import *im)
+{
+    format_reader_fini(&im->reader);
+    encrypted_reader_destroy(im->decrypter);
+    im->decrypter = NULL;
+}
+
+static void readable_cb(uv_poll_t *poll, int status, int events)
+{
+    struct import *im = poll->data;
+    (void)status; /* read() reports the error */
+    (void)events;
+    uv_poll_stop(poll);
+    im->polling = false;
+    im->readable = true;
+    advance(im);
+}
+
+/* Sets up polling. libuv refuses to poll input that is always readable, so that is read like a
+ * file. */
+static void open_source(struct import *im)
+{
+    if (im->options->regular)
+        return;
+    im->file_flags = fcntl(im->options->fd, F_GETFL);
+    im->uses_poll = uv_poll_init(&im->connection->loop, &im->poll, im->options->fd) == 0;
+    im->poll.data = im;
+}
+
+static void close_source(struct import *im)
+{
+    if (!im->uses_poll)
+        return;
+    uv_close((uv_handle_t *)&im->poll, NULL);
+    /* Restore the flags, because other processes share the terminal or pipe. */
+    if (im->file_flags >= 0)
+        fcntl(im->options->fd, F_SETFL, im->file_flags);
+}
+
+/* Reports an error of format_reader_next. */
+static void count_bad_input(struct import *im, int rc)
+{
+    bool final = rc == -EINVAL || rc == -EIO;
+    im->counts.failed++;
+    if (may_report(im) || final) {
+        progress_clear(&im->progress);
+        report_message("%s", im->reader.splitter.message);
+    }
+    if (rc == -EIO && im->number > 0 && im->connection != NULL &&
+        im->reader.compression == READER_GZIP)
+        report_message(
+            "records were already imported from this stream; corrupt gzip data may have altered "
+            "them, so import an intact copy");
+    /* If a CSV file is refused as a whole, an option can always fix that, so it is a usage
+     * error. */
+    bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
+    im->exit = more_serious_exit_code(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
+}
+
+/* Reads the next valid record into im->record. Returns false if none is available yet, or at the
+ * end. */
+static bool read_next_record(struct import *im)
+{
+    while (!im->stopping) {
+        int rc = format_reader_next(&im->reader, &im->record);
+        if (rc == -EAGAIN) {
+            im->polling = true;
+            uv_poll_start(&im->poll, UV_READABLE, readable_cb);
+            return false;
+        }
+        if (rc >= 0) {
+            im->have_record = rc == 1;
+            im->reached_eof = rc == 0;
+            if (rc == 1 && im->counts.records == 0 &&
+                im->reader.splitter.json_position == JSON_IN_SEQUENCE)
+                im->first_wraps_array = json_text_wraps_array(
+                    (struct json_text){im->record.value, im->record.value + im->record.value_len});
+            return im->have_record;
+        }
+        count_bad_input(im, rc);
+    }
+    return false;
+}
+
+static void throttle_cb(uv_timer_t *timer)
+{
+    advance(timer->data);
+}
+
+static void finish(struct import *im)
+{
+    im->counts.seconds = seconds_now() - im->begun;
+    im->finished = true;
+    uv_close((uv_handle_t *)&im->throttle, NULL);
+    close_source(im);
+    if (im->looked_ahead && !im->stopping && im->number != im->expected) {
+        report_message("%s changed while it was read: it has %llu records, but had %llu in the "
+                       "first pass; run the import again",
+                       im->options->splitter.source, (unsigned long long)im->number,
+                       (unsigned long long)im->expected);
+        im->exit = more_serious_exit_code(im->exit, EXIT_OTHER);
+    }
+}
+
+static void advance(struct import *im)
+{
+    progress_draw(&im->progress, im->counts.stored + im->counts.skipped, im->read_bytes,
+                  im->read_bytes);
+    while (!im->stopping && !im->polling && !im->finished && im->in_flight < BATCHES_MAX) {
+        if (!rate_allows_record(im)) {
+            uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
+            break;
+        }
+        if (!im->have_record && !read_next_record(im))
+            break;
+        if (im->waits_for_batches && im->in_flight > 0)
+            break;
+        if (!add_to_batch(im))
+            break;
+    }
+    bool input_exhausted = im->reached_eof && !im->have_record;
+    /* If nothing is in flight, there is no reason to wait for a fuller batch. */
+    if (im->current != NULL && !im->stopping && (im->in_flight == 0 || input_exhausted))
+        send_current(im);
+    if (im->stopping) {
+        batch_destroy(im->current);
+        im->current = NULL;
+    }
+    if ((im->stopping || input_exhausted) && im->in_flight == 0 && im->current == NULL &&
+        !im->finished)
+        finish(im);
+}
+
+/* --- Running an import ------------------------------------------------------------------------ */
+
+/* Reads a regular file once before the import. This finds the last record of each key, so that
+ * repeated runs store the same records. It also finds a file that cannot be read at all. */
+static void look_ahead(struct import *im)
+{
+    const char *source = im->options->splitter.source;
+    int rc;
+    while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
+        if (rc == 1) {
+            key_set_insert(&im->key_set, im->record.key, im->record.key_len)->number =
+                im->expected++;
+        } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
+            count_bad_input(im, rc);
+            report_message("nothing was imported");
+            return;
+        }
+    }
+    im->looked_ahead = true;
+    end_reader(im);
+    start_reader(im);
+    if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
+        report_message("cannot seek to the start of %s: %s", source, strerror(errno));
+        im->exit = EXIT_OTHER;
+    }
+}
+
+static void store_records(struct import *im)
+{
+    struct connection *connection = im->connection;
+    progress_init(&im->progress, "import", im->options->size);
+    im->begun = im->throttle_begun = im->progress.begun;
+    uv_timer_init(&connection->loop, &im->throttle);
+    im->throttle.data = im;
+    open_source(im);
+    connection_on_interrupt(connection, interrupted_cb, im);
+    advance(im);
+    connection_wait(connection, &im->finished);
+    connection_off_interrupt(connection);
+    progress_clear(&im->progress);
+    /* Let libuv finish closing the handles before their memory is freed. */
+    uv_run(&connection->loop, UV_RUN_NOWAIT);
+}
+
+static struct import *import_create(const struct import_options *options)
+{
+    struct import *im = exit_if_null(calloc(1, sizeof *im));
+    im->options = options;
+    start_reader(im);
+    return im;
+}
+
+static void import_destroy(struct import *im)
+{
+    end_reader(im);
+    key_set_fini(&im->key_set);
+    free(im);
+}
+
+/* Prints notes about input that is valid, but may not be what the file's author meant. */
+static void print_notes(const struct import *im)
+{
+    const struct splitter *s = &im->reader.splitter;
+    const char *source = s->options.source;
+    struct small_text count;
+    if (s->short_rows > 0 && !s->csv.allow_ragged)
+        report_message(
+            "%s: note: %s %s fewer columns than the first; each row is a record of its own", source,
+            human_count(s->short_rows, &count), s->short_rows == 1 ? "row has" : "rows have");
+    if (s->joined_rows > 0)
+        report_message(
+            "%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
+            "complete rows; if its quotes are ordinary characters, give --no-quotes",
+            source, (unsigned long long)s->first_joined_line, human_count(s->joined_rows, &count),
+            plural(s->joined_rows));
+    if (s->repeated_headers > 0)
+        report_message("%s: note: skipped %s repeated header row%s", source,
+                       human_count(s->repeated_headers, &count), plural(s->repeated_headers));
+    if (im->first_wraps_array && im->counts.records == 1)
+        report_message(
+            "%s: note: the whole file is one record; if the array in it holds the records, extract "
+            "the array first, for example with jq",
+            source);
+}
+
+/* Prints the final notes, and the errors for duplicate keys or a file without records. Fills in the
+ * result, frees the import, and returns the exit code. */
+static int report_and_destroy(struct import *im, struct import_result *ret_result)
+{
+    struct splitter *s = &im->reader.splitter;
+    print_notes(im);
+    struct small_text count;
+    int code = im->exit;
+    if (im->counts.repeated > 0 && !im->options->allow_duplicates) {
+        report_message(
+            "%s: only the last record of each key is kept, which drops %s of them; choose a unique "
+            "key with --key, or accept this with --allow-duplicates",
+            s->options.source, human_count(im->counts.repeated, &count));
+        code = more_serious_exit_code(code, EXIT_OTHER);
+    }
+    if (code == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
+        !splitter_saw_end_marker(s)) {
+        report_message("%s: the file is not empty, but it contains no records; %s",
+                       s->options.source,
+                       s->header != NULL ? "if its only row is not a header, give --no-header"
+                                         : "check the file and --format");
+        code = EXIT_OTHER;
+    }
+    ret_result->counts = im->counts;
+    ret_result->layout = (struct csv_layout){.dialect = s->csv,
+                                             .key_column = s->column,
+                                             .header = s->header,
+                                             .header_len = s->header_len};
+    s->header = NULL;
+    import_destroy(im);
+    return code;
+}
+
+int import_run(struct connection *connection, const struct import_options *options,
+               struct import_result *ret_result)
+{
+    struct import *im = import_create(options);
+    im->connection = connection;
+    if (options->regular)
+        look_ahead(im);
+    if (im->exit == 0 && options->create) {
+        int rc = connection_create_collection(connection, options->collection);
+        if (rc != 0)
+            report_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
+        im->exit = exit_code_for_status(rc);
+    }
+    if (im->exit == 0)
+        store_records(im);
+    int code = report_and_destroy(im, ret_result);
+    /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
+     * then. */
+    bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
+    if (format_is_csv(options->splitter.format) && !outage &&
+        ret_result->counts.stored + ret_result->counts.skipped > 0)
+        csv_layout_save(connection, options->collection, &ret_result->layout);
+    return code;
+}
+
+int import_dry_run(const struct import_options *options, struct import_result *ret_result)
+{
+    struct import *im = import_create(options);
+    double begun = seconds_now();
+    ret_result->key_count = 0;
+    while (read_next_record(im)) {
+        struct key_set_entry *entry =
+            key_set_insert(&im->key_set, im->record.key, im->record.key_len);
+        if (entry->number != UINT64_MAX)
+            count_duplicate(im, "an earlier");
+        entry->number = im->counts.records++;
+        if (!skip_erased(im) && ret_result->key_count < IMPORT_PREVIEW_KEYS) {
+            size_t i = ret_result->key_count++;
+            memcpy(ret_result->keys[i].bytes, im->record.key, im->record.key_len);
+            ret_result->keys[i].len = im->record.key_len;
+            ret_result->keys[i].line = im->record.line;
+        }
+    }
+    im->counts.seconds = seconds_now() - begun;
+    return report_and_destroy(im, ret_result);
+}
+
+bool import_describe(const struct import_options *options)
+{
+    struct import_options as_lines = *options;
+    as_lines.splitter.format = &format_lines;
+    struct import *im = import_create(&as_lines);
+    const char *description = NULL;
+    int rc;
+    do
+        rc = format_reader_next(&im->reader, &im->record);
+    while (rc == 1 && im->record.value_len == 0);
+    if (rc == 1)
+        description = detect_other_text(NULL, im->record.value, im->record.value_len);
+    if (rc == -EIO)
+        report_message("%s", im->reader.splitter.message);
+    else if (description != NULL)
+        report_message("%s: the file appears to be %s", options->splitter.source, description);
+    import_destroy(im);
+    return rc == -EIO || description != NULL;
+}

@@ -1,0 +1,144 @@
+/* import_batch.c: see import_batch.h. A batch owns copies of its records, because the input buffer
+ * is reused between the stat and the put. If memory runs out, exit_if_null() terminates the
+ * process. */
+#include "client/ops/transfer/import_batch.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/hash.h>
+
+#include "client/cli/util/print.h"
+
+struct batch *batch_create(void *owner, size_t capacity, uint64_t first)
+{
+    struct batch *batch = exit_if_null(calloc(1, sizeof *batch));
+    batch->owner = owner;
+    batch->capacity = capacity;
+    batch->first = first;
+    batch->last = first;
+    batch->slots = exit_if_null(calloc(capacity, sizeof *batch->slots));
+    batch->items = exit_if_null(calloc(capacity, sizeof *batch->items));
+    batch->slot_of = exit_if_null(calloc(capacity, sizeof *batch->slot_of));
+    return batch;
+}
+
+void batch_destroy(struct batch *batch)
+{
+    if (batch == NULL)
+        return;
+    free(batch->slots);
+    free(batch->items);
+    free(batch->slot_of);
+    free(batch->bytes);
+    free(batch);
+}
+
+static size_t append_bytes(struct batch *batch, const void *bytes, size_t len)
+{
+    if (batch->space - batch->used < len || batch->bytes == NULL) {
+        while (batch->space - batch->used < len || batch->space == 0)
+            batch->space = batch->space == 0 ? (size_t)64 << 10 : 2 * batch->space;
+        batch->bytes = exit_if_null(realloc(batch->bytes, batch->space));
+    }
+    size_t at = batch->used;
+    if (len > 0)
+        memcpy(batch->bytes + at, bytes, len);
+    batch->used += len;
+    return at;
+}
+
+void batch_add(struct batch *batch, const struct format_record *record, uint64_t number)
+{
+    struct slot *slot = &batch->slots[batch->count++];
+    *slot = (struct slot){.key_len = record->key_len,
+                          .value_len = record->value_len,
+                          .expires_s = record->expires_s,
+                          .line = record->line,
+                          .state = SLOT_WAITING};
+    slot->key = append_bytes(batch, record->key, record->key_len);
+    slot->value = append_bytes(batch, record->value, record->value_len);
+    batch->last = number;
+}
+
+bool batch_full(const struct batch *batch)
+{
+    return batch->count == batch->capacity || batch->used >= BATCH_BYTES_MAX;
+}
+
+size_t batch_collect_waiting(struct batch *batch)
+{
+    batch->item_count = 0;
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct slot *slot = &batch->slots[i];
+        if (slot->state != (batch->step == BATCH_GET ? SLOT_SAME_HASH : SLOT_WAITING))
+            continue;
+        batch->slot_of[batch->item_count] = i;
+        batch->items[batch->item_count++] = (struct kho_item){
+            .key = batch->bytes + slot->key,
+            .key_len = slot->key_len,
+            .value = batch->bytes + slot->value,
+            .value_len = slot->value_len,
+            .token = slot->has_token ? &slot->token : NULL,
+            .expires_s = batch->step == BATCH_PUT ? slot->expires_s : 0, /* a read refuses it */
+        };
+    }
+    return batch->item_count;
+}
+
+static bool same_content(const struct batch *batch, const struct slot *slot,
+                         const struct kho_result *result)
+{
+    XXH128_canonical_t hash;
+    if (result->value_len != slot->value_len || result->expires_s != slot->expires_s)
+        return false;
+    if (batch->step == BATCH_GET)
+        return slot->value_len == 0 ||
+               memcmp(batch->bytes + slot->value, result->value, slot->value_len) == 0;
+    XXH128_canonicalFromHash(&hash, XXH3_128bits(batch->bytes + slot->value, slot->value_len));
+    return memcmp(hash.digest, result->hash, sizeof result->hash) == 0;
+}
+
+void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count)
+{
+    bool needs_get = false;
+    for (size_t i = 0; i < count && i < batch->item_count; i++) {
+        struct slot *slot = &batch->slots[batch->slot_of[i]];
+        int status = results[i].status;
+        slot->state = SLOT_WAITING;
+        if (status == 0 && same_content(batch, slot, &results[i]))
+            slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
+        needs_get |= slot->state == SLOT_SAME_HASH;
+        /* A record that is absent, different or damaged keeps waiting, and is written by the
+         * put. */
+        if (status == 0 || status == KHO_ENOTFOUND || status == KHO_EDAMAGED ||
+            status == KHO_EUNKNOWN)
+            continue;
+        slot->state = SLOT_FAILED;
+        slot->status = status;
+    }
+    batch->step = needs_get ? BATCH_GET : BATCH_PUT;
+}
+
+void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count)
+{
+    batch->tries++;
+    for (size_t i = 0; i < count && i < batch->item_count; i++) {
+        struct slot *slot = &batch->slots[batch->slot_of[i]];
+        slot->status = results[i].status;
+        slot->has_token = results[i].outcome == KHO_IN_DOUBT && slot->status != KHO_EUNDECIDABLE;
+        slot->token = results[i].token;
+        bool retry = slot->has_token || slot->status == KHO_ENOTAPPLIED;
+        if (slot->status == 0)
+            slot->state = SLOT_STORED;
+        else if (!retry || batch->tries >= BATCH_TRIES_MAX)
+            slot->state = SLOT_FAILED;
+    }
+}
+
+bool batch_error_stops_import(int status)
+{
+    return status != KHO_ECONFLICT && status != KHO_EDAMAGED && status != KHO_EUNKNOWN &&
+           status != KHO_ECOLLISION && status != KHO_EUNDECIDABLE;
+}

@@ -1,0 +1,74 @@
+/* import_batch.h: a batch of records being imported. kho_stat() first finds the records whose
+ * content hash is unchanged. That hash can be forged, so kho_get() fetches them for a comparison.
+ * kho_put() then writes all that differ. Writes that end in doubt are retried with their tokens. */
+#ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
+#define KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <kho/kho.h>
+
+#include "client/ops/format/format.h"
+
+enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4 };
+
+enum batch_step { BATCH_STAT, BATCH_GET, BATCH_PUT };
+
+enum slot_state {
+    SLOT_WAITING,   /* waiting for a stat or a put */
+    SLOT_SAME_HASH, /* waiting for a get */
+    SLOT_STORED,
+    SLOT_SKIPPED,  /* the cluster already has this value */
+    SLOT_REPEATED, /* replaced by a later record with the same key */
+    SLOT_FAILED    /* `status` gives the reason */
+};
+
+/* One record of a batch. */
+struct slot {
+    size_t key, key_len; /* `key` and `value` are offsets into the batch's bytes */
+    size_t value, value_len;
+    uint32_t expires_s;
+    uint64_t line;
+    enum slot_state state;
+    int status;
+    bool has_token;
+    struct kho_token token;
+};
+
+struct batch {
+    struct batch *next; /* in the owner's list of batches that got KHO_EBUSY */
+    void *owner;
+    uint64_t first; /* number of the batch's first record within the import */
+    uint64_t last;  /* number of its last record */
+    struct slot *slots;
+    size_t count, capacity;
+    uint8_t *bytes;
+    size_t used, space;
+    struct kho_item *items; /* items of the call in flight; `slot_of` maps them to slots */
+    size_t *slot_of;
+    size_t item_count;
+    enum batch_step step;
+    unsigned tries;
+};
+
+struct batch *batch_create(void *owner, size_t capacity, uint64_t first);
+void batch_destroy(struct batch *batch);
+/* Copies a record into the batch, which must not be full. */
+void batch_add(struct batch *batch, const struct format_record *record, uint64_t number);
+bool batch_full(const struct batch *batch);
+
+/* Fills `items` from the slots that wait for the current step. Returns their number. */
+size_t batch_collect_waiting(struct batch *batch);
+/* Applies the results of a stat or a get, and selects the next step. A record that the cluster
+ * already has with the same value is marked SLOT_SKIPPED, and is not written. */
+void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
+/* Applies the results of a put. A write that is in doubt waits for a retry with its token. If that
+ * finds that it was not applied, it is repeated without the token. There are up to BATCH_TRIES_MAX
+ * attempts in total. */
+void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
+/* Returns true if the error would affect other records too, so that the import should stop. */
+bool batch_error_stops_import(int status);
+
+#endif

@@ -1,0 +1,113 @@
+/* import_batch_test.c: tests which records an import skips, and how it retries a write that is in
+ * doubt. */
+#include "client/ops/transfer/import_batch.h"
+#include "client/ops/transfer/key_set.h"
+#include "tests/lib/unit.h"
+
+#include <internal/proto/key.h>
+
+/* Returns a batch whose only record has been sent once, and is in doubt. */
+static struct batch *batch_in_doubt(void)
+{
+    const struct format_record record = {.key = (const uint8_t *)"k", .key_len = 1};
+    const struct kho_result result = {
+        .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .token = {{7}}};
+    struct batch *batch = batch_create(NULL, 1, 0);
+    batch_add(batch, &record, 0);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    batch_apply_put_results(batch, &result, 1);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    assert_int_equal(batch->items[0].token->bytes[0], 7);
+    return batch;
+}
+
+/* If the token shows that the write was not applied, the record is written again without it. */
+static void test_not_applied(void **state)
+{
+    (void)state;
+    const struct kho_result result = {.status = KHO_ENOTAPPLIED, .outcome = KHO_NOT_APPLIED};
+    struct batch *batch = batch_in_doubt();
+    batch_apply_put_results(batch, &result, 1);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    assert_null(batch->items[0].token);
+    batch_destroy(batch);
+}
+
+/* A write whose outcome can never be known is not retried, and does not stop the import. */
+static void test_undecidable(void **state)
+{
+    (void)state;
+    const struct kho_result result = {.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
+    struct batch *batch = batch_in_doubt();
+    batch_apply_put_results(batch, &result, 1);
+    assert_int_equal(batch->slots[0].state, SLOT_FAILED);
+    assert_false(batch_error_stops_import(batch->slots[0].status));
+    batch_destroy(batch);
+}
+
+/* Makes two strings with the same XXH3-128. XXH3 multiplies each pair of words, after an XOR with
+ * its published constants, and also adds their sum. Here the sums are equal, and the factors
+ * swapped. */
+static void craft_twins(uint8_t twins[2][32])
+{
+    const uint64_t difference = 0xBE4BA423396CFEB8 ^ 0x1CAD21F72C81017C;
+    memset(twins, 0, 2 * sizeof twins[0]);
+    kho_store64(twins[0], 4);
+    kho_store64(twins[0] + 8, difference ^ 4 ^ (UINT64_C(1) << 63));
+    for (size_t i = 0; i < 2; i++)
+        kho_store64(twins[1] + 8 * i, kho_load64(twins[0] + 8 * (1 - i)) ^ difference);
+    assert_memory_not_equal(twins[0], twins[1], 32);
+    assert_true(XXH128_isEqual(XXH3_128bits(twins[0], 32), XXH3_128bits(twins[1], 32)));
+}
+
+/* A record is skipped only if its bytes are equal, and not just its content hash. */
+static void test_crafted_value(void **state)
+{
+    (void)state;
+    uint8_t twins[2][32];
+    struct kho_result stored[2];
+    struct batch *batch = batch_create(NULL, 2, 0);
+    craft_twins(twins);
+    for (uint8_t i = 0; i < 2; i++) {
+        const struct format_record record = {
+            .key = &i, .key_len = 1, .value = twins[i], .value_len = 32};
+        const struct kho_id hash = content_hash(twins[0], 32);
+        batch_add(batch, &record, i);
+        stored[i] = (struct kho_result){.value = twins[0], .value_len = 32};
+        memcpy(stored[i].hash, hash.bytes, sizeof hash.bytes);
+    }
+    for (enum batch_step step = BATCH_STAT; step <= BATCH_GET; step++) {
+        assert_int_equal(batch->step, step);
+        assert_int_equal(batch_collect_waiting(batch), 2);
+        batch_apply_read_results(batch, stored, 2);
+    }
+    assert_int_equal(batch->step, BATCH_PUT);
+    assert_int_equal(batch->slots[0].state, SLOT_SKIPPED);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    assert_memory_equal(batch->items[0].value, twins[1], 32);
+    batch_destroy(batch);
+}
+
+/* A crafted key is not taken for a duplicate of another. */
+static void test_crafted_key(void **state)
+{
+    (void)state;
+    uint8_t twins[2][32];
+    struct key_set keys = {0};
+    craft_twins(twins);
+    key_set_insert(&keys, twins[0], 32)->number = 1;
+    assert_int_equal(key_set_insert(&keys, twins[1], 32)->number, UINT64_MAX);
+    assert_int_equal(key_set_insert(&keys, twins[0], 32)->number, 1);
+    key_set_fini(&keys);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_crafted_key),
+        cmocka_unit_test(test_crafted_value),
+        cmocka_unit_test(test_not_applied),
+        cmocka_unit_test(test_undecidable),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
