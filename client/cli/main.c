@@ -15,13 +15,13 @@
 
 #include "client/agent/common/kho_conf.h"
 #include "client/cli/audit/commands.h"
-#include "client/cli/backup/backup.h"
-#include "client/cli/backup/key.h"
+#include "client/cli/backup/commands.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/erasure/commands.h"
 #include "client/cli/security/cert.h"
 #include "client/cli/security/policy.h"
+#include "client/cli/transfer/commands.h"
 #include "client/cli/util/print.h"
 
 /* The commands in the order of `kho help`. */

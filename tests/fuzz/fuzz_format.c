@@ -88,7 +88,7 @@ static struct digest read_all(const struct splitter_options *options, const char
         add(&digest, record.key, record.key_len);
         add(&digest, record.value, record.value_len);
         add(&digest, (const uint8_t *)&record.line, sizeof record.line);
-        KHO_ASSERT(record.key_len >= 1 && record.key_len <= FORMAT_KEY_MAX);
+        KHO_ASSERT(record.key_len >= 1 && record.key_len <= KHO_KEY_MAX);
         if (encoding == NULL && options->format != &format_records)
             KHO_ASSERT(detect_utf8_prefix(record.value, record.value_len) == record.value_len);
         if (check)
@@ -173,9 +173,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     if (whole.utf8 && detect_utf8_prefix(file.bytes, file.len) == file.len) {
         KHO_ASSERT(whole.sum == read_all(&options, NULL, to_gzip(file), part_len, false).sum);
         struct fuzz_input wide = to_utf16(file, variant);
-        /* By chance, the converted text may contain the signature of another kind of file. */
-        KHO_ASSERT(whole.sum == read_all(&options, NULL, wide, part_len, false).sum ||
-                   detect_signature(wide.bytes, wide.len) != NULL);
+        KHO_ASSERT(whole.sum == read_all(&options, NULL, wide, part_len, false).sum);
     }
     compare_with_jansson(file);
     return 0;

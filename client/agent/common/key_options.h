@@ -1,9 +1,11 @@
-/* key_options.h: the options with which a command gets its master keys. */
+/* key_options.h: the options with which a command or a job gets its master keys. */
 #ifndef KHO_CLIENT_AGENT_COMMON_KEY_OPTIONS_H
 #define KHO_CLIENT_AGENT_COMMON_KEY_OPTIONS_H
 
 #include <internal/program/args.h>
 #include <internal/security/key_source.h>
+
+#include "client/ops/base/error.h"
 
 /* Entries for a command's table of options. `use` says what the command does with the keys. */
 #define KEY_OPTIONS(use)                                                                           \
@@ -13,8 +15,7 @@
         "key-command", "COMMAND", "Like --key-file, for the output of a shell command."            \
     }
 
-/* Reads the keys. The keyring is empty if none of the options is given. Returns an exit code, after
- * printing any error. */
-int key_options_load(const struct args *args, struct keyring *ret_keyring);
+/* Reads the keys. The keyring is empty if none of the options is given. */
+int key_options_load(const struct args *args, struct keyring *ret_keyring, struct ops_error *error);
 
 #endif

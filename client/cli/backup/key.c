@@ -2,7 +2,7 @@
  *
  * Each command ends by reading the file, and reports the ids of its keys. None prints a key.
  * key_file.c makes the changes. */
-#include "client/cli/backup/key.h"
+#include "client/cli/backup/commands.h"
 
 #include <strings.h>
 #include <unistd.h>
@@ -21,7 +21,7 @@ static const char *id_text(const struct master_key *master, struct small_text *t
 static void print_keys_json(const char *path, const struct keyring *keyring)
 {
     struct small_text id;
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < keyring->count; i++)
         json_array_append_new(list, json_pack("{s:s, s:b}", "id", id_text(&keyring->keys[i], &id),
                                               "current", i == 0));
@@ -58,9 +58,9 @@ static void print_added(const char *path, const struct keyring *keyring)
 static int report_keys(const struct args *args, bool added)
 {
     struct keyring keyring;
-    int status = key_file_read(args->words[0], &keyring);
-    if (status != 0)
-        return exit_code_for_status(status);
+    struct ops_error error;
+    if (key_file_read(args->words[0], &keyring, &error) != 0)
+        return report_failure(&error);
     if (args_flag(args, "json"))
         print_keys_json(args->words[0], &keyring);
     else if (added)
@@ -73,8 +73,9 @@ static int report_keys(const struct args *args, bool added)
 
 static int add_run(const struct args *args)
 {
-    int status = key_file_add(args->words[0]);
-    return status == 0 ? report_keys(args, true) : exit_code_for_status(status);
+    struct ops_error error;
+    return key_file_add(args->words[0], &error) == 0 ? report_keys(args, true)
+                                                     : report_failure(&error);
 }
 
 static int ls_run(const struct args *args)
@@ -105,6 +106,7 @@ static bool confirm_removal(const struct args *args, const char *id)
 static int remove_key(const struct args *args, const struct keyring *keyring)
 {
     const char *path = args->words[0];
+    struct ops_error error;
     struct small_text id;
     for (uint32_t i = 0; i < keyring->count; i++) {
         if (strcasecmp(id_text(&keyring->keys[i], &id), args->words[1]) != 0)
@@ -112,7 +114,8 @@ static int remove_key(const struct args *args, const struct keyring *keyring)
         /* The first key needs no question, because its removal is refused. */
         if (i > 0 && !confirm_removal(args, id.text))
             return EXIT_USAGE;
-        return exit_code_for_status(key_file_remove(path, &keyring->keys[i].key));
+        return key_file_remove(path, &keyring->keys[i].key, &error) == 0 ? EXIT_OK
+                                                                         : report_failure(&error);
     }
     /* The message omits the argument, because it may be a key that was given in place of its id. */
     report_message("%s has no key with that id; 'kho key ls' lists the ids", path);
@@ -122,8 +125,9 @@ static int remove_key(const struct args *args, const struct keyring *keyring)
 static int rm_run(const struct args *args)
 {
     struct keyring keyring;
-    int status = key_file_read(args->words[0], &keyring);
-    int code = status == 0 ? remove_key(args, &keyring) : exit_code_for_status(status);
+    struct ops_error error;
+    int status = key_file_read(args->words[0], &keyring, &error);
+    int code = status == 0 ? remove_key(args, &keyring) : report_failure(&error);
     OPENSSL_cleanse(&keyring, sizeof keyring);
     return code == EXIT_OK ? report_keys(args, false) : code;
 }

@@ -1,128 +1,68 @@
-/* mirror.c: the command `kho mirror`. follow.c maintains the copy, and this file ends a mirror.
- *
- * A promotion turns the copy into an ordinary collection, and needs only the target cluster. It
- * becomes the holder of the mirror's state, applies the source's settings, and deletes the state.
- * A mirror that starts later finds a collection that it does not own, and refuses to write to it.
- *
- * Failure: the state is deleted last, so an interrupted promotion can be repeated. */
-#include <errno.h>
-
-#include <internal/base/base.h>
-#include <internal/program/logger.h>
-
-#include "client/cli/backup/backup.h"
-#include "client/cli/health/health_store.h"
-#include "client/cli/util/daemon_config.h"
+/* mirror.c: `kho mirror` runs the mirror job in the foreground, or ends a mirror. */
+#include "client/agent/mirror/mirror_job.h"
+#include "client/cli/backup/commands.h"
+#include "client/cli/cluster/connect.h"
 #include "client/cli/util/print.h"
-#include "client/ops/mirror/mirror.h"
-#include "client/ops/mirror/mirror_state.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/mirror/promote.h"
 
-/* Deletes the mirror's report, which would otherwise show an ever growing lag. */
-static int forget(struct remote *remote, const char *name)
+static int promote(struct remote *remote, const char *name, bool json, struct ops_error *error)
 {
-    int rc = remote_report(remote, HEALTH_PREFIX_MIRROR, name, NULL, true);
-    return rc == KHO_ENOCOLLECTION ? 0 : rc;
-}
-
-/* Returns 0, KHO_ENOCOLLECTION if there is no complete copy, or an error of mirror_claim_load(). */
-static int promote(struct mirror_claim *claim)
-{
-    struct mirror_state *state = &claim->state;
-    struct kho_collection_info named;
-    int rc = mirror_claim_load(claim);
-    if (rc == 0)
-        rc = remote_find(claim->target, claim->name, &named);
-    if (rc != 0)
-        return rc;
-    if (!mirror_state_adopt(state, named.id) || state->copied_until_ms == 0)
-        return KHO_ENOCOLLECTION;
-    rc = mirror_claim_save(claim);
-    if (rc == 0 && state->staging[0] != '\0' &&
-        (rc = remote_drop(claim->target, state->staging)) == KHO_ENOCOLLECTION)
-        rc = 0;
-    if (rc == 0)
-        rc = remote_enable_expiry(claim->target, claim->name, &state->settings);
-    if (rc == 0)
-        rc = forget(claim->target, claim->name);
-    return rc == 0 ? mirror_claim_delete(claim) : rc;
-}
-
-static int run_promote(struct remote *remote, const char *name, bool json)
-{
-    struct mirror_claim claim;
-    struct key_text holder;
     struct small_text time;
-    mirror_claim_init(&claim, remote, name);
-    int rc = promote(&claim);
-    if (rc == -EBUSY)
-        return report_error(rc, "cannot promote %s: its mirror is running (%s); stop it first",
-                            name,
-                            bytes_escape(claim.state.holder, strlen(claim.state.holder), &holder));
-    if (rc == KHO_ENOCOLLECTION)
-        return report_error(rc,
-                            "cannot promote %s: this cluster has no complete mirror of it; check "
-                            "that --cluster names the target, and that it is not promoted already",
-                            name);
-    if (rc != 0)
-        return report_error(rc, "cannot promote %s: %s", name, kho_strerror(rc));
-    if (json)
-        print_json_result(json_pack("{s:s, s:I}", "collection", name, "copied_until_ms",
-                                    (json_int_t)claim.state.copied_until_ms),
-                          false);
-    else
+    uint64_t until_ms;
+    int rc = mirror_promote(remote, name, &until_ms, error);
+    if (rc == 0 && json)
+        print_json_result(
+            json_pack("{s:s, s:I}", "collection", name, "copied_until_ms", (json_int_t)until_ms),
+            false);
+    else if (rc == 0)
         printf("promoted %s; it has the source's writes up to %s\n", name,
-               clock_time(claim.state.copied_until_ms, true, &time));
-    return EXIT_OK;
+               clock_time(until_ms, true, &time));
+    return rc;
 }
 
-static int run_forget(struct remote *remote, const char *name, bool json)
+static int forget(struct remote *remote, const char *name, bool json, struct ops_error *error)
 {
-    int rc = forget(remote, name);
-    if (rc != 0)
-        return report_error(rc, "cannot forget the mirror of %s: %s", name, kho_strerror(rc));
-    if (json)
+    int rc = mirror_forget(remote, name, error);
+    if (rc == 0 && json)
         print_json_result(json_pack("{s:s}", "collection", name), false);
-    return EXIT_OK;
+    return rc;
 }
 
-static int run_with(const struct args *args, const char *name)
+static int end_mirror(const struct args *args, struct ops_error *error)
 {
-    bool promoting = args_flag(args, "promote"), json = args_flag(args, "json");
+    bool promoting = args_flag(args, "promote");
+    struct target target;
     struct remote remote;
-    if (refuse_reserved_collection(name))
-        return EXIT_USAGE;
-    if (!collection_name_valid(name, strlen(name)))
-        return report_error(KHO_ECOLLECTIONNAME, "%s: %s", name, kho_strerror(KHO_ECOLLECTIONNAME));
-    if (args_flag(args, "to") + promoting + args_flag(args, "forget") != 1)
-        return report_error(CLI_EUSAGE, "give exactly one of --to, --promote and --forget");
-    /* A service with this option would replace a copy that was promoted while it was down. */
-    if (args_flag(args, "take-over") && !args_flag(args, "once"))
-        return report_error(CLI_EUSAGE, "--take-over requires --once");
-    if (args_flag(args, "to"))
-        return follow_run(args, name);
-    if (promoting && !certs_role_check(args, "certs", ROLES_ADMIN))
-        return EXIT_DENIED;
-    int code = remote_open(&remote, args);
-    if (code == EXIT_OK)
-        code = promoting ? run_promote(&remote, name, json) : run_forget(&remote, name, json);
+    if (args_flag(args, "to") || args_flag(args, "config") ||
+        (promoting && args_flag(args, "forget")))
+        return ops_fail(error, OPS_EUSAGE,
+                        "--promote and --forget exclude each other, --to and --config");
+    if (remote_check_name(args->words[0], error) != 0 ||
+        (promoting && role_check(args, "certs", ROLES_ADMIN, error) != 0))
+        return error->status;
+    if (target_from_args(args, &target, error) != 0)
+        return error->status = OPS_EUSAGE;
+    int rc = remote_init(&remote, &target, error);
+    if (rc == 0)
+        rc =
+            (promoting ? promote : forget)(&remote, args->words[0], args_flag(args, "json"), error);
     remote_fini(&remote);
-    return code;
+    target_fini(&target);
+    return rc;
 }
 
-static int mirror_run(const struct args *command_line)
+static int mirror_command(const struct args *args)
 {
-    struct daemon_config config;
-    int code = daemon_config_read(command_line, &config)
-                   ? run_with(&config.args, command_line->words[0])
-                   : EXIT_USAGE;
-    daemon_config_fini(&config);
-    return code;
+    struct ops_observer observer = terminal_observer;
+    struct ops_error error;
+    bool ends = args_flag(args, "promote") || args_flag(args, "forget");
+    int rc = ends ? end_mirror(args, &error) : job_run(&mirror_job, args, &observer, &error);
+    return rc == 0 ? EXIT_OK : report_failure(&error);
 }
 
 static const struct option_spec mirror_options[] = {
-    {"to", "ADDRESSES", "Seed nodes of the target cluster, as HOST:PORT,..."},
-    {"to-certs", "DIR", "Certificate directory for the target (default: that of --certs)."},
-    {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},
+    MIRROR_OPTIONS,
     {"once", NULL, "Exit when the copy has every write from before this command."},
     {"take-over", NULL,
      "With --once: replace a collection in the target that is not this mirror's copy. That one is "
@@ -130,8 +70,6 @@ static const struct option_spec mirror_options[] = {
     {"promote", NULL,
      "Run against the target: end the mirror, and make its copy an ordinary collection."},
     {"forget", NULL, "Run against the source: stop showing the lag of a mirror that has ended."},
-    {"config", "FILE", "Read KHO_CLUSTER, KHO_ETCD and KHO_MIRROR (further options) from FILE."},
-    LOG_LEVEL_OPTION,
     {NULL, NULL, NULL},
 };
 
@@ -153,5 +91,5 @@ const struct command command_mirror = {
     .options = mirror_options,
     .words_min = 1,
     .words_max = 1,
-    .run = mirror_run,
+    .run = mirror_command,
 };

@@ -266,8 +266,9 @@ static int create_master_keys(const struct local *local)
             access(local_path(local, node, "data", path), F_OK) == 0)
             continue;
         (void)mkdir(local_path(local, node, "", path), 0755); /* The next call reports a failure. */
-        if (key_file_add(key_file) != 0)
-            return EXIT_OTHER;
+        struct ops_error error;
+        if (key_file_add(key_file, &error) != 0)
+            return report_failure(&error);
     }
     return 0;
 }

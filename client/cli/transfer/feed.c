@@ -17,7 +17,7 @@
 #include <kho/feed.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/transfer/commands.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/base/atomic_file.h"
@@ -41,8 +41,7 @@ struct following {
     bool unstored;                 /* `cursor` is newer than the file */
     double store_at;               /* when to store it, by seconds_now() */
     double stored_at;
-    struct progress progress;
-    uint64_t changes, bytes;
+    struct ops_progress progress;
     int status; /* of the latest page */
     bool page_done, caught_up, interrupted;
 };
@@ -162,9 +161,9 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
         return;
     for (size_t i = 0; i < count; i++) {
         print_change(&results[i]);
-        f->bytes += results[i].value_len;
+        f->progress.bytes += results[i].value_len;
     }
-    f->changes += count;
+    f->progress.records += count;
     f->cursor = *cursor;
     f->unstored = true;
     f->caught_up = caught_up != 0;
@@ -185,9 +184,9 @@ static void print_page(struct following *f, struct connection *connection, struc
     if (f->status == 0)
         connection_wait(connection, &f->page_done);
     if (f->status == 0 && !isatty(STDOUT_FILENO))
-        progress_draw(&f->progress, f->changes, f->bytes, 0);
+        ops_progress(&terminal_observer, &f->progress);
     else
-        progress_clear(&f->progress);
+        ops_progress(&terminal_observer, NULL);
 }
 
 /* Returns true if the failure is a state of the nodes, which ends without any help from the
@@ -217,7 +216,7 @@ static int print_pages(struct following *f, struct connection *connection, struc
             break;
         if (f->status != before)
             report_message("%s: %s; the feed waits and tries again", f->collection,
-                           cli_strerror(f->status));
+                           ops_strerror(f->status));
         connection_sleep(connection, RETRY_MS);
     }
     return cursor_store(f);
@@ -234,16 +233,16 @@ static int feed_run(const struct args *args)
     if (connection == NULL)
         return code;
     end_incomplete_line();
-    progress_init(&f.progress, "feed", 0);
+    f.progress.what = "feed";
     connection_on_interrupt(connection, interrupted_cb, &f);
     f.status = kho_feed_open(connection->client, f.collection, &f.cursor, &feed);
     code = f.status == 0 ? print_pages(&f, connection, feed, args_flag(args, "follow")) : EXIT_OK;
-    progress_clear(&f.progress);
+    ops_progress(&terminal_observer, NULL);
     if (f.status == KHO_ECURSOR && f.file != NULL)
         code = report_error(f.status, "%s: %s, by removing %s", f.collection,
                             kho_strerror(f.status), f.file);
     else if (f.status != 0)
-        code = report_error(f.status, "%s: %s", f.collection, cli_strerror(f.status));
+        code = report_error(f.status, "%s: %s", f.collection, ops_strerror(f.status));
     else if (code == EXIT_OK && !f.caught_up && !args_flag(args, "follow"))
         code = report_error(KHO_ECANCELED, "%s: interrupted before the feed had caught up",
                             f.collection);

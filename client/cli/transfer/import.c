@@ -7,24 +7,32 @@
 #include <unistd.h>
 
 #include "client/agent/common/key_options.h"
-#include "client/cli/commands/commands.h"
-#include "client/cli/health/health_store.h"
+#include "client/cli/cluster/connect.h"
+#include "client/cli/transfer/commands.h"
+#include "client/cli/transfer/common.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/ops/erasure/erased.h"
 #include "client/ops/format/format_reader.h"
-#include "client/ops/transfer/csv_layout.h"
+#include "client/ops/health/reserved.h"
 #include "client/ops/transfer/import.h"
 
-/* Guesses the format from a file's name, ignoring a final ".gz". */
-static const struct format *guess_format(const char *file)
+/* What the callbacks of an import use. */
+struct importing {
+    struct erased erased;
+    struct record_failures failures;
+};
+
+static bool is_erased_cb(void *arg, const void *key, size_t key_len)
 {
-    size_t len = strlen(file);
-    if (len > 3 && strcasecmp(file + len - 3, ".gz") == 0)
-        len -= 3;
-    char *name = exit_if_null(strndup(file, len));
-    const struct format *format = format_guess(name);
-    free(name);
-    return format;
+    const struct importing *importing = arg;
+    return erased_contains(&importing->erased, key, key_len, (struct kho_version){0});
+}
+
+static void failed_cb(void *arg, const struct ops_error *failure)
+{
+    struct importing *importing = arg;
+    record_failed_cb(&importing->failures, failure);
 }
 
 /* Fills in the options that say how to parse the file. Returns false after printing an error. */
@@ -33,19 +41,15 @@ static bool parse_format_options(const struct args *args, struct import_options 
     static const char *const csv_options[] = {"delimiter", "header", "no-header", "no-quotes",
                                               "allow-ragged"};
     struct splitter_options *splitter = &options->splitter;
-    const char *name = args_text(args, "format");
     splitter->source = args->words[1];
-    splitter->format = name != NULL ? format_find(name) : guess_format(splitter->source);
-    if (name == NULL && args_text(args, "delimiter") != NULL &&
-        (splitter->format == NULL || splitter->format == &format_lines))
-        splitter->format = &format_csv;
+    splitter->format = transfer_format(args, splitter->source, &splitter->csv.delimiter);
     splitter->key_field = args_text(args, "key");
     splitter->no_header = args_flag(args, "no-header");
     splitter->force_header = args_flag(args, "header");
     splitter->csv.no_quotes = args_flag(args, "no-quotes");
     splitter->csv.allow_ragged = args_flag(args, "allow-ragged");
     options->encoding = args_text(args, "encoding");
-    if (!parse_delimiter_option(args, &splitter->csv.delimiter))
+    if (splitter->format == NULL)
         return false;
     if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding)) {
         report_message("unknown encoding '%s': use a name from 'iconv -l', or binary",
@@ -54,15 +58,6 @@ static bool parse_format_options(const struct args *args, struct import_options 
     }
     if (splitter->no_header && splitter->force_header) {
         report_message("--header and --no-header contradict each other; give one of them");
-        return false;
-    }
-    if (splitter->format == NULL) {
-        if (name != NULL)
-            report_message("unknown format '%s'; --format takes one of %s", name, format_names());
-        return name == NULL;
-    }
-    if (splitter->format->no_fields_reason != NULL && splitter->key_field != NULL) {
-        report_message("--key %s: %s", splitter->key_field, splitter->format->no_fields_reason);
         return false;
     }
     for (size_t i = 0; i < sizeof csv_options / sizeof csv_options[0]; i++) {
@@ -80,22 +75,12 @@ static int open_source(struct import_options *options)
 {
     const char *file = options->splitter.source;
     options->fd = strcmp(file, "-") == 0 ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC);
-    if (options->splitter.format == NULL) {
-        if (options->fd < 0 || isatty(options->fd) || !import_describe(options))
-            report_message("cannot guess the format of '%s'; give --format, one of %s", file,
-                           format_names());
-        return EXIT_USAGE;
-    }
     struct stat stat;
     if (options->fd < 0 || fstat(options->fd, &stat) != 0 || S_ISDIR(stat.st_mode)) {
         int error = options->fd >= 0 && S_ISDIR(stat.st_mode) ? EISDIR : errno;
         report_error(-error, "cannot read %s: %s", file, strerror(error));
         return EXIT_OTHER;
     }
-    off_t position = lseek(options->fd, 0, SEEK_CUR);
-    options->regular = S_ISREG(stat.st_mode) && position == 0;
-    options->size =
-        S_ISREG(stat.st_mode) && position >= 0 ? (uint64_t)(stat.st_size - position) : 0;
     return 0;
 }
 
@@ -172,7 +157,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
 {
     const struct import_counts *counts = &result->counts;
     const struct csv_layout *layout = &result->layout;
-    json_t *json = exit_if_null(
+    json_t *json = abort_if_null(
         json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:f}", "records", (json_int_t)counts->records,
                   "stored", (json_int_t)counts->stored, "skipped", (json_int_t)counts->skipped,
                   "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
@@ -187,7 +172,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
         json_object_set_new(json, "header",
                             json_stringn((char *)layout->header, layout->header_len));
     if (dry_run) {
-        json_t *keys = exit_if_null(json_array());
+        json_t *keys = abort_if_null(json_array());
         struct key_text key;
         for (size_t i = 0; i < result->key_count; i++)
             json_array_append_new(
@@ -222,19 +207,21 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                                struct import_result *ret_result)
 {
     const char *name = options->collection;
+    struct ops_error error;
     int code;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
-        report_error(
+        code = report_error(
             KHO_ENOCOLLECTION,
             "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
             name, name);
-        code = exit_code_for_status(KHO_ENOCOLLECTION);
+
     } else {
-        code = import_run(connection, options, ret_result);
+        code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
+                                                                        : report_failure(&error);
         print_result(args, ret_result);
     }
     connection_close(connection);
@@ -242,47 +229,54 @@ static int import_into_cluster(const struct args *args, struct import_options *o
 }
 
 /* Reads the receipts that --erased names. Returns an exit code. */
-static int load_erased(const struct args *args, struct import_options *options)
+static int load_erased(const struct args *args, struct erased *erased)
 {
     const char *path = args_text(args, "erased"), *name = args_text(args, "erased-from");
     if (path == NULL)
         return name == NULL ? EXIT_OK
-                            : report_error(CLI_EUSAGE, "--erased-from needs --erased DIR");
-    const struct erased_collection source = {.name = name != NULL ? name : options->collection};
+                            : report_error(OPS_EUSAGE, "--erased-from needs --erased DIR");
+    const struct erased_collection source = {.name = name != NULL ? name : args->words[0]};
     struct ops_error error;
-    if (erased_load(&options->erased, path, &source, &terminal_observer, &error) != 0)
-        return report_failure(&error);
-    return EXIT_OK;
+    int rc = erased_load(erased, path, &source, &terminal_observer, &error);
+    return rc == 0 ? EXIT_OK : report_failure(&error);
 }
 
 static int import_command(const struct args *args)
 {
-    struct import_options options = {.collection = args->words[0], .batch = 1000};
+    struct importing importing = {.failures = {0}};
+    struct import_options options = {.collection = args->words[0],
+                                     .batch = 1000,
+                                     .is_erased = is_erased_cb,
+                                     .failed = failed_cb,
+                                     .arg = &importing,
+                                     .observer = &terminal_observer};
+    struct ops_error error;
     struct import_result result = {0};
-    if (refuse_reserved_collection(options.collection) ||
-        !args_number(args, "rate", 1, 1000000000, &options.rate) ||
-        !args_number(args, "batch", 1, 65536, &options.batch) ||
+    if (reserved_check(options.collection, &error) != 0)
+        return report_failure(&error);
+    if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
+        !args_number(args, "batch", 1, KHO_BATCH_MAX, &options.batch) ||
         !parse_format_options(args, &options))
         return EXIT_USAGE;
     options.store_all = args_flag(args, "all");
     options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "allow-duplicates");
-    int code = key_options_load(args, &options.keyring);
-    if (code == 0)
-        code = load_erased(args, &options);
+    if (key_options_load(args, &options.keyring, &error) != 0)
+        return report_failure(&error);
+    int code = load_erased(args, &importing.erased);
     if (code == 0)
         code = open_source(&options);
     if (code == 0 && args_flag(args, "dry-run")) {
-        code = import_dry_run(&options, &result);
+        code = import_dry_run(&options, &result, &error) == 0 ? EXIT_OK : report_failure(&error);
         print_result(args, &result);
     } else if (code == 0) {
         code = import_into_cluster(args, &options, &result);
     }
     free(result.layout.header);
-    erased_fini(&options.erased);
+    erased_fini(&importing.erased);
     if (options.fd > STDIN_FILENO)
         close(options.fd);
-    return code;
+    return more_serious_exit_code(code, importing.failures.exit_code);
 }
 
 static const struct option_spec import_options_table[] = {

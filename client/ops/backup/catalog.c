@@ -17,8 +17,8 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/ops/base/directory.h"
+#include "client/ops/base/memory.h"
 
 #define NAME_FORMAT "%s.%06u.%s"
 #define LOCK_FILE   "lock"
@@ -29,18 +29,11 @@ static const char *kind_name(bool full)
     return full ? "full" : "incremental";
 }
 
-static char *path_join(const char *dir, const char *name)
-{
-    char *path;
-    return exit_if_null(asprintf(&path, "%s/%s", dir, name) >= 0 ? path : NULL);
-}
-
-/* Prints the failure of a system call, and returns -errno. */
-static int report_errno(const char *action, const char *path)
+/* Describes the failure of a system call, and returns -errno. */
+static int fail_errno(const char *action, const char *path, struct ops_error *error)
 {
     int rc = -errno;
-    report_error(rc, "cannot %s %s: %s", action, path, kho_strerror(rc));
-    return rc;
+    return ops_fail(error, rc, "cannot %s %s: %s", action, path, kho_strerror(rc));
 }
 
 /* --- The directory ---------------------------------------------------------------------------- */
@@ -69,16 +62,16 @@ static int entry_compare(const void *left, const void *right)
     return order != 0 ? order : (a->number > b->number) - (a->number < b->number);
 }
 
-static int list_points(struct catalog *catalog)
+static int list_points(struct catalog *catalog, struct ops_error *error)
 {
     struct dirent **files;
     int count = scandir(catalog->dir, &files, NULL, NULL);
     if (count < 0)
-        return report_errno("read the directory", catalog->dir);
-    catalog->entries = exit_if_null(calloc((size_t)count + 1, sizeof *catalog->entries));
+        return fail_errno("read the directory", catalog->dir, error);
+    catalog->entries = abort_if_null(calloc((size_t)count + 1, sizeof *catalog->entries));
     for (int i = 0; i < count; i++) {
         struct catalog_entry entry;
-        char *path = path_join(catalog->dir, files[i]->d_name);
+        char *path = ops_format("%s/%s", catalog->dir, files[i]->d_name);
         if (catalog->lock >= 0 && name_parse(files[i]->d_name, PART_SUFFIX, &entry))
             (void)unlink(path); /* if it stays, it only wastes space */
         if (name_parse(files[i]->d_name, "", &entry)) {
@@ -95,52 +88,37 @@ static int list_points(struct catalog *catalog)
     return 0;
 }
 
-int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring)
+int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring,
+                 struct ops_error *error)
 {
     *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
-    return list_points(catalog);
-}
-
-static int sync_directory(const char *dir)
-{
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : report_errno("sync the directory", dir);
-    if (fd >= 0)
-        close(fd);
-    return rc;
-}
-
-static int create_directory(const char *dir)
-{
-    if (mkdir(dir, 0700) != 0)
-        return errno == EEXIST ? 0 : report_errno("create the directory", dir);
-    char *parent = path_join(dir, "..");
-    int rc = sync_directory(parent);
-    free(parent);
-    return rc;
+    return list_points(catalog, error);
 }
 
 /* The lock is on a file and not on the directory, because NFS locks only writable files. */
-static int lock_directory(struct catalog *catalog)
+static int lock_directory(struct catalog *catalog, struct ops_error *error)
 {
-    char *path = path_join(catalog->dir, LOCK_FILE);
+    char *path = ops_format("%s/%s", catalog->dir, LOCK_FILE);
     int rc = 0;
     catalog->lock = open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (catalog->lock < 0 || flock(catalog->lock, LOCK_EX | LOCK_NB) != 0)
-        rc = errno == EWOULDBLOCK ? -EBUSY : report_errno("lock", path);
+        rc = errno == EWOULDBLOCK ? -EBUSY : fail_errno("lock", path, error);
     if (rc == -EBUSY)
-        report_error(rc, "another backup is writing to %s; wait until it has ended", catalog->dir);
+        ops_fail(error, rc, "another backup is writing to %s; wait until it has ended",
+                 catalog->dir);
     free(path);
     return rc;
 }
 
-int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring)
+int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
+                        struct ops_error *error)
 {
     *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
-    int rc = create_directory(dir);
-    if (rc == 0)
-        rc = lock_directory(catalog);
-    return rc == 0 ? list_points(catalog) : rc;
+    int rc = directory_create(dir);
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot create the directory %s: %s", dir, kho_strerror(rc));
+    rc = lock_directory(catalog, error);
+    return rc == 0 ? list_points(catalog, error) : rc;
 }
 
 void catalog_fini(struct catalog *catalog)
@@ -154,15 +132,16 @@ void catalog_fini(struct catalog *catalog)
 
 char *catalog_path(const struct catalog *catalog, const struct point *point)
 {
-    char name[NAME_MAX + 1];
-    snprintf(name, sizeof name, NAME_FORMAT, point->collection, point->number,
-             kind_name(point->parent == 0));
-    return path_join(catalog->dir, name);
+    return ops_format("%s/" NAME_FORMAT, catalog->dir, point->collection, point->number,
+                      kind_name(point->parent == 0));
 }
 
-int catalog_sync(const struct catalog *catalog)
+int catalog_sync(const struct catalog *catalog, struct ops_error *error)
 {
-    return sync_directory(catalog->dir);
+    int rc = directory_sync(catalog->dir);
+    if (rc != 0)
+        ops_fail(error, rc, "cannot sync the directory %s: %s", catalog->dir, kho_strerror(rc));
+    return rc;
 }
 
 const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
@@ -178,21 +157,19 @@ const struct catalog_entry *catalog_find(const struct catalog *catalog, const ch
 
 /* --- Files ------------------------------------------------------------------------------------ */
 
-/* Prints the reader's error if `rc` is one, and returns `rc`. */
-static int report_read(const struct catalog_file *file, int rc)
+/* Describes the reader's error if `rc` is one, and returns `rc`. */
+static int describe_read(const struct catalog_file *file, int rc, struct ops_error *error)
 {
     const char *path = file->entry->path, *problem;
     int refusal =
         rc < 0 && file->decrypter != NULL ? encrypted_reader_error(file->decrypter, &problem) : 0;
-    if (refusal != 0) {
-        report_error(refusal, "%s: %s", path, problem);
-        return refusal;
-    }
+    if (refusal != 0)
+        return ops_fail(error, refusal, "%s: %s", path, problem);
     if (rc == KHO_ECHECKSUM)
-        report_error(rc, "%s is damaged at offset %llu: %s; replace it with an intact copy", path,
-                     (unsigned long long)file->reader.offset, file->reader.problem);
+        ops_fail(error, rc, "%s is damaged at offset %llu: %s; replace it with an intact copy",
+                 path, (unsigned long long)file->reader.offset, file->reader.problem);
     else if (rc < 0)
-        report_error(rc, "cannot read %s: %s", path, kho_strerror(rc));
+        ops_fail(error, rc, "cannot read %s: %s", path, kho_strerror(rc));
     return rc;
 }
 
@@ -203,7 +180,7 @@ static ssize_t read_stored(void *arg, uint8_t *to, size_t space)
     return ferror(stored) ? -EIO : (ssize_t)got;
 }
 
-/* report_read() gets the cause of a failure from the decrypter. */
+/* describe_read() gets the cause of a failure from the decrypter. */
 static ssize_t read_decrypted(void *decrypter, char *to, size_t space)
 {
     ssize_t got = encrypted_reader_read(decrypter, (uint8_t *)to, space);
@@ -230,30 +207,30 @@ static int open_point(struct catalog_file *file)
         encrypted_reader_create(file->entry->keyring, read_stored, file->stored, &file->decrypter);
     if (rc != 0)
         return rc;
-    rc =
-        point_reader_init(&file->reader, exit_if_null(fopencookie(file->decrypter, "r", functions)),
-                          encrypted_contents_size((uint64_t)status.st_size));
+    rc = point_reader_init(&file->reader,
+                           abort_if_null(fopencookie(file->decrypter, "r", functions)),
+                           encrypted_contents_size((uint64_t)status.st_size));
     file->reader.point.encrypted = true;
     file->reader.point.key_id = key_id;
     return rc;
 }
 
-int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry)
+int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry,
+                      struct ops_error *error)
 {
     const struct point *point = &file->reader.point;
     *file = (struct catalog_file){.entry = entry};
-    int rc = report_read(file, open_point(file));
+    int rc = describe_read(file, open_point(file), error);
     if (rc != 0 || (strcmp(point->collection, entry->collection) == 0 &&
                     point->number == entry->number && (point->parent == 0) == entry->full))
         return rc;
-    report_error(KHO_EDAMAGED, "%s was renamed; give it its original name, " NAME_FORMAT,
-                 entry->path, point->collection, point->number, kind_name(point->parent == 0));
-    return KHO_EDAMAGED;
+    return ops_fail(error, KHO_EDAMAGED, "%s was renamed; give it its original name, " NAME_FORMAT,
+                    entry->path, point->collection, point->number, kind_name(point->parent == 0));
 }
 
-int catalog_file_next(struct catalog_file *file, struct point_block *block)
+int catalog_file_next(struct catalog_file *file, struct point_block *block, struct ops_error *error)
 {
-    return report_read(file, point_reader_next(&file->reader, block));
+    return describe_read(file, point_reader_next(&file->reader, block), error);
 }
 
 void catalog_file_close(struct catalog_file *file)
@@ -266,21 +243,23 @@ void catalog_file_close(struct catalog_file *file)
         fclose(file->stored);
 }
 
-int catalog_verify(const struct catalog_entry *entry, struct point *ret_point)
+int catalog_verify(const struct catalog_entry *entry, const struct ops_observer *observer,
+                   struct point *ret_point, struct ops_error *error)
 {
-    struct point_block *block = exit_if_null(calloc(1, sizeof *block));
+    struct point_block *block = abort_if_null(calloc(1, sizeof *block));
     struct catalog_file file;
-    struct progress progress;
-    int rc = catalog_file_open(&file, entry);
+    int rc = catalog_file_open(&file, entry, error);
     if (rc == 0) {
-        progress_init(&progress, "verify", file.reader.point.size);
-        while ((rc = point_reader_next(&file.reader, block)) > 0)
-            progress_draw(&progress, file.reader.records, file.reader.offset, file.reader.offset);
-        progress_clear(&progress);
-        rc = report_read(&file, rc);
-        if (rc == 0)
-            *ret_point = file.reader.point;
+        struct ops_progress progress = {.what = "verify", .total = file.reader.point.size};
+        while ((rc = catalog_file_next(&file, block, error)) > 0) {
+            progress.records = file.reader.records;
+            progress.bytes = progress.done = file.reader.offset;
+            ops_progress(observer, &progress);
+        }
+        ops_progress(observer, NULL);
     }
+    if (rc == 0)
+        *ret_point = file.reader.point;
     catalog_file_close(&file);
     point_block_fini(block);
     free(block);
@@ -289,10 +268,11 @@ int catalog_verify(const struct catalog_entry *entry, struct point *ret_point)
 
 /* --- Chains ----------------------------------------------------------------------------------- */
 
-static int read_header(const struct catalog_entry *entry, struct point *ret_point)
+static int read_header(const struct catalog_entry *entry, struct point *ret_point,
+                       struct ops_error *error)
 {
     struct catalog_file file;
-    int rc = catalog_file_open(&file, entry);
+    int rc = catalog_file_open(&file, entry, error);
     if (rc == 0)
         *ret_point = file.reader.point;
     catalog_file_close(&file);
@@ -300,36 +280,33 @@ static int read_header(const struct catalog_entry *entry, struct point *ret_poin
 }
 
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
-                     const struct point *point, struct point *ret_previous)
+                     const struct point *point, struct point *ret_previous, struct ops_error *error)
 {
     struct point previous;
     if (entry == catalog->entries || entry[-1].number != entry->number - 1 ||
-        strcmp(entry[-1].collection, entry->collection) != 0) {
-        report_error(KHO_EDAMAGED,
-                     "the backup chain is incomplete: %s needs point %u, which is missing; put "
-                     "that file back",
-                     entry->path, entry->number - 1);
-        return KHO_EDAMAGED;
-    }
-    int rc = read_header(&entry[-1], &previous);
+        strcmp(entry[-1].collection, entry->collection) != 0)
+        return ops_fail(error, KHO_EDAMAGED,
+                        "the backup chain is incomplete: %s needs point %u, which is missing; put "
+                        "that file back",
+                        entry->path, entry->number - 1);
+    int rc = read_header(&entry[-1], &previous, error);
     if (rc != 0)
         return rc;
-    if (!point_follows(point, &previous)) {
-        report_error(KHO_EDAMAGED,
-                     "the backup chain is incomplete: %s does not continue %s; keep the files of "
-                     "different backup directories apart",
-                     entry->path, entry[-1].path);
-        return KHO_EDAMAGED;
-    }
+    if (!point_follows(point, &previous))
+        return ops_fail(
+            error, KHO_EDAMAGED,
+            "the backup chain is incomplete: %s does not continue %s; keep the files of "
+            "different backup directories apart",
+            entry->path, entry[-1].path);
     *ret_previous = previous;
     return 0;
 }
 
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
-                  struct chain *ret_chain)
+                  struct chain *ret_chain, struct ops_error *error)
 {
     struct point point;
-    int rc = read_header(last, &point);
+    int rc = read_header(last, &point, error);
     if (rc != 0)
         return rc;
     struct chain chain = {.first = last,
@@ -338,7 +315,7 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
                           .records = point.records,
                           .encrypted = point.encrypted};
     for (; !chain.first->full; chain.first--) {
-        rc = catalog_previous(catalog, chain.first, &point, &point);
+        rc = catalog_previous(catalog, chain.first, &point, &point, error);
         if (rc != 0)
             return rc;
         chain.records += point.records;

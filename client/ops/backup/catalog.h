@@ -4,12 +4,14 @@
  * digits. The chain of a point is the latest full point up to it, and all points in between. Other
  * files are ignored.
  *
- * Functions that return an int print an error before they return a negative status. That is
- * KHO_ECHECKSUM for a damaged file, and KHO_EDAMAGED for an incomplete chain. */
+ * The functions fail with KHO_ECHECKSUM for a damaged file, KHO_EDAMAGED for an incomplete chain,
+ * KHO_EWRONGKEY, KHO_EVERSION or -errno. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CATALOG_H
 #define KHO_CLIENT_OPS_BACKUP_CATALOG_H
 
 #include "client/ops/backup/point.h"
+#include "client/ops/base/error.h"
+#include "client/ops/base/observer.h"
 #include "client/ops/encryption/encrypted_file.h"
 
 struct catalog_entry {
@@ -30,16 +32,18 @@ struct catalog {
 
 /* Lists the directory. Its name and the keyring, which may be empty, are borrowed. Call
  * catalog_fini() in any case. */
-int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring);
+int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring,
+                 struct ops_error *error);
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
  * backups (-EBUSY), and removes the files that an interrupted backup has left. */
-int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring);
+int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
+                        struct ops_error *error);
 void catalog_fini(struct catalog *catalog);
 
 /* Returns the path for a point. The caller frees it. */
 char *catalog_path(const struct catalog *catalog, const struct point *point);
 /* Makes the names of new points durable. */
-int catalog_sync(const struct catalog *catalog);
+int catalog_sync(const struct catalog *catalog, struct ops_error *error);
 /* Returns the collection's point `number`, or its latest if that is 0. Returns NULL for none. */
 const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
                                          uint32_t number);
@@ -52,17 +56,21 @@ struct catalog_file {
     struct point_reader reader;
 };
 /* Reads the header into file->reader.point. Call catalog_file_close() in any case. */
-int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry);
+int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry,
+                      struct ops_error *error);
 /* Works like point_reader_next(). */
-int catalog_file_next(struct catalog_file *file, struct point_block *block);
+int catalog_file_next(struct catalog_file *file, struct point_block *block,
+                      struct ops_error *error);
 void catalog_file_close(struct catalog_file *file);
 
-/* Reads and verifies a whole point, and returns its header. It shows the point's progress. */
-int catalog_verify(const struct catalog_entry *entry, struct point *ret_point);
+/* Reads and verifies a whole point, and returns its header.  */
+int catalog_verify(const struct catalog_entry *entry, const struct ops_observer *observer,
+                   struct point *ret_point, struct ops_error *error);
 /* Checks that the incremental `point` of `entry` follows the entry before it, and returns the
  * header of that one. `ret_previous` may equal `point`. */
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
-                     const struct point *point, struct point *ret_previous);
+                     const struct point *point, struct point *ret_previous,
+                     struct ops_error *error);
 
 struct chain {
     const struct catalog_entry *first, *last; /* `first` is a full point */
@@ -74,6 +82,6 @@ struct chain {
 /* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does
  * not read their blocks. */
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
-                  struct chain *ret_chain);
+                  struct chain *ret_chain, struct ops_error *error);
 
 #endif

@@ -22,7 +22,7 @@ enum {
     RECORD_HEADER = 24,
     NO_SEPARATOR = 0xFFFF,
     BLOCK_FULL = 256 << 10, /* a block ends with the record that reaches this size */
-    BLOCK_RAW_MAX = BLOCK_FULL + RECORD_HEADER + POINT_KEY_MAX + POINT_VALUE_MAX
+    BLOCK_RAW_MAX = BLOCK_FULL + RECORD_HEADER + KHO_KEY_MAX + KHO_VALUE_MAX
 };
 
 static int buffer_reserve(struct point_buffer *buffer, size_t capacity)
@@ -47,12 +47,6 @@ static uint64_t block_checksum(const struct point *point, uint64_t offset, const
                                size_t len)
 {
     return XXH3_64bits_withSeed(block + 8, len - 8, point->id + offset);
-}
-
-bool collection_name_valid(const char *name, size_t len)
-{
-    return len > 0 && len < COLLECTION_NAME_SIZE &&
-           strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789._-") >= len;
 }
 
 bool point_follows(const struct point *point, const struct point *previous)
@@ -154,8 +148,8 @@ int point_writer_add(struct point_writer *writer, const struct kho_result *recor
 {
     size_t value_len = record->deleted ? 0 : record->value_len;
     size_t len = RECORD_HEADER + record->key_len + value_len;
-    KHO_ASSERT(record->key_len >= 1 && record->key_len <= POINT_KEY_MAX);
-    KHO_ASSERT(value_len <= POINT_VALUE_MAX);
+    KHO_ASSERT(record->key_len >= 1 && record->key_len <= KHO_KEY_MAX);
+    KHO_ASSERT(value_len <= KHO_VALUE_MAX);
     int rc = buffer_reserve(&writer->raw, writer->raw.len + len);
     if (rc != 0)
         return rc;
@@ -253,8 +247,7 @@ static size_t record_parse(const uint8_t *from, size_t len, struct kho_result *r
         .version = {.counter = kho_load64(from + 8), .writer = kho_load32(from + 16)},
         .expires_s = kho_load32(from + 20),
     };
-    if (record->key_len < 1 || record->key_len > POINT_KEY_MAX ||
-        record->value_len > POINT_VALUE_MAX ||
+    if (record->key_len < 1 || record->key_len > KHO_KEY_MAX || record->value_len > KHO_VALUE_MAX ||
         record->key_len + record->value_len > len - RECORD_HEADER || record->deleted > 1 ||
         (record->deleted && (record->value_len != 0 || record->expires_s != 0)))
         return 0;

@@ -52,17 +52,9 @@
 
 #include <kho/feed.h>
 
-enum {
-    POINT_HEADER = 256,
-    POINT_BLOCK_HEADER = 16,
-    POINT_BLOCK_RECORDS = 1024,
-    POINT_KEY_MAX = 1024,
-    POINT_VALUE_MAX = 16 << 20,
-    COLLECTION_NAME_SIZE = 65
-};
+#include "client/ops/copy/collection_name.h"
 
-/* Returns true if the first `len` bytes of the string are a valid name for a collection. */
-bool collection_name_valid(const char *name, size_t len);
+enum { POINT_HEADER = 256, POINT_BLOCK_HEADER = 16, POINT_BLOCK_RECORDS = 1024 };
 
 /* The header of a point. */
 struct point {

@@ -5,7 +5,7 @@
 #include <stdint.h>
 
 struct ops_progress {
-    const char *what; /* a static label, such as "repair" */
+    const char *what; /* a label, such as "repair" */
     uint64_t records, bytes;
     uint64_t done,
         total; /* the finished part and the whole, in any unit; `total` is 0 if unknown */

@@ -6,7 +6,7 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 enum { HOLD_MAX_S = 3600, RETRIES = 7, FIRST_PAUSE_MS = 100 };
 
@@ -43,7 +43,7 @@ static size_t select_items(const struct copy *copy, bool deleted, struct kho_ite
 void copy_start(struct copy *copy)
 {
     static const int operations[] = {KHO_OP_PUT, KHO_OP_DEL};
-    struct kho_item *items = exit_if_null(malloc((copy->count + 1) * sizeof *items));
+    struct kho_item *items = abort_if_null(malloc((copy->count + 1) * sizeof *items));
     copy->status = copy_now_s() - copy->read_s > HOLD_MAX_S ? -ETIME : 0;
     for (size_t i = 0; copy->status == 0 && i < KHO_COUNT_OF(operations); i++) {
         const struct kho_request request = {

@@ -8,48 +8,45 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/health/health_store.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/health/reserved.h"
 
 /* How long to wait for the map authority to confirm the map. Records can be copied without it. */
 enum { REFRESH_MS = 2000 };
 
-int remote_init(struct remote *remote, const struct args *args, struct connection *connection)
+/* Opens the queue on the cluster that the connection has found. */
+static int open_queue(struct remote *remote, struct kho_options *options)
 {
     struct kho_cluster_info info;
-    *remote = (struct remote){.connection = connection};
-    struct kho_options *options = connection_options(
-        args, connection->cluster, connection->local_dir, connection->deadline_ms);
-    int rc = options != NULL ? kho_cluster(connection->client, &info) : CLI_EUSAGE;
+    int rc = kho_cluster(remote->connection->client, &info);
     if (rc == 0) {
         char id[2 * sizeof info.cluster + 1];
         memcpy(remote->cluster, info.cluster, sizeof info.cluster);
         hex_encode(info.cluster, sizeof info.cluster, id);
-        rc = kho_options_set(options, "cluster_id", id);
-    }
-    if (rc == 0)
+        kho_options_set(options, "cluster_id", id);
         rc = kho_queue_open(options, &remote->queue);
-    kho_options_destroy(options);
+    }
     if (rc == 0) {
         struct kho_completion connected;
         rc = remote_call(remote, (struct kho_request){.operation = KHO_OP_CONNECT}, &connected);
         kho_completions_release(&connected, 1);
     }
-    if (rc != 0)
-        remote_fini(remote);
     return rc;
 }
 
-int remote_open(struct remote *remote, const struct args *args)
+int remote_init(struct remote *remote, const struct target *target, struct ops_error *error)
 {
-    int code;
+    struct kho_options *options = NULL;
     *remote = (struct remote){.connection = NULL};
-    struct connection *connection = connection_open(args, &code);
-    if (connection == NULL)
-        return code;
-    int rc = remote_init(remote, args, connection);
-    return rc == 0 ? EXIT_OK : report_error(rc, "cannot connect: %s", kho_strerror(rc));
+    int rc = connection_create(target, &remote->connection, error);
+    if (rc == 0)
+        rc = target_options(target, &options, error);
+    if (rc == 0 && (rc = open_queue(remote, options)) != 0)
+        ops_fail(error, rc, "cannot connect: %s", remote_strerror(remote, rc));
+    kho_options_destroy(options);
+    if (rc != 0)
+        remote_fini(remote);
+    return rc;
 }
 
 void remote_fini(struct remote *remote)
@@ -60,6 +57,12 @@ void remote_fini(struct remote *remote)
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
+
+const char *remote_strerror(const struct remote *remote, int status)
+{
+    return status == KHO_EDENIED && remote->denial[0] != '\0' ? remote->denial
+                                                              : ops_strerror(status);
+}
 
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag)
 {
@@ -87,8 +90,8 @@ int remote_call(struct remote *remote, struct kho_request request,
             rc = ret_completion->records[i].status;
             detail = ret_completion->records[i].detail;
         }
-    if (rc == KHO_EDENIED)
-        print_set_denial(detail);
+    snprintf(remote->denial, sizeof remote->denial, "%s",
+             rc == KHO_EDENIED && detail != NULL ? detail : "");
     return rc;
 }
 
@@ -126,6 +129,14 @@ int remote_epoch(struct remote *remote, uint64_t *ret_epoch)
     return rc;
 }
 
+int remote_check_name(const char *name, struct ops_error *error)
+{
+    if (!collection_name_valid(name, strlen(name)))
+        return ops_fail(error, KHO_ECOLLECTIONNAME, "%s: %s", name,
+                        kho_strerror(KHO_ECOLLECTIONNAME));
+    return reserved_check(name, error);
+}
+
 uint64_t remote_random_id(void)
 {
     uint64_t id;
@@ -149,15 +160,6 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
            text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
 }
 
-/* Returns the outcome of a change whose submission has returned `rc`. */
-static int admin_wait(struct remote *remote, int rc, struct waited_status *waited)
-{
-    if (rc != 0)
-        return rc;
-    connection_wait(remote->connection, &waited->done);
-    return waited->status;
-}
-
 /* Returns the client for a change of the map, after it has fetched the newest map. The connection's
  * loop and its clock have stood still while the queue did the work. */
 static struct kho *admin_client(struct remote *remote)
@@ -165,8 +167,9 @@ static struct kho *admin_client(struct remote *remote)
     struct waited_status waited = {.done = false};
     struct kho *client = remote->connection->client;
     uv_run(&remote->connection->loop, UV_RUN_NOWAIT);
-    (void)admin_wait(remote, kho_map_refresh(client, REFRESH_MS, waited_status_cb, &waited),
-                     &waited); /* the change itself reports an authority that is down */
+    (void)connection_await(remote->connection,
+                           kho_map_refresh(client, REFRESH_MS, waited_status_cb, &waited),
+                           &waited); /* the change itself reports an authority that is down */
     return client;
 }
 
@@ -186,7 +189,7 @@ int remote_create_copy(struct remote *remote, const char *name,
         .keep_deletes_s = settings->keep_deletes_s,
     };
     rc = kho_collection_create_with(client, &copy, 0, waited_status_cb, &waited);
-    return admin_wait(remote, rc, &waited);
+    return connection_await(remote->connection, rc, &waited);
 }
 
 int remote_enable_expiry(struct remote *remote, const char *name,
@@ -198,7 +201,7 @@ int remote_enable_expiry(struct remote *remote, const char *name,
     const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY |
                            (settings->held ? KHO_SET_HOLD : 0);
     int rc = kho_collection_set(admin_client(remote), &named, which, 0, waited_status_cb, &waited);
-    return admin_wait(remote, rc, &waited);
+    return connection_await(remote->connection, rc, &waited);
 }
 
 int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over)
@@ -206,14 +209,17 @@ int remote_rename(struct remote *remote, const char *name, const char *to, bool 
     struct waited_status waited = {.done = false};
     int rc = kho_collection_rename(admin_client(remote), name, to, take_over, 0, waited_status_cb,
                                    &waited);
-    return admin_wait(remote, rc, &waited);
+    return connection_await(remote->connection, rc, &waited);
 }
 
 int remote_drop(struct remote *remote, const char *name)
 {
     struct waited_status waited = {.done = false};
+    if (name[0] == '\0')
+        return 0;
     int rc = kho_collection_drop(admin_client(remote), name, 0, waited_status_cb, &waited);
-    return admin_wait(remote, rc, &waited);
+    rc = connection_await(remote->connection, rc, &waited);
+    return rc == KHO_ENOCOLLECTION ? 0 : rc;
 }
 
 /* --- Reports ---------------------------------------------------------------------------------- */
@@ -243,16 +249,15 @@ static int submit_detached(struct remote *remote, struct kho_request request)
     return rc < 0 ? rc : 0;
 }
 
-int remote_report(struct remote *remote, const char *prefix, const char *collection,
-                  const json_t *report, bool wait)
+int remote_report(struct remote *remote, const char *prefix, const char *collection, char *text,
+                  bool wait)
 {
     char key[HEALTH_KEY_SIZE];
-    char *text = report != NULL ? exit_if_null(json_dumps(report, JSON_COMPACT)) : NULL;
     const struct kho_item item = {.key = key,
                                   .key_len = health_key(prefix, collection, key),
                                   .value = text,
                                   .value_len = text != NULL ? strlen(text) : 0};
-    const struct kho_request request = {.operation = report != NULL ? KHO_OP_PUT : KHO_OP_DEL,
+    const struct kho_request request = {.operation = text != NULL ? KHO_OP_PUT : KHO_OP_DEL,
                                         .collection = HEALTH_COLLECTION,
                                         .items = &item,
                                         .count = 1};

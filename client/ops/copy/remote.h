@@ -2,30 +2,30 @@
  *
  * Records travel through a completion queue. Its thread does the network I/O, so that it overlaps
  * with the caller's file I/O and compression, and with the I/O of a second cluster. Changes of the
- * map use an ordinary connection. No function prints an error unless it says so. */
+ * map use an ordinary connection.  */
 #ifndef KHO_CLIENT_OPS_COPY_REMOTE_H
 #define KHO_CLIENT_OPS_COPY_REMOTE_H
 
-#include <jansson.h>
 #include <kho/queue.h>
 
-#include "client/cli/cluster/connect.h"
-#include "client/ops/backup/point.h"
+#include "client/ops/cluster/connection.h"
+#include "client/ops/copy/collection_name.h"
 
 struct remote {
     struct connection *connection; /* NULL while the remote is closed */
     struct kho_queue *queue;
     uint8_t cluster[16];
     uint64_t last_tag;
+    char denial[512]; /* the right that the latest remote_call() has lacked, or "" */
 };
 
-/* Takes ownership of the connection, even if it fails. `args` has the connection's etcd options.
- * Returns 0, or an error after which the remote is closed. */
-int remote_init(struct remote *remote, const struct args *args, struct connection *connection);
-/* Opens the cluster that the arguments name. Returns an exit code, and prints any error. */
-int remote_open(struct remote *remote, const struct args *args);
+/* Connects like connection_create(). After an error, the remote is closed. */
+int remote_init(struct remote *remote, const struct target *target, struct ops_error *error);
 /* A closed or zeroed remote is allowed. */
 void remote_fini(struct remote *remote);
+
+/* Like ops_strerror(), but names the missing right if a request was denied. */
+const char *remote_strerror(const struct remote *remote, int status);
 
 /* Starts a request, whose tag and flags are ignored, and stores its tag for kho_queue_wait(). */
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag);
@@ -40,6 +40,8 @@ int remote_find(struct remote *remote, const char *name, struct kho_collection_i
 /* Returns the epoch of the map in which the queue looks up names. It contacts no node. */
 int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 
+/* Fails if `name` is invalid or reserved, so that no copy may have it. */
+int remote_check_name(const char *name, struct ops_error *error);
 /* Returns random bits for a name or an id that must differ from those of other processes. */
 uint64_t remote_random_id(void);
 /* Makes up the name of a collection that will become `name` once it is complete. */
@@ -57,16 +59,17 @@ int remote_create_copy(struct remote *remote, const char *name,
                        const struct kho_collection_info *settings);
 int remote_enable_expiry(struct remote *remote, const char *name,
                          const struct kho_collection_info *settings);
-/* These work like kho_collection_rename() and kho_collection_drop(). */
+/* Works like kho_collection_rename(). */
 int remote_rename(struct remote *remote, const char *name, const char *to, bool take_over);
+/* Drops a staging collection. It is no error if the name is empty or does not exist. */
 int remote_drop(struct remote *remote, const char *name);
 
 /* Creates kho.health unless it exists. */
 int remote_prepare_reports(struct remote *remote);
-/* Starts to write a job's report on a collection to kho.health, or to delete it if `report`
- * (borrowed) is NULL. `prefix` is one of those in health_store.h. Without `wait`, the outcome is
- * ignored, so a cluster that is down does not delay the caller. */
-int remote_report(struct remote *remote, const char *prefix, const char *collection,
-                  const json_t *report, bool wait);
+/* Writes a job's encoded record on a collection to kho.health and frees `text`, or deletes the
+ * record if that is NULL. `prefix` is one of those in health/reserved.h. Without `wait`, the
+ * outcome is ignored, so a cluster that is down does not delay the caller. */
+int remote_report(struct remote *remote, const char *prefix, const char *collection, char *text,
+                  bool wait);
 
 #endif

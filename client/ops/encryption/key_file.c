@@ -9,39 +9,38 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <openssl/rand.h>
 
-#include "client/cli/util/print.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/directory.h"
+#include "client/ops/base/escape.h"
 
 enum { KEY_LINE_SIZE = 2 * CIPHER_KEY_SIZE + 1 };
 
 /* All secrets of one change, which are wiped together. */
 struct change {
     const struct cipher_key *removed; /* NULL if a key is added */
+    struct ops_error *error;
     struct keyring old;
     struct cipher_key key;
     size_t len;
     char text[KEY_LINE_SIZE + KEY_SOURCE_TEXT_MAX];
 };
 
-int key_file_read(const char *path, struct keyring *ret_keyring)
+int key_file_read(const char *path, struct keyring *ret_keyring, struct ops_error *error)
 {
-    char error[KEY_SOURCE_ERROR_SIZE];
-    int status = key_source_load(&(struct key_source){.file = path}, ret_keyring, error);
-    if (status != 0)
-        report_error(status, "%s", error);
-    return status;
+    char problem[KEY_SOURCE_ERROR_SIZE];
+    int status = key_source_load(&(struct key_source){.file = path}, ret_keyring, problem);
+    return status == 0 ? 0 : ops_fail(error, status, "%s", problem);
 }
 
-static int write_error(const char *path, int status)
+static int write_error(const char *path, int status, struct ops_error *error)
 {
-    report_error(status, "cannot change the key file %s: %s", path, strerror(-status));
-    return status;
+    return ops_fail(error, status, "cannot change the key file %s: %s", path,
+                    status == -EBUSY ? "another program is writing it" : strerror(-status));
 }
 
 /* Reads the old keys, of which there are none if the file does not exist. */
@@ -51,7 +50,7 @@ static int old_keys_read(const char *path, struct change *change)
     change->old.count = 0;
     return lstat(path, &info) != 0 && errno == ENOENT && change->removed == NULL
                ? 0
-               : key_file_read(path, &change->old);
+               : key_file_read(path, &change->old, change->error);
 }
 
 static int new_key_append(struct change *change)
@@ -93,19 +92,17 @@ static int text_write(const char *path, struct change *change, FILE *out)
     int status = old_keys_read(path, change);
     if (status != 0)
         return status;
-    if (change->removed == NULL && change->old.count == KEYRING_KEYS_MAX) {
-        report_error(-E2BIG, "%s already has %u keys; remove an unused one with 'kho key rm'", path,
-                     KEYRING_KEYS_MAX);
-        return -E2BIG;
-    }
+    if (change->removed == NULL && change->old.count == KEYRING_KEYS_MAX)
+        return ops_fail(change->error, -E2BIG,
+                        "%s already has %u keys; remove an unused one with 'kho key rm'", path,
+                        KEYRING_KEYS_MAX);
     if (change->removed != NULL &&
-        CRYPTO_memcmp(&change->old.keys[0].key, change->removed, sizeof *change->removed) == 0) {
-        report_error(CLI_EUSAGE,
-                     "%08x is the current key of %s; add a new one with 'kho key add', and remove "
-                     "this one when nothing needs it",
-                     key_id_short(&change->old.keys[0].id), path);
-        return CLI_EUSAGE;
-    }
+        CRYPTO_memcmp(&change->old.keys[0].key, change->removed, sizeof *change->removed) == 0)
+        return ops_fail(
+            change->error, OPS_EUSAGE,
+            "%08x is the current key of %s; add a new one with 'kho key add', and remove "
+            "this one when nothing needs it",
+            key_id_short(&change->old.keys[0].id), path);
     if (change->removed == NULL)
         status = new_key_append(change);
     if (status == 0 && change->old.count > 0)
@@ -113,16 +110,13 @@ static int text_write(const char *path, struct change *change, FILE *out)
     setbuf(out, NULL); /* A buffer would keep a copy of the keys. */
     if (status == 0 && fwrite(change->text, 1, change->len, out) != change->len)
         status = -errno;
-    return status == 0 ? 0 : write_error(path, status);
+    return status == 0 ? 0 : write_error(path, status, change->error);
 }
 
 static int parent_sync(const char *path)
 {
     char *resolved = realpath(path, NULL);
-    int fd = resolved == NULL ? -1 : open(dirname(resolved), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int status = fd >= 0 && fsync(fd) == 0 ? 0 : -errno;
-    if (fd >= 0)
-        close(fd);
+    int status = resolved != NULL ? directory_sync_parent(resolved) : -errno;
     free(resolved);
     return status;
 }
@@ -136,30 +130,30 @@ static int change_apply(const char *path, struct change *change)
         return status;
     status = atomic_file_open(&file, path);
     if (status != 0)
-        return write_error(path, status);
+        return write_error(path, status, change->error);
     status = text_write(path, change, file.out);
     if (status != 0)
         return atomic_file_close(&file, status);
     status = atomic_file_close(&file, 0);
     if (status == 0)
         status = parent_sync(path);
-    return status == 0 ? 0 : write_error(path, status);
+    return status == 0 ? 0 : write_error(path, status, change->error);
 }
 
-static int change_run(const char *path, const struct cipher_key *removed)
+static int change_run(const char *path, const struct cipher_key *removed, struct ops_error *error)
 {
-    struct change change = {.removed = removed};
+    struct change change = {.removed = removed, .error = error};
     int status = change_apply(path, &change);
     OPENSSL_cleanse(&change, sizeof change);
     return status;
 }
 
-int key_file_add(const char *path)
+int key_file_add(const char *path, struct ops_error *error)
 {
-    return change_run(path, NULL);
+    return change_run(path, NULL, error);
 }
 
-int key_file_remove(const char *path, const struct cipher_key *key)
+int key_file_remove(const char *path, const struct cipher_key *key, struct ops_error *error)
 {
-    return change_run(path, key);
+    return change_run(path, key, error);
 }

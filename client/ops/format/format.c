@@ -16,8 +16,6 @@
 
 #include <kho/error.h>
 
-#include "client/ops/format/format_encoding.h"
-
 /* Allowance for the terminators after a value: "\r\n", plus an empty line for deb822. */
 enum { TERMINATORS_MAX = 8 };
 enum { FIRST_LINE_MAX = 4096 };
@@ -75,7 +73,7 @@ void splitter_init(struct splitter *s, const struct splitter_options *options)
     memset(s, 0, sizeof *s);
     s->options = *options;
     if (s->options.value_max == 0)
-        s->options.value_max = FORMAT_VALUE_MAX;
+        s->options.value_max = KHO_VALUE_MAX;
     if (s->options.key_field == NULL)
         s->options.key_field = options->format->default_key;
     if (s->options.source == NULL)
@@ -250,18 +248,18 @@ int splitter_set_key(struct splitter *s, struct format_record *record, const uin
     if (len == 0)
         return splitter_fail(s, record->line, KHO_EKEYSIZE,
                              "the record's key is empty; choose another field with --key");
-    if (len > FORMAT_KEY_MAX)
+    if (len > KHO_KEY_MAX)
         return splitter_fail(s, record->line, KHO_EKEYSIZE,
-                             "the record's key has %zu bytes, but the limit is %d; choose another "
+                             "the record's key has %zu bytes, but the limit is %u; choose another "
                              "field with --key",
-                             len, FORMAT_KEY_MAX);
+                             len, KHO_KEY_MAX);
     record->key = key;
     record->key_len = len;
     return 1;
 }
 
-/* Skips a byte order mark, refuses text of another format, and lets the format inspect the start
- * of the file. Returns 1 when that is done, 0 if more bytes are needed, or -EINVAL. */
+/* Skips a byte order mark, and lets the format inspect the start of the file. Returns 1 when that
+ * is done, 0 if more bytes are needed, or -EINVAL. */
 static int inspect_file_start(struct splitter *s)
 {
     const struct format *format = s->options.format;
@@ -272,22 +270,8 @@ static int inspect_file_start(struct splitter *s)
             return 0;
         if (matches && buffered == 3)
             splitter_skip(s, buffered);
-        s->stage = SPLITTER_CONTENT;
+        s->stage = SPLITTER_START;
     }
-    /* Skip the check for another format if the options already say what the first row is. */
-    bool first_row_known =
-        s->options.force_header || (s->options.no_header && s->csv.delimiter != 0);
-    if (s->stage == SPLITTER_CONTENT && format->no_fields_reason == NULL && !first_row_known) {
-        const uint8_t *line;
-        size_t len;
-        if (!splitter_first_line(s, &line, &len))
-            return 0;
-        const char *other = detect_other_text(format, line, len);
-        if (other != NULL)
-            return splitter_fail(s, 1, -EINVAL, "the file is not %s: it appears to be %s",
-                                 format->name, other);
-    }
-    s->stage = SPLITTER_START;
     int rc = format->start != NULL ? format->start(s) : 1;
     if (rc == 1)
         s->stage = SPLITTER_RECORDS;

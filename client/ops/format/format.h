@@ -20,10 +20,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <kho/limits.h>
+
 enum {
-    FORMAT_KEY_MAX = 1024,
-    FORMAT_VALUE_MAX = 16 << 20,
-    FORMAT_PREFIX_MAX = FORMAT_KEY_MAX + 64,
+
+    FORMAT_PREFIX_MAX = KHO_KEY_MAX + 64,
     FORMAT_MESSAGE_MAX = 400,
     FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
 };
@@ -125,7 +126,7 @@ struct splitter_options {
 
 enum splitter_stage {
     SPLITTER_BYTE_ORDER_MARK,
-    SPLITTER_CONTENT,
+
     SPLITTER_START,
     SPLITTER_RECORDS
 };
@@ -186,7 +187,7 @@ struct splitter {
     uint64_t first_joined_line;
     struct json_scan json;
     enum json_position json_position;
-    uint8_t key[FORMAT_KEY_MAX + 1];
+    uint8_t key[KHO_KEY_MAX + 1];
     char message[FORMAT_MESSAGE_MAX];
 };
 

@@ -11,7 +11,9 @@
  * row. The file is refused if its delimiter, its header or its key column is unclear. */
 #include "client/ops/format/format.h"
 
+#include <ctype.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -267,6 +269,24 @@ static bool consume_sep_line(struct splitter *s, const uint8_t *line, size_t len
     return true;
 }
 
+/* Almost any text parses as CSV, so a document in another format would be stored line by line.
+ * Returns true if the first line starts with a bracket, a tag or a comment instead of a field. Rows
+ * such as "[id],[name]", "<TICKER>,<DATE>" and "-5" do not count. */
+static bool starts_like_document(const uint8_t *line, size_t len)
+{
+    char text[256];
+    snprintf(text, sizeof text, "%.*s", (int)len, (const char *)line);
+    if (text[0] == '{' || text[0] == '[')
+        return strchr("\"\\{}[]", text[1 + strspn(text + 1, " \t")]) != NULL;
+    if (text[0] == '<' && (isalpha((uint8_t)text[1]) || text[1] == '?' || text[1] == '!')) {
+        const char *close = strchr(text, '>');
+        return close == NULL || strspn(close + 1, COMMON_DELIMITERS) == 0;
+    }
+    if (text[0] == '%')
+        return strpbrk(text, COMMON_DELIMITERS) == NULL;
+    return text[0] == '-' && (text[1] == '-' || text[1] == ' ');
+}
+
 static int csv_start(struct splitter *s)
 {
     const uint8_t *line;
@@ -274,6 +294,12 @@ static int csv_start(struct splitter *s)
     char name[2], other_name[2];
     if (!splitter_first_line(s, &line, &len))
         return 0;
+    bool first_row_known = s->csv.sep_line || s->options.force_header ||
+                           (s->options.no_header && s->options.csv.delimiter != 0);
+    if (!first_row_known && starts_like_document(line, len))
+        return splitter_fail(s, s->line, -EINVAL,
+                             "the file does not start like a table; check --format, or give "
+                             "--header if its first line names the columns");
     if (!s->csv.sep_line && consume_sep_line(s, line, len))
         return csv_start(s);
     uint8_t given = s->csv.delimiter, sole_delimiter = only_delimiter(line, len);
@@ -437,7 +463,7 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
 static bool looks_like_data(struct splitter *s, size_t len)
 {
     size_t digits = 0;
-    if (len > FORMAT_KEY_MAX)
+    if (len > KHO_KEY_MAX)
         return false;
     s->key[len] = '\0';
     for (size_t i = 0; i < len; i++)
@@ -452,7 +478,7 @@ enum field_kind { FIELD_EMPTY, FIELD_TEXT, FIELD_NUMBER, FIELD_FORMATTED };
 static enum field_kind classify_field(struct splitter *s, struct field field, double *ret_number)
 {
     size_t len = decode_field(s, trim_field(s, field));
-    if (len == 0 || len > FORMAT_KEY_MAX)
+    if (len == 0 || len > KHO_KEY_MAX)
         return len == 0 ? FIELD_EMPTY : FIELD_TEXT;
     char *text = (char *)s->key, *rest;
     text[len] = '\0';

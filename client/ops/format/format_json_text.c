@@ -110,7 +110,7 @@ static const char *skip_value(struct json_text *text)
 {
     /* A stack with one bit per open bracket: 1 for an object, 0 for an array. The kernel allocates
      * memory only for the part that is used. */
-    static uint8_t objects[FORMAT_VALUE_MAX / 8 + 1];
+    static uint8_t objects[KHO_VALUE_MAX / 8 + 1];
     size_t depth = 0;
     bool in_object = false;
     for (;;) {
@@ -200,7 +200,7 @@ int json_text_find(struct json_text text, const char *path, struct json_text *re
     if ((!object && !skip_byte(&text, '[')) || skip_punctuation(&text, object ? '}' : ']'))
         return 0;
     for (size_t index = 0; index == 0 || skip_punctuation(&text, ','); index++) {
-        uint8_t name[FORMAT_KEY_MAX];
+        uint8_t name[KHO_KEY_MAX];
         struct json_text quoted, value;
         ssize_t len = object && skip_name(&text, &quoted)
                           ? json_text_decode(quoted, name, sizeof name)

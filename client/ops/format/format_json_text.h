@@ -21,7 +21,7 @@ static inline bool json_text_is_space(uint8_t c)
     return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-/* Returns NULL if `text`, of at most FORMAT_VALUE_MAX bytes, is exactly one JSON value. Otherwise
+/* Returns NULL if `text`, of at most KHO_VALUE_MAX bytes, is exactly one JSON value. Otherwise
  * returns a static description of the error and stores its offset. */
 const char *json_text_check(struct json_text text, size_t *ret_offset);
 

@@ -13,6 +13,8 @@
 
 #include "client/ops/format/format_encoding.h"
 
+#define ENCRYPTED_START "khoE\1\0\0\0" /* see encryption/encrypted_file.h */
+
 enum { GZIP_ONLY = 16 + MAX_WBITS, UTF8_CHARACTER_MAX = 4 };
 
 typedef ssize_t (*stage_fn)(struct format_reader *reader, uint8_t *to, size_t space);
@@ -142,13 +144,15 @@ bool format_reader_knows_encoding(const char *encoding)
 /* Chooses how to decode the file, given a sample from its start. Returns 0 or -EIO. */
 static int choose_decoding(struct format_reader *reader, const uint8_t *sample, size_t len)
 {
-    const char *unreadable = detect_signature(sample, len);
-    if (unreadable == NULL && reader->encoding == NULL)
+    if (len > sizeof ENCRYPTED_START - 1 &&
+        memcmp(sample, ENCRYPTED_START, sizeof ENCRYPTED_START - 1) == 0)
+        return fail(reader, "the file is encrypted; give its master key with --key-file");
+    if (reader->encoding == NULL)
         reader->encoding = detect_utf16(sample, len);
-    if (unreadable == NULL && reader->encoding == NULL)
-        unreadable = detect_binary(sample, len);
-    if (unreadable != NULL)
-        return fail(reader, "the file appears to be %s", unreadable);
+    if (reader->encoding == NULL && detect_binary(sample, len))
+        return fail(reader, "the file appears to be binary data, not text; unpack an archive, save "
+                            "a spreadsheet as CSV, or name an unusual encoding with --encoding; "
+                            "'kho put' stores a file as one record");
     if (reader->encoding == NULL)
         reader->decoding =
             reader->splitter.options.format == &format_records ? READER_BYTES : READER_UTF8;

@@ -28,7 +28,7 @@ enum {
     HASH_DIGITS = 32,
     HEADER_MAX = 4 + 1 + 8 + 1 + 10 + 1 + HASH_DIGITS + 1 /* "1024 16777216 4294967295 …\n" */
 };
-static_assert(HEADER_MAX + FORMAT_KEY_MAX <= FORMAT_PREFIX_MAX, "a header and its key must fit");
+static_assert(HEADER_MAX + KHO_KEY_MAX <= FORMAT_PREFIX_MAX, "a header and its key must fit");
 
 static const char TRAILER_PREFIX[] = "end ";
 
@@ -122,7 +122,7 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
     if (newline - at != HASH_DIGITS)
         return true;
     ret_offsets->problem = NULL;
-    if (key_len == 0 || key_len > FORMAT_KEY_MAX)
+    if (key_len == 0 || key_len > KHO_KEY_MAX)
         ret_offsets->problem = "the key length in this header is not between 1 and 1,024";
     else if (value_len > s->options.value_max)
         ret_offsets->problem = "the value length in this header exceeds 16 MiB";
@@ -198,8 +198,8 @@ static int records_key(struct splitter *s, struct format_record *record)
 static size_t records_write_prefix(const struct format_record *record,
                                    uint8_t to[FORMAT_PREFIX_MAX])
 {
-    KHO_ASSERT(record->key_len <= FORMAT_KEY_MAX);
-    KHO_ASSERT(record->value_len <= FORMAT_VALUE_MAX);
+    KHO_ASSERT(record->key_len <= KHO_KEY_MAX);
+    KHO_ASSERT(record->value_len <= KHO_VALUE_MAX);
     uint8_t *hash = write_number(write_number(to, record->key_len), record->value_len);
     if (record->expires_s != 0)
         hash = write_number(hash, record->expires_s);

@@ -1,4 +1,4 @@
-/* follow.c: the main loop of a mirror (see follow.h).
+/* mirror.c: the main loop of a mirror (see mirror.h).
  *
  * The mirror becomes the holder of its state in the target (mirror_state.h). It then reads the
  * source's feed, and writes each page to the copy while the next page is fetched. The cursor
@@ -15,19 +15,14 @@
 
 #include <errno.h>
 
-#include <internal/base/address.h>
 #include <internal/base/base.h>
-#include <internal/base/notify.h>
-#include <internal/program/logger.h>
 
-#include "client/cli/health/health_store.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/daemon_config.h"
-#include "client/cli/util/member.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/ops/base/clock.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
+#include "client/ops/health/job_record.h"
+#include "client/ops/health/reserved.h"
 #include "client/ops/mirror/mirror_state.h"
 
 enum { PAUSE_MS = 250, INSPECT_S = 10, ONCE_PATIENCE_S = 30 };
@@ -35,15 +30,14 @@ enum { PAUSE_MS = 250, INSPECT_S = 10, ONCE_PATIENCE_S = 30 };
 /* One of the two clusters. */
 struct side {
     const char *role; /* "source" or "target" */
-    const struct args *args;
-    const char *addresses, *dir;
+    const struct target *target;
     struct remote remote;
 };
 
 struct mirror {
     const char *name;
-    bool once, take_over;
-    uint32_t deadline_ms;
+    const struct mirror_options *options;
+    struct ops_error *error;
     struct side source, target;
     struct mirror_claim claim;
     bool holding;                        /* this process has stored the state */
@@ -53,51 +47,52 @@ struct mirror {
     double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
     /* The side of the latest call, which a failure is blamed on. */
     const struct side *calling;
-    int failure;      /* the error that was logged last; 0 if a page has been copied since */
+    int failure;      /* the error that was reported last; 0 if a page has been copied since */
     double failing_s; /* when the failures began */
-    bool refused;     /* the mirror has logged an error that ends it */
-    uint64_t records, bytes;
-    struct progress progress;
+    bool refused;     /* `error` says why the mirror ends */
+    struct ops_progress progress;
 };
 
-/* --- Signals, systemd and failures ------------------------------------------------------------ */
+/* --- Events and failures ---------------------------------------------------------------------- */
 
 /* Returns KHO_ECANCELED if the mirror must stop. */
-static int supervise(void)
+static int supervise(const struct mirror *mirror)
 {
-    return daemon_supervise() ? 0 : KHO_ECANCELED;
+    return mirror->options->proceed(mirror->options->arg) ? 0 : KHO_ECANCELED;
+}
+
+static void announce(struct mirror *mirror, struct mirror_event event)
+{
+    ops_progress(mirror->options->observer, NULL);
+    mirror->options->event(mirror->options->arg, &event);
 }
 
 static int refuse(struct mirror *mirror, int status, const char *cause)
 {
-    progress_clear(&mirror->progress);
-    report_error(status, "cannot mirror %s to %s: %s", mirror->name, mirror->target.addresses,
-                 cause);
     mirror->refused = true;
-    return status;
+    return ops_fail(mirror->error, status, "cannot mirror %s to %s: %s", mirror->name,
+                    mirror->options->target.seeds, cause);
 }
 
-/* Logs a failure unless it repeats the last one, and pauses. Returns false if the mirror must end
- * instead. With --once, somebody is waiting, so the mirror does not try for long. */
+/* Reports a failure unless it repeats the last one, and pauses. Returns false if the mirror must
+ * end instead. With --once, somebody is waiting, so the mirror does not try for long. */
 static bool recover(struct mirror *mirror, int status)
 {
-    char cause[2 * PRINT_COLUMNS + 256];
+    const struct side *side = mirror->calling;
     if (mirror->refused || status == KHO_ECANCELED)
         return false;
     if (mirror->failure == 0)
         mirror->failing_s = copy_now_s();
-    snprintf(cause, sizeof cause, "in the %s cluster: %s", mirror->calling->role,
-             kho_strerror(status));
-    if (mirror->once &&
+    if (mirror->options->once &&
         (!copy_is_transient(status) || copy_now_s() - mirror->failing_s > ONCE_PATIENCE_S)) {
-        refuse(mirror, status, cause);
+        ops_fail(mirror->error, status, "in the %s cluster: %s", side->role,
+                 remote_strerror(&side->remote, status));
+        refuse(mirror, status, mirror->error->message);
         return false;
     }
-    progress_clear(&mirror->progress);
     if (status != mirror->failure)
-        logger_event(LEVEL_WARNING, "mirror_waiting", status,
-                     json_pack("{s:s}", "cluster", mirror->calling->role),
-                     "the mirror of %s is waiting after an error %s", mirror->name, cause);
+        announce(mirror,
+                 (struct mirror_event){MIRROR_WAITING, .status = status, .cluster = side->role});
     mirror->failure = status;
     uv_sleep(PAUSE_MS);
     return true;
@@ -116,7 +111,7 @@ static struct remote *call(struct mirror *mirror, struct side *side)
 static int check_claim(struct mirror *mirror, int status)
 {
     const char *holder = mirror->claim.state.holder;
-    char cause[2 * PRINT_COLUMNS];
+    char cause[2 * MIRROR_HOLDER_SIZE];
     struct key_text escaped;
     mirror->calling = &mirror->target;
     if (status == KHO_EMALFORMED)
@@ -146,14 +141,14 @@ static int save(struct mirror *mirror)
 static void report(struct mirror *mirror, struct side *side, bool wait)
 {
     const struct mirror_state *state = &mirror->claim.state;
-    json_t *json = exit_if_null(
-        json_pack("{s:s, s:b}", "role", side->role, "filling", state->staging[0] != '\0'));
-    member_set_count(json, "updated_at_ms", health_now_ms());
-    member_set_count(json, "copied_until_ms",
-                     state->copied_until_ms != 0 ? state->copied_until_ms
-                                                 : state->staging_since_ms);
-    (void)remote_report(&side->remote, HEALTH_PREFIX_MIRROR, mirror->name, json, wait);
-    json_decref(json);
+    const struct mirror_record record = {.is_target = side == &mirror->target,
+                                         .filling = state->staging[0] != '\0',
+                                         .updated_at_ms = wall_clock_ms(),
+                                         .copied_until_ms = state->copied_until_ms != 0
+                                                                ? state->copied_until_ms
+                                                                : state->staging_since_ms};
+    (void)remote_report(&side->remote, HEALTH_PREFIX_MIRROR, mirror->name,
+                        mirror_record_encode(&record), wait);
 }
 
 /* --- The collections -------------------------------------------------------------------------- */
@@ -182,13 +177,13 @@ static int inspect_target(struct mirror *mirror)
     bool same_source = memcmp(state->source, mirror->source.remote.cluster, 16) == 0;
     if (own && same_source)
         return 0;
-    if (named.id != 0 && (!mirror->take_over || mirror->holding))
+    if (named.id != 0 && (!mirror->options->take_over || mirror->holding))
         return refuse(mirror, KHO_ECOLLECTIONEXISTS,
                       "the target has a collection of that name that is not a mirror of this "
                       "cluster; rename it, or replace it with --once --take-over");
     /* Start from nothing. A staging collection of another source is of no use. */
-    rc = state->staging[0] != '\0' ? remote_drop(&mirror->target.remote, state->staging) : 0;
-    if (rc != 0 && rc != KHO_ENOCOLLECTION)
+    rc = remote_drop(&mirror->target.remote, state->staging);
+    if (rc != 0)
         return rc;
     *state = (struct mirror_state){.named_id = named.id, .settings = mirror->settings};
     memcpy(state->source, mirror->source.remote.cluster, sizeof state->source);
@@ -216,12 +211,12 @@ static int plan_staging(struct mirror *mirror)
 {
     struct mirror_state *state = &mirror->claim.state;
     struct remote *target = call(mirror, &mirror->target);
-    int rc = state->staging[0] != '\0' ? remote_drop(target, state->staging) : 0;
-    if (rc != 0 && rc != KHO_ENOCOLLECTION)
+    int rc = remote_drop(target, state->staging);
+    if (rc != 0)
         return rc;
     remote_staging_name(mirror->name, MIRROR_STAGING, state->staging);
     state->staging_id = 0;
-    state->staging_since_ms = health_now_ms();
+    state->staging_since_ms = wall_clock_ms();
     state->cursor = (struct kho_feed_cursor){{0}};
     return 0;
 }
@@ -243,8 +238,7 @@ static int create_staging(struct mirror *mirror)
     if (found.id != state->staging_id)
         state->cursor = (struct kho_feed_cursor){{0}};
     state->staging_id = found.id;
-    logger_event(LEVEL_INFO, "mirror_filling", 0, json_pack("{s:s}", "staging", state->staging),
-                 "copying all records of %s to %s", mirror->name, state->staging);
+    announce(mirror, (struct mirror_event){MIRROR_FILLING, .staging = state->staging});
     return save(mirror);
 }
 
@@ -267,13 +261,7 @@ static int publish_staging(struct mirror *mirror)
         rc = inspect_target(mirror);
     if (rc != 0 || state->staging[0] != '\0')
         return rc != 0 ? rc : KHO_EUNAVAILABLE;
-    progress_clear(&mirror->progress);
-    logger_event(LEVEL_INFO, "mirror_filled", 0, NULL, "the copy of %s is complete", mirror->name);
-    if (replaced_id != 0)
-        logger_event(LEVEL_WARNING, "mirror_replaced", 0, NULL,
-                     "the previous collection in the target is now named %s.%u; drop it when you "
-                     "no longer need it",
-                     mirror->name, replaced_id);
+    announce(mirror, (struct mirror_event){MIRROR_FILLED, .replaced_id = replaced_id});
     return save(mirror);
 }
 
@@ -284,7 +272,7 @@ static int publish_staging(struct mirror *mirror)
  */
 static int heartbeat(struct mirror *mirror)
 {
-    int rc = supervise();
+    int rc = supervise(mirror);
     if (rc != 0 || copy_now_s() - mirror->saved_s < MIRROR_HEARTBEAT_MS / 1000.0)
         return rc;
     rc = save(mirror);
@@ -316,14 +304,13 @@ static int finish_page(struct mirror *mirror, const struct kho_completion *page)
 {
     struct mirror_state *state = &mirror->claim.state;
     state->cursor = *page->feed_cursor;
-    mirror->records += page->count;
+    mirror->progress.records += page->count;
     for (size_t i = 0; i < page->count; i++)
-        mirror->bytes += page->records[i].value_len;
+        mirror->progress.bytes += page->records[i].value_len;
     if (mirror->failure != 0)
-        logger_event(LEVEL_INFO, "mirror_resumed", 0, NULL, "the mirror of %s has resumed",
-                     mirror->name);
+        announce(mirror, (struct mirror_event){.kind = MIRROR_RESUMED});
     mirror->failure = 0;
-    progress_draw(&mirror->progress, mirror->records, mirror->bytes, 0);
+    ops_progress(mirror->options->observer, &mirror->progress);
     if (state->staging[0] != '\0')
         return page->done ? publish_staging(mirror) : 0;
     state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
@@ -337,7 +324,7 @@ static int copy_pages(struct mirror *mirror, struct pages *pages)
     struct page page = {.requested_s = 0};
     bool held = false, done = false;
     int rc = 0;
-    while (rc == 0 && !(done && mirror->once)) {
+    while (rc == 0 && !(done && mirror->options->once)) {
         rc = heartbeat(mirror);
         if (rc == 0 && !held) {
             mirror->calling = &mirror->source;
@@ -361,16 +348,8 @@ static int copy_pages(struct mirror *mirror, struct pages *pages)
 
 static int connect_side(struct mirror *mirror, struct side *side)
 {
-    int rc = 0;
-    if (call(mirror, side)->connection != NULL)
-        return 0;
-    struct connection *connection =
-        connection_open_at(side->args, side->addresses, side->dir, mirror->deadline_ms, &rc);
-    if (rc == -EPERM) { /* The options are invalid, and the error has been printed. */
-        mirror->refused = true;
-        return CLI_EUSAGE;
-    }
-    return connection != NULL ? remote_init(&side->remote, side->args, connection) : rc;
+    struct remote *remote = call(mirror, side);
+    return remote->connection != NULL ? 0 : remote_init(remote, side->target, mirror->error);
 }
 
 /* Returns true if the mirror can continue at its cursor, and false if it must start a new copy. An
@@ -393,7 +372,7 @@ static int prepare(struct mirror *mirror)
     if (rc == 0)
         rc = connect_side(mirror, &mirror->target);
     if (rc == 0 && memcmp(mirror->source.remote.cluster, mirror->target.remote.cluster, 16) == 0)
-        return refuse(mirror, CLI_EUSAGE, "--to must name another cluster than the source");
+        return refuse(mirror, OPS_EUSAGE, "--to must name another cluster than the source");
     if (rc == 0 && !mirror->holding)
         rc = check_claim(mirror, mirror_claim_load(&mirror->claim));
     if (rc == 0)
@@ -431,13 +410,9 @@ static int follow_feed(struct mirror *mirror)
 static int follow(struct mirror *mirror)
 {
     int rc;
-    while ((rc = supervise()) == 0 && (rc = follow_feed(mirror)) != 0) {
+    while ((rc = supervise(mirror)) == 0 && (rc = follow_feed(mirror)) != 0) {
         if (rc == KHO_ECURSOR) {
-            progress_clear(&mirror->progress);
-            logger_event(LEVEL_WARNING, "mirror_restarted", rc, NULL,
-                         "%s was replaced in the source, or its changes are no longer known; the "
-                         "mirror makes a new copy",
-                         mirror->name);
+            announce(mirror, (struct mirror_event){MIRROR_RESTARTED, .status = rc});
             rc = plan_staging(mirror);
         }
         /* A name has passed to another collection, or a page was too old. */
@@ -450,11 +425,10 @@ static int follow(struct mirror *mirror)
 
 /* --- Starting and stopping -------------------------------------------------------------------- */
 
-/* Returns the exit code for the status with which the mirror has ended. */
+/* Releases the state after the mirror has ended with `status`. Returns like mirror_run(). */
 static int finish(struct mirror *mirror, int status)
 {
-    struct small_text records;
-    progress_clear(&mirror->progress);
+    ops_progress(mirror->options->observer, NULL);
     if (mirror->holding) {
         int rc = mirror_claim_release(&mirror->claim);
         if (status == 0 && rc != 0)
@@ -462,68 +436,26 @@ static int finish(struct mirror *mirror, int status)
         report(mirror, &mirror->source, mirror->failure == 0);
         report(mirror, &mirror->target, mirror->failure == 0);
     }
-    if (status == KHO_ECANCELED && mirror->once)
+    if (status == KHO_ECANCELED && mirror->options->once)
         refuse(mirror, status, "it was interrupted; run it again to continue");
-    if (mirror->refused)
-        return exit_code_for_status(status);
-    logger_event(LEVEL_INFO, mirror->once ? "mirror_caught_up" : "stopped", 0,
-                 json_pack("{s:I}", "records", (json_int_t)mirror->records),
-                 "the mirror of %s has %s; %s change%s copied", mirror->name,
-                 mirror->once ? "caught up" : "stopped", human_count(mirror->records, &records),
-                 plural(mirror->records));
-    return EXIT_OK;
+    return mirror->refused ? mirror->error->status : 0;
 }
 
-/* The target has its own etcd, if any, but gets the same credentials as the source. It also gets
- * the source's certificate unless --to-certs names another one. */
-static void target_args_init(struct args *target, const struct args *args)
+int mirror_run(const struct mirror_options *options, uint64_t *ret_records, struct ops_error *error)
 {
-    static const char *const shared[] = {"etcd-user", "etcd-password-file", "etcd-ca",
-                                         "etcd-cert", "etcd-key",           NULL};
-    const char *etcd = args_text(args, "to-etcd");
-    *target = (struct args){.program = args->program, .command = args->command};
-    args_add_default(target, "etcd", etcd != NULL ? etcd : "", "--to-etcd");
-    if (etcd != NULL)
-        args_copy_defaults(target, args, shared);
-    if (args_flag(args, "to-certs"))
-        args_add_default(target, "certs", args_text(args, "to-certs"), "--to-certs");
-    args_copy_defaults(target, args, (const char *const[]){"certs", "purpose", NULL});
-}
-
-int follow_run(const struct args *args, const char *name)
-{
-    char message[ADDRESS_MESSAGE_SIZE];
-    struct args target_args;
-    struct mirror mirror = {
-        .name = name,
-        .once = args_flag(args, "once"),
-        .take_over = args_flag(args, "take-over"),
-        .deadline_ms = CONNECT_DEADLINE_MS,
-        .source = {.role = "source", .args = args},
-        .target = {.role = "target", .args = &target_args, .addresses = args_text(args, "to")},
-    };
-    if (!address_list_check(mirror.target.addresses, message, sizeof message))
-        return report_error(CLI_EUSAGE, "--to: %s", message);
-    if (!args_duration(args, "deadline", &mirror.deadline_ms) || !logger_start(args))
-        return EXIT_USAGE;
-    /* The mirror creates and renames collections in the target. */
-    if (!certs_role_check(args, args_flag(args, "to-certs") ? "to-certs" : "certs", ROLES_ADMIN))
-        return EXIT_DENIED;
-    char *addresses = cluster_addresses(args, &mirror.source.dir);
-    if (addresses == NULL)
-        return EXIT_USAGE;
-    mirror.source.addresses = addresses;
-    target_args_init(&target_args, args);
-    mirror_claim_init(&mirror.claim, &mirror.target.remote, name);
-    progress_init(&mirror.progress, "mirror", 0);
-    daemon_signals_watch();
-    kho_notify("READY=1");
-    logger_event(LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
-                 "mirroring %s from %s to %s", name, addresses, mirror.target.addresses);
-    int code = finish(&mirror, follow(&mirror));
+    struct mirror mirror = {.name = options->name,
+                            .options = options,
+                            .error = error,
+                            .source = {.role = "source", .target = &options->source},
+                            .target = {.role = "target", .target = &options->target},
+                            .progress = {.what = "mirror"}};
+    mirror_claim_init(&mirror.claim, &mirror.target.remote, options->name);
+    mirror.claim.proceed = options->proceed;
+    mirror.claim.arg = options->arg;
+    int rc = finish(&mirror, follow(&mirror));
+    if (rc == 0)
+        *ret_records = mirror.progress.records;
     remote_fini(&mirror.source.remote);
     remote_fini(&mirror.target.remote);
-    args_fini(&target_args);
-    free(addresses);
-    return code;
+    return rc;
 }

@@ -13,13 +13,14 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
-#include <internal/base/notify.h>
+#include <jansson.h>
 
-#include "client/cli/util/member.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 
 #define STATE_COLLECTION "kho.mirror"
+#define STATE_MEMBERS    "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:I, s:I, s:I, s:I, s:I, s:I}"
 
 enum { STATE_FORMAT = 2, WATCH_MS = 100, HOST_SIZE = 65 };
 
@@ -31,17 +32,15 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     char source[2 * sizeof state->source + 1], cursor[2 * sizeof state->cursor + 1];
     hex_encode(state->source, sizeof state->source, source);
     hex_encode(state->cursor.bytes, sizeof state->cursor, cursor);
-    json_t *json = exit_if_null(json_pack(
-        "{s:i, s:s, s:s, s:s, s:s, s:b}", "format", STATE_FORMAT, "holder", holder, "source",
-        source, "staging", state->staging, "cursor", cursor, "expiry", state->settings.expiry));
-    json_object_set_new(json, "held", json_boolean(state->settings.held));
-    member_set_count(json, "named_id", state->named_id);
-    member_set_count(json, "copied_until_ms", state->copied_until_ms);
-    member_set_count(json, "staging_id", state->staging_id);
-    member_set_count(json, "staging_since_ms", state->staging_since_ms);
-    member_set_count(json, "retention_s", state->settings.retention_s);
-    member_set_count(json, "keep_deletes_s", state->settings.keep_deletes_s);
-    char *text = exit_if_null(json_dumps(json, JSON_COMPACT));
+    json_t *json = abort_if_null(json_pack(
+        STATE_MEMBERS, "format", STATE_FORMAT, "holder", holder, "source", source, "staging",
+        state->staging, "cursor", cursor, "expiry", state->settings.expiry, "held",
+        state->settings.held, "named_id", (json_int_t)state->named_id, "copied_until_ms",
+        (json_int_t)state->copied_until_ms, "staging_id", (json_int_t)state->staging_id,
+        "staging_since_ms", (json_int_t)state->staging_since_ms, "retention_s",
+        (json_int_t)state->settings.retention_s, "keep_deletes_s",
+        (json_int_t)state->settings.keep_deletes_s));
+    char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
     return text;
 }
@@ -52,26 +51,32 @@ static int state_decode(const struct kho_result *record, const char *name,
                         struct mirror_state *ret_state)
 {
     json_t *json = json_loadb(record->value, record->value_len, 0, NULL);
-    const char *staging = member_text(json, "staging");
-    struct mirror_state state = {
-        .named_id = (uint32_t)member_count(json, "named_id"),
-        .copied_until_ms = member_count(json, "copied_until_ms"),
-        .staging_id = (uint32_t)member_count(json, "staging_id"),
-        .staging_since_ms = member_count(json, "staging_since_ms"),
-        .settings = {.retention_s = (uint32_t)member_count(json, "retention_s"),
-                     .keep_deletes_s = (uint32_t)member_count(json, "keep_deletes_s"),
-                     .expiry = member_flag(json, "expiry"),
-                     .held = member_flag(json, "held")},
-    };
-    snprintf(state.holder, sizeof state.holder, "%s", member_text(json, "holder"));
-    snprintf(state.staging, sizeof state.staging, "%s", staging);
-    bool valid = member_count(json, "format") == STATE_FORMAT &&
+    const char *holder, *source, *staging, *cursor;
+    json_int_t named_id, copied_until_ms, staging_id, staging_since_ms, retention_s, keep_deletes_s;
+    struct mirror_state state = {.named_id = 0};
+    int format;
+    int rc = json_unpack(json, STATE_MEMBERS, "format", &format, "holder", &holder, "source",
+                         &source, "staging", &staging, "cursor", &cursor, "expiry",
+                         &state.settings.expiry, "held", &state.settings.held, "named_id",
+                         &named_id, "copied_until_ms", &copied_until_ms, "staging_id", &staging_id,
+                         "staging_since_ms", &staging_since_ms, "retention_s", &retention_s,
+                         "keep_deletes_s", &keep_deletes_s);
+    bool valid = rc == 0 && format == STATE_FORMAT &&
                  (staging[0] == '\0' || remote_is_staging_name(staging, name, MIRROR_STAGING)) &&
-                 hex_decode(member_text(json, "source"), state.source, sizeof state.source) &&
-                 hex_decode(member_text(json, "cursor"), state.cursor.bytes, sizeof state.cursor);
-    json_decref(json);
-    if (valid)
+                 hex_decode(source, state.source, sizeof state.source) &&
+                 hex_decode(cursor, state.cursor.bytes, sizeof state.cursor);
+    if (valid) {
+        snprintf(state.holder, sizeof state.holder, "%s", holder);
+        snprintf(state.staging, sizeof state.staging, "%s", staging);
+        state.named_id = (uint32_t)named_id;
+        state.copied_until_ms = (uint64_t)copied_until_ms;
+        state.staging_id = (uint32_t)staging_id;
+        state.staging_since_ms = (uint64_t)staging_since_ms;
+        state.settings.retention_s = (uint32_t)retention_s;
+        state.settings.keep_deletes_s = (uint32_t)keep_deletes_s;
         *ret_state = state;
+    }
+    json_decref(json);
     return valid ? 0 : KHO_EMALFORMED;
 }
 
@@ -153,7 +158,8 @@ int mirror_claim_load(struct mirror_claim *claim)
             return -EBUSY;
         if (copy_now_s() >= until_s)
             break;
-        kho_notify("WATCHDOG=1");
+        if (claim->proceed != NULL && !claim->proceed(claim->arg))
+            return KHO_ECANCELED;
         uv_sleep(WATCH_MS);
         rc = state_read(claim, &claim->state, &claim->version);
     }

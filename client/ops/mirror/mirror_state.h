@@ -38,13 +38,16 @@ struct mirror_claim {
     char self[MIRROR_HOLDER_SIZE];
     struct mirror_state state;
     struct kho_version version; /* of the stored state; zero if there is none */
+    /* The caller may set these. While a load waits, it is canceled if this returns false. */
+    bool (*proceed)(void *arg);
+    void *arg;
 };
 
 /* Both pointers are borrowed. */
 void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const char *name);
 /* Reads the state, which is zero if none is stored, and writes nothing. If it has another holder,
  * this waits until that one proves to be alive (-EBUSY) or has been silent for too long. Returns 0,
- * -EBUSY, KHO_EMALFORMED or an error of the cluster. */
+ * -EBUSY, KHO_ECANCELED, KHO_EMALFORMED or an error of the cluster. */
 int mirror_claim_load(struct mirror_claim *claim);
 /* Stores the state, with this process as its holder. Returns 0, -EBUSY if another process has
  * changed the state, or an error of the cluster, after which the call may be repeated. */

@@ -17,8 +17,8 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
 
 #define LAYOUT_COLLECTION "kho.imports"
 
@@ -48,7 +48,7 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
     };
     if (len > FIXED_LEN)
         ret_layout->header =
-            memcpy(exit_if_null(malloc(len - FIXED_LEN)), value + FIXED_LEN, len - FIXED_LEN);
+            memcpy(abort_if_null(malloc(len - FIXED_LEN)), value + FIXED_LEN, len - FIXED_LEN);
     return 0;
 }
 
@@ -56,7 +56,7 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
 static uint8_t *encode(const struct csv_layout *layout)
 {
     const struct csv_dialect *dialect = &layout->dialect;
-    uint8_t *value = exit_if_null(calloc(1, FIXED_LEN + layout->header_len));
+    uint8_t *value = abort_if_null(calloc(1, FIXED_LEN + layout->header_len));
     value[0] = VERSION;
     value[1] = dialect->delimiter;
     value[2] = (dialect->no_quotes ? NO_QUOTES : 0) | (dialect->allow_ragged ? ALLOW_RAGGED : 0) |
@@ -109,22 +109,26 @@ static int load(struct connection *connection, const char *collection,
     return rc == KHO_ENOTFOUND ? 0 : rc;
 }
 
-static const char *cause_text(int status)
-{
-    return status == KHO_EDENIED ? "access is denied; an admin must create that collection, and "
-                                   "grant read on it for an export or write for an import"
-                                 : kho_strerror(status);
-}
-
 int csv_layout_load(struct connection *connection, const char *collection,
-                    struct csv_layout *ret_layout)
+                    struct csv_layout *ret_layout, struct ops_error *error)
 {
     int rc = load(connection, collection, ret_layout);
-    if (rc != 0)
-        report_error(
-            rc, "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION ": %s",
-            collection, cause_text(rc));
-    return exit_code_for_status(rc);
+    if (rc == 0)
+        return 0;
+    return ops_fail(
+        error, rc, "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION ": %s",
+        collection,
+        rc == KHO_EDENIED ? "access is denied; ask an admin to grant read on it"
+                          : kho_strerror(rc));
+}
+
+/* The collection is reserved, so only an admin's import can create it. */
+static const char *denial_remedy(const struct connection *connection)
+{
+    if (connection_collection(connection, LAYOUT_COLLECTION) != NULL)
+        return "access is denied; ask an admin to grant write on it";
+    return "it does not exist yet; ask an admin to run this import once, which creates it, and "
+           "then to grant write on it";
 }
 
 /* Returns 0 or a negative error code. */
@@ -142,7 +146,7 @@ static int store(struct connection *connection, const char *collection,
 }
 
 void csv_layout_save(struct connection *connection, const char *collection,
-                     const struct csv_layout *layout)
+                     const struct csv_layout *layout, const struct ops_observer *observer)
 {
     struct csv_layout old, merged = *layout;
     int rc = load(connection, collection, &old);
@@ -159,31 +163,20 @@ void csv_layout_save(struct connection *connection, const char *collection,
                                memcmp(merged.header, old.header, old.header_len) != 0)) {
         struct key_text text;
         merged.mixed = true;
-        report_message(
-            "warning: %s was imported before with another header (%s); an export now uses the "
-            "columns of this file, which may not describe the older records",
-            collection,
-            bytes_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
+        ops_warn(observer,
+                 "warning: %s was imported before with another header (%s); an export now uses the "
+                 "columns of this file, which may not describe the older records",
+                 collection,
+                 bytes_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
     }
     if (rc == 0)
         rc = store(connection, collection, &merged);
     if (rc != 0)
-        report_message(
+        ops_warn(
+            observer,
             "warning: the records were imported, but the CSV header of %s could not be saved in "
             "the collection " LAYOUT_COLLECTION
             ": %s; run the import again later, or export with --header",
-            collection, cause_text(rc));
+            collection, rc == KHO_EDENIED ? denial_remedy(connection) : kho_strerror(rc));
     free(old.header);
-}
-
-bool parse_delimiter_option(const struct args *args, uint8_t *ret_delimiter)
-{
-    const char *text = args_text(args, "delimiter");
-    *ret_delimiter = text != NULL ? csv_delimiter_parse(text) : 0;
-    if (text == NULL || *ret_delimiter != 0)
-        return true;
-    report_message(
-        "invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
-        text);
-    return false;
 }

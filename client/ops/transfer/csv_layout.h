@@ -8,9 +8,8 @@
 #ifndef KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
 #define KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
 
-#include <internal/program/args.h>
-
-#include "client/cli/cluster/connect.h"
+#include "client/ops/base/observer.h"
+#include "client/ops/cluster/connection.h"
 #include "client/ops/format/format.h"
 
 struct csv_layout {
@@ -22,18 +21,14 @@ struct csv_layout {
 };
 
 /* Reads the layout of a collection, which is all zeros if there is none. The caller frees its
- * header. Returns 0, or an exit code after printing the error. */
+ * header. Returns 0 or an error of the cluster. */
 int csv_layout_load(struct connection *connection, const char *collection,
-                    struct csv_layout *ret_layout);
+                    struct csv_layout *ret_layout, struct ops_error *error);
 
 /* Stores the layout of a collection, and warns if it replaces a different header. If `layout` has
  * no header, the stored header is kept, provided that the delimiter and the number of columns are
  * the same. A failure is only a warning, because the records are stored regardless. */
 void csv_layout_save(struct connection *connection, const char *collection,
-                     const struct csv_layout *layout);
-
-/* Parses the --delimiter option of import and export. Stores 0 in `*ret_delimiter` if the option is
- * absent. Returns false after printing an error. */
-bool parse_delimiter_option(const struct args *args, uint8_t *ret_delimiter);
+                     const struct csv_layout *layout, const struct ops_observer *observer);
 
 #endif

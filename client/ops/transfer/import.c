@@ -1,4 +1,4 @@
-/* importer.c: see importer.h.
+/* import.c: see import.h.
  *
  * advance() moves records from the reader into the current batch. It sends the batch when it is
  * full, or when no other batch is in flight. Every completed read, batch or timer calls advance()
@@ -9,9 +9,9 @@
  * key. With input that can be read only once, such as a pipe, a record replaces an earlier one with
  * the same key in the current batch. If the earlier one may be in flight, the record waits until
  * all batches have completed. Unless duplicates are allowed, each replaced record is reported, and
- * the import continues but exits with an error.
+ * the import continues.
  *
- * Failure: an invalid record is skipped, and the first few are reported. An error that would affect
+ * Failure: an invalid record is reported and skipped. An error that would affect
  * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
  * flight complete, and a second run continues where this one stopped. */
 #include "client/ops/transfer/import.h"
@@ -21,17 +21,19 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/ops/format/format_encoding.h"
+#include "client/ops/base/clock.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 #include "client/ops/format/format_json_text.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import_batch.h"
 #include "client/ops/transfer/key_set.h"
 
-enum { BATCHES_MAX = 8, REPORTED_MAX = 10, THROTTLE_MS = 10 };
+enum { BATCHES_MAX = 8, THROTTLE_MS = 10 };
 
 struct import {
     struct connection *connection;
@@ -39,7 +41,7 @@ struct import {
     struct import_counts counts;
     struct encrypted_reader *decrypter; /* NULL without a master key */
     struct format_reader reader;
-    struct progress progress;
+    uint64_t size; /* of the input; 0 if it is unknown */
     struct key_set key_set;
     bool looked_ahead;
     uint64_t expected;           /* number of records found by the look-ahead */
@@ -52,8 +54,7 @@ struct import {
     struct batch *current;
     struct batch *waiting; /* batches that wait for space in the client's buffer */
     unsigned in_flight;
-    uint64_t reported;
-    int exit;
+    struct ops_error *error; /* its status is 0 until the import has failed as a whole */
     bool stopping;
     bool reached_eof;
     bool finished;
@@ -71,31 +72,22 @@ struct import {
 static void advance(struct import *im);
 static void batch_continue(struct batch *batch);
 
-static bool may_report(struct import *im)
+/* Records a failure of the whole import. Any later one goes to the callback. */
+static void fail_import(struct import *im, const struct ops_error *failure)
 {
-    im->reported++;
-    if (im->reported == REPORTED_MAX + 1) {
-        progress_clear(&im->progress);
-        report_message("further failed records are counted but not listed");
-    }
-    if (im->reported <= REPORTED_MAX)
-        progress_clear(&im->progress);
-    return im->reported <= REPORTED_MAX;
-}
-
-static void stop_reading(struct import *im, int code)
-{
-    im->exit = more_serious_exit_code(im->exit, code);
-    im->stopping = true;
+    if (im->error->status == 0)
+        *im->error = *failure;
+    else
+        im->options->failed(im->options->arg, failure);
 }
 
 /* Stops reading. The batches in flight still complete and are counted. */
 static void interrupted_cb(void *arg)
 {
     struct import *im = arg;
-    progress_clear(&im->progress);
-    report_message("interrupted; run the import again to continue");
-    stop_reading(im, EXIT_OTHER);
+    if (im->error->status == 0)
+        ops_fail(im->error, OPS_EFAILED, "interrupted; run the import again to continue");
+    im->stopping = true;
     advance(im);
 }
 
@@ -106,15 +98,18 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
     struct key_text key;
     bool first_stop = batch_error_stops_import(slot->status) && !im->stopping;
     bool refuses_expiry = slot->status == KHO_ENOEXPIRY;
-    if (!may_report(im) && !first_stop)
-        return;
-    report_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
-                 (unsigned long long)slot->line,
-                 key_escape(batch->bytes + slot->key, slot->key_len, &key),
-                 kho_strerror(slot->status),
-                 !first_stop      ? ""
-                 : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
-                                  : "; the import stops here; run it again to continue");
+    struct ops_error failure;
+    ops_fail(&failure, slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
+             (unsigned long long)slot->line,
+             key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
+             !first_stop      ? ""
+             : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
+                              : "; the import stops here; run it again to continue");
+    im->stopping |= first_stop;
+    if (first_stop)
+        fail_import(im, &failure);
+    else
+        im->options->failed(im->options->arg, &failure);
 }
 
 static void batch_finish(struct batch *batch)
@@ -137,9 +132,6 @@ static void batch_finish(struct batch *batch)
         case SLOT_FAILED:
             im->counts.failed++;
             report_slot(im, batch, slot);
-            im->exit = more_serious_exit_code(im->exit, exit_code_for_status(slot->status));
-            if (batch_error_stops_import(slot->status))
-                im->stopping = true;
             break;
         }
     }
@@ -227,11 +219,14 @@ static void send_current(struct import *im)
 static void count_duplicate(struct import *im, const char *other)
 {
     struct key_text key;
+    struct ops_error failure;
     im->counts.repeated++;
-    if (!im->options->allow_duplicates && may_report(im))
-        report_message("%s:%llu: duplicate key '%s': %s record has the same key",
-                       im->options->splitter.source, (unsigned long long)im->record.line,
-                       key_escape(im->record.key, im->record.key_len, &key), other);
+    if (im->options->allow_duplicates)
+        return;
+    ops_fail(&failure, OPS_EFAILED, "%s:%llu: duplicate key '%s': %s record has the same key",
+             im->options->splitter.source, (unsigned long long)im->record.line,
+             key_escape(im->record.key, im->record.key_len, &key), other);
+    im->options->failed(im->options->arg, &failure);
 }
 
 /* Marks the record with the same key in the current batch as replaced. */
@@ -297,8 +292,8 @@ static size_t batch_capacity(const struct import *im)
 /* Returns true, and counts the current record, if a receipt has erased it. */
 static bool skip_erased(struct import *im)
 {
-    bool erased = erased_contains(&im->options->erased, im->record.key, im->record.key_len,
-                                  (struct kho_version){0});
+    bool erased = im->options->is_erased != NULL &&
+                  im->options->is_erased(im->options->arg, im->record.key, im->record.key_len);
     im->counts.erased += erased;
     return erased;
 }
@@ -398,7 +393,7 @@ static void readable_cb(uv_poll_t *poll, int status, int events)
  * file. */
 static void open_source(struct import *im)
 {
-    if (im->options->regular)
+    if (im->looked_ahead)
         return;
     im->file_flags = fcntl(im->options->fd, F_GETFL);
     im->uses_poll = uv_poll_init(&im->connection->loop, &im->poll, im->options->fd) == 0;
@@ -418,21 +413,18 @@ static void close_source(struct import *im)
 /* Reports an error of format_reader_next. */
 static void count_bad_input(struct import *im, int rc)
 {
-    bool final = rc == -EINVAL || rc == -EIO;
-    im->counts.failed++;
-    if (may_report(im) || final) {
-        progress_clear(&im->progress);
-        report_message("%s", im->reader.splitter.message);
-    }
-    if (rc == -EIO && im->number > 0 && im->connection != NULL &&
-        im->reader.compression == READER_GZIP)
-        report_message(
-            "records were already imported from this stream; corrupt gzip data may have altered "
-            "them, so import an intact copy");
-    /* If a CSV file is refused as a whole, an option can always fix that, so it is a usage
-     * error. */
+    struct ops_error failure;
+    /* If a CSV file is refused as a whole, an option can always fix that. */
     bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
-    im->exit = more_serious_exit_code(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
+    im->counts.failed++;
+    ops_fail(&failure, usage ? OPS_EUSAGE : OPS_EFAILED, "%s", im->reader.splitter.message);
+    if (rc == -EIO && im->number > 0 && im->reader.compression == READER_GZIP)
+        ops_detail(&failure, "records were already imported from this stream; corrupt gzip data "
+                             "may have altered them, so import an intact copy");
+    if (rc == -EINVAL || rc == -EIO)
+        fail_import(im, &failure);
+    else
+        im->options->failed(im->options->arg, &failure);
 }
 
 /* Reads the next valid record into im->record. Returns false if none is available yet, or at the
@@ -471,19 +463,22 @@ static void finish(struct import *im)
     im->finished = true;
     uv_close((uv_handle_t *)&im->throttle, NULL);
     close_source(im);
-    if (im->looked_ahead && !im->stopping && im->number != im->expected) {
-        report_message("%s changed while it was read: it has %llu records, but had %llu in the "
-                       "first pass; run the import again",
-                       im->options->splitter.source, (unsigned long long)im->number,
-                       (unsigned long long)im->expected);
-        im->exit = more_serious_exit_code(im->exit, EXIT_OTHER);
-    }
+    if (im->looked_ahead && !im->stopping && im->number != im->expected && im->error->status == 0)
+        ops_fail(im->error, OPS_EFAILED,
+                 "%s changed while it was read: it has %llu records, but had %llu in the "
+                 "first pass; run the import again",
+                 im->options->splitter.source, (unsigned long long)im->number,
+                 (unsigned long long)im->expected);
 }
 
 static void advance(struct import *im)
 {
-    progress_draw(&im->progress, im->counts.stored + im->counts.skipped, im->read_bytes,
-                  im->read_bytes);
+    const struct ops_progress progress = {.what = "import",
+                                          .records = im->counts.stored + im->counts.skipped,
+                                          .bytes = im->read_bytes,
+                                          .done = im->read_bytes,
+                                          .total = im->size};
+    ops_progress(im->options->observer, &progress);
     while (!im->stopping && !im->polling && !im->finished && im->in_flight < BATCHES_MAX) {
         if (!rate_allows_record(im)) {
             uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
@@ -511,36 +506,49 @@ static void advance(struct import *im)
 
 /* --- Running an import ------------------------------------------------------------------------ */
 
-/* Reads a regular file once before the import. This finds the last record of each key, so that
- * repeated runs store the same records. It also finds a file that cannot be read at all. */
-static void look_ahead(struct import *im)
+/* Sets the size of the input. Returns true if it is a file that can be read twice. */
+static bool inspect_source(struct import *im)
 {
+    struct stat file;
+    off_t position = lseek(im->options->fd, 0, SEEK_CUR);
+    if (position < 0 || fstat(im->options->fd, &file) != 0 || !S_ISREG(file.st_mode))
+        return false;
+    im->size = (uint64_t)(file.st_size - position);
+    return position == 0;
+}
+
+/* Reads a regular file once before the import. This finds the last record of each key, so that
+ * repeated runs store the same records. It also finds a file that cannot be read at all. Returns
+ * false if the file has errors and no valid record. */
+static bool look_ahead(struct import *im)
+{
+    bool has_errors = false;
     const char *source = im->options->splitter.source;
     int rc;
     while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
+        has_errors |= rc < 0;
         if (rc == 1) {
             key_set_insert(&im->key_set, im->record.key, im->record.key_len)->number =
                 im->expected++;
         } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
             count_bad_input(im, rc);
-            report_message("nothing was imported");
-            return;
+            ops_detail(im->error, "nothing was imported");
+            return false;
         }
     }
     im->looked_ahead = true;
     end_reader(im);
     start_reader(im);
-    if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
-        report_message("cannot seek to the start of %s: %s", source, strerror(errno));
-        im->exit = EXIT_OTHER;
-    }
+    if (lseek(im->options->fd, 0, SEEK_SET) != 0)
+        ops_fail(im->error, OPS_EFAILED, "cannot seek to the start of %s: %s", source,
+                 strerror(errno));
+    return im->expected > 0 || !has_errors;
 }
 
 static void store_records(struct import *im)
 {
     struct connection *connection = im->connection;
-    progress_init(&im->progress, "import", im->options->size);
-    im->begun = im->throttle_begun = im->progress.begun;
+    im->begun = im->throttle_begun = seconds_now();
     uv_timer_init(&connection->loop, &im->throttle);
     im->throttle.data = im;
     open_source(im);
@@ -548,113 +556,110 @@ static void store_records(struct import *im)
     advance(im);
     connection_wait(connection, &im->finished);
     connection_off_interrupt(connection);
-    progress_clear(&im->progress);
+    ops_progress(im->options->observer, NULL);
     /* Let libuv finish closing the handles before their memory is freed. */
     uv_run(&connection->loop, UV_RUN_NOWAIT);
 }
 
-static struct import *import_create(const struct import_options *options)
+static struct import *import_create(const struct import_options *options, struct ops_error *error)
 {
-    struct import *im = exit_if_null(calloc(1, sizeof *im));
+    struct import *im = abort_if_null(calloc(1, sizeof *im));
     im->options = options;
+    im->error = error;
+    error->status = 0;
     start_reader(im);
     return im;
 }
 
-static void import_destroy(struct import *im)
-{
-    end_reader(im);
-    key_set_fini(&im->key_set);
-    free(im);
-}
-
-/* Prints notes about input that is valid, but may not be what the file's author meant. */
-static void print_notes(const struct import *im)
+/* Warns about input that is valid, but may not be what the file's author meant. */
+static void report_notes(const struct import *im)
 {
     const struct splitter *s = &im->reader.splitter;
     const char *source = s->options.source;
     struct small_text count;
     if (s->short_rows > 0 && !s->csv.allow_ragged)
-        report_message(
-            "%s: note: %s %s fewer columns than the first; each row is a record of its own", source,
-            human_count(s->short_rows, &count), s->short_rows == 1 ? "row has" : "rows have");
+        ops_warn(im->options->observer,
+                 "%s: note: %s %s fewer columns than the first; each row is a record of its own",
+                 source, human_count(s->short_rows, &count),
+                 s->short_rows == 1 ? "row has" : "rows have");
     if (s->joined_rows > 0)
-        report_message(
+        ops_warn(
+            im->options->observer,
             "%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
             "complete rows; if its quotes are ordinary characters, give --no-quotes",
             source, (unsigned long long)s->first_joined_line, human_count(s->joined_rows, &count),
             plural(s->joined_rows));
     if (s->repeated_headers > 0)
-        report_message("%s: note: skipped %s repeated header row%s", source,
-                       human_count(s->repeated_headers, &count), plural(s->repeated_headers));
+        ops_warn(im->options->observer, "%s: note: skipped %s repeated header row%s", source,
+                 human_count(s->repeated_headers, &count), plural(s->repeated_headers));
     if (im->first_wraps_array && im->counts.records == 1)
-        report_message(
+        ops_warn(
+            im->options->observer,
             "%s: note: the whole file is one record; if the array in it holds the records, extract "
             "the array first, for example with jq",
             source);
 }
 
-/* Prints the final notes, and the errors for duplicate keys or a file without records. Fills in the
- * result, frees the import, and returns the exit code. */
+/* Reports the final notes, and fails if the file has no records. Fills in the result, frees the
+ * import, and returns its status. */
 static int report_and_destroy(struct import *im, struct import_result *ret_result)
 {
     struct splitter *s = &im->reader.splitter;
-    print_notes(im);
+    report_notes(im);
     struct small_text count;
-    int code = im->exit;
-    if (im->counts.repeated > 0 && !im->options->allow_duplicates) {
-        report_message(
+    struct ops_error *error = im->error;
+    if (im->counts.repeated > 0 && !im->options->allow_duplicates)
+        ops_warn(
+            im->options->observer,
             "%s: only the last record of each key is kept, which drops %s of them; choose a unique "
             "key with --key, or accept this with --allow-duplicates",
             s->options.source, human_count(im->counts.repeated, &count));
-        code = more_serious_exit_code(code, EXIT_OTHER);
-    }
-    if (code == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
-        !splitter_saw_end_marker(s)) {
-        report_message("%s: the file is not empty, but it contains no records; %s",
-                       s->options.source,
-                       s->header != NULL ? "if its only row is not a header, give --no-header"
-                                         : "check the file and --format");
-        code = EXIT_OTHER;
-    }
+    if (error->status == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
+        !splitter_saw_end_marker(s))
+        ops_fail(error, OPS_EFAILED, "%s: the file is not empty, but it contains no records; %s",
+                 s->options.source,
+                 s->header != NULL && im->counts.failed == 0
+                     ? "if its only row is not a header, give --no-header"
+                     : "check the file and --format");
     ret_result->counts = im->counts;
     ret_result->layout = (struct csv_layout){.dialect = s->csv,
                                              .key_column = s->column,
                                              .header = s->header,
                                              .header_len = s->header_len};
     s->header = NULL;
-    import_destroy(im);
-    return code;
+    end_reader(im);
+    key_set_fini(&im->key_set);
+    free(im);
+    return error->status;
 }
 
 int import_run(struct connection *connection, const struct import_options *options,
-               struct import_result *ret_result)
+               struct import_result *ret_result, struct ops_error *error)
 {
-    struct import *im = import_create(options);
+    struct import *im = import_create(options, error);
     im->connection = connection;
-    if (options->regular)
-        look_ahead(im);
-    if (im->exit == 0 && options->create) {
+    bool usable = !inspect_source(im) || look_ahead(im);
+    if (error->status == 0 && usable && options->create) {
         int rc = connection_create_collection(connection, options->collection);
         if (rc != 0)
-            report_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
-        im->exit = exit_code_for_status(rc);
+            ops_fail(error, rc, "collection %s: %s", options->collection, kho_strerror(rc));
     }
-    if (im->exit == 0)
+    if (error->status == 0)
         store_records(im);
-    int code = report_and_destroy(im, ret_result);
+    int rc = report_and_destroy(im, ret_result);
     /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
      * then. */
-    bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
+    bool outage = kho_error_classify(rc) == KHO_CLASS_UNAVAILABLE || rc == KHO_EINDOUBT;
     if (format_is_csv(options->splitter.format) && !outage &&
         ret_result->counts.stored + ret_result->counts.skipped > 0)
-        csv_layout_save(connection, options->collection, &ret_result->layout);
-    return code;
+        csv_layout_save(connection, options->collection, &ret_result->layout, options->observer);
+    return rc;
 }
 
-int import_dry_run(const struct import_options *options, struct import_result *ret_result)
+int import_dry_run(const struct import_options *options, struct import_result *ret_result,
+                   struct ops_error *error)
 {
-    struct import *im = import_create(options);
+    struct import *im = import_create(options, error);
     double begun = seconds_now();
     ret_result->key_count = 0;
     while (read_next_record(im)) {
@@ -672,24 +677,4 @@ int import_dry_run(const struct import_options *options, struct import_result *r
     }
     im->counts.seconds = seconds_now() - begun;
     return report_and_destroy(im, ret_result);
-}
-
-bool import_describe(const struct import_options *options)
-{
-    struct import_options as_lines = *options;
-    as_lines.splitter.format = &format_lines;
-    struct import *im = import_create(&as_lines);
-    const char *description = NULL;
-    int rc;
-    do
-        rc = format_reader_next(&im->reader, &im->record);
-    while (rc == 1 && im->record.value_len == 0);
-    if (rc == 1)
-        description = detect_other_text(NULL, im->record.value, im->record.value_len);
-    if (rc == -EIO)
-        report_message("%s", im->reader.splitter.message);
-    else if (description != NULL)
-        report_message("%s: the file appears to be %s", options->splitter.source, description);
-    import_destroy(im);
-    return rc == -EIO || description != NULL;
 }

@@ -1,16 +1,12 @@
-/* importer.h: the pipeline of `kho import`. It reads a file in chunks, splits it into records and
- * sends them in batches, several of which are in flight at once. */
+/* import.h: stores the records of a file in a collection. It reads the file in chunks, splits it
+ * into records and sends them in batches, several of which are in flight at once. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "client/cli/cluster/connect.h"
-#include "client/cli/util/progress.h"
 #include "client/ops/encryption/encrypted_file.h"
-#include "client/ops/erasure/erased.h"
-#include "client/ops/format/format.h"
 #include "client/ops/transfer/csv_layout.h"
 
 struct import_options {
@@ -18,16 +14,20 @@ struct import_options {
     struct splitter_options splitter;
     const char *encoding;   /* as for format_reader_init */
     struct keyring keyring; /* if it is not empty, the file must be encrypted */
-    struct erased erased;   /* the records to leave out */
-    int fd;
-    bool regular;          /* a file that can be read twice */
-    uint64_t size;         /* size of a regular file */
-    uint64_t rate;         /* records per second; 0: unlimited */
-    uint64_t batch;        /* records per call */
-    bool store_all;        /* write every record, without checking whether it is already stored */
-    bool drop_expiry;      /* store the records without their expiry times */
-    bool allow_duplicates; /* a repeated key is not an error */
-    bool create;           /* create the collection if it is missing */
+    int fd;                 /* the input; borrowed */
+    uint64_t rate;          /* records per second; 0: unlimited */
+    uint64_t batch;         /* records per call */
+    bool store_all;         /* write every record, without checking whether it is already stored */
+    bool drop_expiry;       /* store the records without their expiry times */
+    bool allow_duplicates;  /* a repeated key is not an error */
+    bool create;            /* create the collection if it is missing */
+    /* Returns true for a record that was erased and must be left out; NULL is allowed. */
+    bool (*is_erased)(void *arg, const void *key, size_t key_len);
+    /* Receives each failure that does not end the import. The status is OPS_EFAILED for an invalid
+     * record or a repeated key, and otherwise that of the record's write. */
+    void (*failed)(void *arg, const struct ops_error *failure);
+    void *arg;
+    const struct ops_observer *observer;
 };
 
 struct import_counts {
@@ -48,23 +48,24 @@ struct import_result {
     struct csv_layout layout; /* of a CSV or TSV file; the caller frees its header */
     /* The first keys of a dry run. */
     struct {
-        uint8_t bytes[FORMAT_KEY_MAX];
+        uint8_t bytes[KHO_KEY_MAX];
         size_t len;
         uint64_t line;
     } keys[IMPORT_PREVIEW_KEYS];
     size_t key_count;
 };
 
-/* Runs the import and waits until it has finished. A regular file is read twice, and nothing is
- * written if the first pass cannot decode it. Returns an exit code, after printing any errors. */
+/* Runs the import until it has finished or SIGINT arrives. A regular file is read twice, and
+ * nothing is written if the first pass cannot decode it. The result is set in any case.
+ *
+ * Returns 0 if the whole file was processed, even if single records have failed. Otherwise it
+ * returns OPS_EUSAGE if the file needs another option, OPS_EFAILED if it is unusable or the import
+ * was interrupted, or an error of the cluster. */
 int import_run(struct connection *connection, const struct import_options *options,
-               struct import_result *ret_result);
+               struct import_result *ret_result, struct ops_error *error);
 
-/* Reads the whole file and reports what import_run would report about it, without a cluster.
- * Returns an exit code. */
-int import_dry_run(const struct import_options *options, struct import_result *ret_result);
-
-/* Prints what a file of unknown format appears to be. Returns false if that is not known. */
-bool import_describe(const struct import_options *options);
+/* Reads the whole file and reports what import_run() would report about it, without a cluster. */
+int import_dry_run(const struct import_options *options, struct import_result *ret_result,
+                   struct ops_error *error);
 
 #endif

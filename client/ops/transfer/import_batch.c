@@ -1,6 +1,5 @@
 /* import_batch.c: see import_batch.h. A batch owns copies of its records, because the input buffer
- * is reused between the stat and the put. If memory runs out, exit_if_null() terminates the
- * process. */
+ * is reused between the stat and the put. */
 #include "client/ops/transfer/import_batch.h"
 
 #include <errno.h>
@@ -9,18 +8,18 @@
 
 #include <internal/base/hash.h>
 
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first)
 {
-    struct batch *batch = exit_if_null(calloc(1, sizeof *batch));
+    struct batch *batch = abort_if_null(calloc(1, sizeof *batch));
     batch->owner = owner;
     batch->capacity = capacity;
     batch->first = first;
     batch->last = first;
-    batch->slots = exit_if_null(calloc(capacity, sizeof *batch->slots));
-    batch->items = exit_if_null(calloc(capacity, sizeof *batch->items));
-    batch->slot_of = exit_if_null(calloc(capacity, sizeof *batch->slot_of));
+    batch->slots = abort_if_null(calloc(capacity, sizeof *batch->slots));
+    batch->items = abort_if_null(calloc(capacity, sizeof *batch->items));
+    batch->slot_of = abort_if_null(calloc(capacity, sizeof *batch->slot_of));
     return batch;
 }
 
@@ -40,7 +39,7 @@ static size_t append_bytes(struct batch *batch, const void *bytes, size_t len)
     if (batch->space - batch->used < len || batch->bytes == NULL) {
         while (batch->space - batch->used < len || batch->space == 0)
             batch->space = batch->space == 0 ? (size_t)64 << 10 : 2 * batch->space;
-        batch->bytes = exit_if_null(realloc(batch->bytes, batch->space));
+        batch->bytes = abort_if_null(realloc(batch->bytes, batch->space));
     }
     size_t at = batch->used;
     if (len > 0)

@@ -1,5 +1,5 @@
 /* key_set.c: see key_set.h. The table uses open addressing, and doubles when it is two thirds full.
- * If memory runs out, exit_if_null() terminates the process. */
+ */
 #include "client/ops/transfer/key_set.h"
 
 #include <stdlib.h>
@@ -7,7 +7,7 @@
 #include <internal/base/base.h>
 #include <internal/base/sha256.h>
 
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 static struct key_set_entry *find(struct key_set_entry *entries, size_t capacity, uint64_t low,
                                   uint64_t high)
@@ -22,7 +22,7 @@ static struct key_set_entry *find(struct key_set_entry *entries, size_t capacity
 static void grow(struct key_set *key_set)
 {
     size_t capacity = key_set->capacity == 0 ? 1024 : 2 * key_set->capacity;
-    struct key_set_entry *entries = exit_if_null(calloc(capacity, sizeof *entries));
+    struct key_set_entry *entries = abort_if_null(calloc(capacity, sizeof *entries));
     for (size_t i = 0; i < key_set->capacity; i++) {
         const struct key_set_entry *old = &key_set->entries[i];
         if ((old->low | old->high) != 0)

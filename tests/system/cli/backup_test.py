@@ -5,6 +5,7 @@ refused or interrupted changes nothing.
 """
 
 import ctypes
+import json
 import os
 import shutil
 import signal
@@ -14,7 +15,7 @@ import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
 from copies import settings as settings_of
-from harness import KHO, path, run, say, wait_for
+from harness import AGENT, KHO, Program, path, run, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -155,11 +156,8 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
     replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()["replaced"]
     check_equal(records(cluster, "people"), history[1], "people is back at point 2")
     check_equal(records(cluster, replaced), history[2], "the previous collection is kept")
-    with open(path("backup.conf"), "w", encoding="utf-8") as conf:
-        conf.write("KHO_CLUSTER=%s\nKHO_CERTS=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), cluster.admin, path(DIR)))
-    run(KHO, "backup", "--config", path("backup.conf"))
-    assert "people.000005.full" in files(), \
-        "the service's form of the command starts a new chain: %s" % files()
+    back_up(cluster, "people")
+    assert "people.000005.full" in files(), "the backup starts a new chain: %s" % files()
 
     say("if the feed refuses the cursor of the last point, the backup is a full one")
     xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
@@ -173,3 +171,37 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
     cluster.kho("restore", DIR, "people", "--as", "point6")
     check_equal(records(cluster, "point6"), history[1], "the new chain equals the source")
     run(KHO, "backup", DIR, "--check")
+
+
+def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
+    def configure(every):
+        with open(path("backup.conf"), "w", encoding="utf-8") as conf:
+            conf.write("cluster = %s\ncerts = %s\narguments = %s people logs later\nevery = %s\n" % (
+                cluster.seeds(), cluster.admin, path(DIR), every))
+
+    def wait_for_point(name):
+        wait_for(name, lambda: os.path.exists(path(DIR, name)))
+
+    for name in "people", "logs":
+        cluster.kho("collection", "create", name)
+        load(cluster, name, range(100), "first")
+    back_up(cluster, "people")
+
+    say("the job starts with the collections that have no recent point")
+    configure("1h")
+    job = Program(AGENT, "backup", "--config", path("backup.conf"), "--json")
+    wait_for_point("logs.000001.full")
+    assert SECOND not in files(), "people comes first, but is not due"
+
+    say("with a shorter interval it extends the chains, and repeats what has failed")
+    delete(cluster, "people", range(20))
+    configure("1s")
+    job.process.send_signal(signal.SIGHUP)
+    wait_for_point("people.000003.incremental")
+    cluster.kho("collection", "create", "later")
+    wait_for_point("later.000001.full")
+    events = {(event["event"], event.get("code")) for event in map(json.loads, job.stop().out.splitlines())}
+    assert ("backup_failed", "ENOCOLLECTION") in events
+    assert not [name for name in files() if name.endswith(".part")]
+    cluster.kho("restore", DIR, "people", "--as", "copy")
+    check_equal(records(cluster, "copy"), records(cluster, "people"), "the job's chain is restored")

@@ -85,14 +85,16 @@ def test_dry_run_creates_nothing(cluster, numbers):
 
 
 @pytest.mark.parametrize("name, content, code, text", [
-    ("book.xlsx", b"PK\3\4\x14\0", 2, "a spreadsheet"),
-    ("rows.csv.xz", lzma.compress(b"id\n1\n"), 2, "compressed with xz"),
-    ("page.html", b"<html>\n", 2, "XML or HTML"),
+    ("book.xlsx", b"PK\3\4\x14\0", 2, "give --format, one of"),
+    ("packed.csv", lzma.compress(b"id\n1\n"), 6, "unpack an archive"),
+    ("page.csv", b"<html>\n<p>\n", 2, "does not start like a table"),
+    ("rows.jsonl", b"id,name\n1,x\n", 6, "check the file and --format"),
+    ("yaml.json", b"---\n- id: 1\n", 6, "check the file and --format"),
     ("cut.csv.gz", gzip.compress(ROWS)[:-100], 6, "truncated"),
     ("latin.csv", ROWS + b"x,Zo\xeb\n", 6, "legacy 8-bit encoding"),
     ("bare.csv", b"1,a\n2,b\n", 2, "--no-header"),
 ], ids=without_contents)
-def test_refused_file_is_identified_and_creates_nothing(cluster, name, content, code, text):
+def test_refused_file_gets_a_remedy_and_creates_nothing(cluster, name, content, code, text):
     before = collections(cluster)
     result = cluster.kho("import", "refused", write(name, content), "--create", expect=code)
     assert text in result.text, "'%s' is missing: %s" % (text, result)

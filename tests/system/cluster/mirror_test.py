@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
-from harness import say, wait_for
+from harness import AGENT, Program, say, wait_for
 import copies
 
 
@@ -22,7 +22,7 @@ def opts(settings):
 @pytest.fixture
 def main(clusters, opts):
     """The source cluster, with the collection `people`."""
-    main = clusters.local(None, "main", secure=False)
+    main = clusters.local(None, "main")
     main.kho("collection", "create", "people", "--separator", "/")
     main.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y")
     load(main, "people", range(opts.records), "first")
@@ -33,19 +33,19 @@ def main(clusters, opts):
 @pytest.fixture
 def spare(clusters):
     """The empty target cluster."""
-    return clusters.local(None, "spare", secure=False)
+    return clusters.local(None, "spare")
 
 
 @pytest.fixture
 def mirror(main, spare):
-    """A running mirror that has caught up."""
-    mirror = start_mirror(main, spare)
+    """A mirror that runs in kho-agent and has caught up."""
+    mirror = Program(AGENT, "mirror", "people", "--dir", main.dir, *to(spare))
     wait_until_equal(main, spare, "the copy equals the source")
     return mirror
 
 
 def to(cluster):
-    return "--to", cluster.seeds()
+    return "--to", cluster.seeds(), "--to-certs", cluster.admin
 
 
 def start_mirror(main, spare, *args):

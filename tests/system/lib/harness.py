@@ -24,6 +24,7 @@ import time
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 BIN = os.path.abspath(os.environ.get("KHO_BIN", os.path.join(ROOT, "build-release", "bin")))
 KHO = os.path.join(BIN, "kho")
+AGENT = os.path.join(BIN, "kho-agent")
 NODE = os.path.join(BIN, "kho-node")
 # `kho status` for tests that only observe: it writes nothing, and waits for a slow node.
 STATUS = ("status", "--no-probe", "--deadline", "10s")

@@ -120,9 +120,11 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     import_csv = "import", "records", "-", "--format", "csv", "--key", "id", "--certs", tax
     cluster.kho(*import_csv, stdin=CSV, expect=DENIED)
     cluster.grant("tax", "records", "write")
-    assert "write for an import" in cluster.kho(*import_csv, stdin=CSV).text, "the header needs a grant"
+    assert "ask an admin to run this import once" in cluster.kho(*import_csv, stdin=CSV).text, \
+        "only an admin's import can create the reserved collection"
+    cluster.kho(*import_csv[:-2], stdin=CSV)
+    assert "ask an admin to grant write on it" in cluster.kho(*import_csv, stdin=CSV).text
     cluster.kho("collection", "create", "other")
-    cluster.kho("import", "other", *import_csv[2:-2], stdin=CSV)  # This creates kho.imports.
     cluster.grant("tax", "kho.imports", "write")
     assert "warning" not in cluster.kho(*import_csv, stdin=CSV).text, "the header is saved"
     cluster.grant("police", "records", "list", until="3d")

@@ -122,14 +122,14 @@ static void test_round_trip(void **state)
 /* The largest record fits into a block that is almost full, even if it does not compress. */
 static void test_largest_record(void **state)
 {
-    uint8_t *noise = malloc(POINT_VALUE_MAX);
+    uint8_t *noise = malloc(KHO_VALUE_MAX);
     uint64_t seed = 1;
     (void)state;
-    for (size_t at = 0; at < POINT_VALUE_MAX; at += 8)
+    for (size_t at = 0; at < KHO_VALUE_MAX; at += 8)
         kho_store64(noise + at, kho_splitmix(&seed));
     const struct kho_result records[] = {
         {.key = "a", .key_len = 1, .value = noise, .value_len = (256 << 10) - 26},
-        {.key = noise, .key_len = POINT_KEY_MAX, .value = noise, .value_len = POINT_VALUE_MAX}};
+        {.key = noise, .key_len = KHO_KEY_MAX, .value = noise, .value_len = KHO_VALUE_MAX}};
     struct point_buffer file = write_file(records, 2, 3);
     assert_int_equal(read_file(file.bytes, file.len, records, 2), 3);
     free(file.bytes);

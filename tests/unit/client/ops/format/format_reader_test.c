@@ -1,5 +1,5 @@
 /* format_reader_test.c: tests that the import reader decodes gzip, UTF-16 and named encodings,
- * whatever the sizes of the reads. It refuses all other bytes, says what they appear to be, and
+ * whatever the sizes of the reads. It refuses all other bytes, and
  * never returns a truncated record. */
 #include "tests/lib/unit.h"
 
@@ -154,32 +154,31 @@ static void test_gzip(void **state)
     expect(file, NULL, "1=1\tà|");
 }
 
-/* Common file types that cannot be imported are named in the error. */
+/* Archives, documents and databases are refused before any record is returned. */
 static void test_other_files(void **state)
 {
     (void)state;
     const struct {
         struct file file;
-        const char *kind;
+        const char *cause;
     } cases[] = {
-        {LITERAL("PK\3\4\x14\0\6\0"), "a ZIP archive, or a spreadsheet"},
-        {LITERAL("\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1"), "an Excel (.xls)"},
-        {LITERAL("\xFD\x37zXZ\0\0\4"), "compressed with xz"},
-        {LITERAL("\x28\xB5\x2F\xFD\4\x58"), "compressed with zstd"},
-        {LITERAL("BZh91AY&SY\nab"), "compressed with bzip2"},
-        {LITERAL("%PDF-1.7\n1 0 obj\n"), "a PDF document"},
-        {LITERAL("PAR1\x15\4\x15"), "a Parquet file"},
-        {LITERAL("SQLite format 3\0\x10\0"), "an SQLite database"},
-        {LITERAL("\xFF\xFE\0\0a\0\0\0"), "UTF-32 text"},
+        {LITERAL("PK\3\4\x14\0\6\0\x08\0\0\0"), "binary data"},
+        {LITERAL("\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1\0\0"), "binary data"},
+        {LITERAL("\xFD\x37zXZ\0\0\4\xE6\xD6\xB4\x46\2\0"), "binary data"},
+        {LITERAL("\x28\xB5\x2F\xFD\4\x58"), "binary data"},
+        {LITERAL("BZh91AY&SY\xC1\xC0\x80\xE2\0\0\1"), "binary data"},
+        {LITERAL("%PDF-1.7\n1 0 obj\n"), "does not start like a table"},
+        {LITERAL("PAR1\x15\4\x15\x80\1\x15\x4C"), "binary data"},
+        {LITERAL("SQLite format 3\0\x10\0\1\1\0\x40\x20\x20\0\0"), "binary data"},
+        {LITERAL("\xFF\xFE\0\0a\0\0\0"), "--encoding"},
         {LITERAL("\x7F\x45LF\2\1\1\0\0\0\0\0\0\0"), "binary data"},
-        {LITERAL("<\0a\0>\0\n\0"), "XML or HTML"},
+        {LITERAL("khoE\1\0\0\0\x9A"), "--key-file"},
+        {LITERAL("<\0a\0>\0\n\0"), "does not start like a table"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        char expected[100];
-        snprintf(expected, sizeof expected, " appears to be %s", cases[i].kind);
         const char *text = read_csv(cases[i].file, NULL, 1);
-        assert_int_equal(text[0], '!');
-        assert_non_null(strstr(text, expected));
+        if (text[0] != '!' || strstr(text, cases[i].cause) == NULL)
+            fail_msg("file %zu: %s", i, text);
     }
     expect(LITERAL("PAR1,PAR2\n1,2\n"), NULL, "1=1,2|");
 }

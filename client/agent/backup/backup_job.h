@@ -1,0 +1,18 @@
+/* backup_job.h: the job of `kho-agent backup`, and what `kho backup` shares with it. */
+#ifndef KHO_CLIENT_AGENT_BACKUP_BACKUP_JOB_H
+#define KHO_CLIENT_AGENT_BACKUP_BACKUP_JOB_H
+
+#include "client/agent/common/job.h"
+#include "client/agent/common/key_options.h"
+#include "client/ops/backup/backup.h"
+
+#define BACKUP_OPTIONS                                                                             \
+    {"full-every", "TIME", "Take a full backup if the last full one is older than this."},         \
+        KEY_OPTIONS("Encrypt new points, and read older ones, with")
+
+extern const struct job_type backup_job;
+
+/* Describes a point for the log or the output. The caller owns the result. */
+json_t *backup_point_json(const struct point *point);
+
+#endif

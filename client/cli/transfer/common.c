@@ -1,0 +1,64 @@
+/* common.c: see common.h. */
+#include "client/cli/transfer/common.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+#include "client/ops/base/memory.h"
+
+enum { PRINTED_MAX = 10 };
+
+bool transfer_has_gzip_suffix(const char *file)
+{
+    size_t len = strlen(file);
+    return len > 3 && strcasecmp(file + len - 3, ".gz") == 0;
+}
+
+static const struct format *guess_format(const char *file, bool has_delimiter)
+{
+    char *name =
+        abort_if_null(strndup(file, strlen(file) - (transfer_has_gzip_suffix(file) ? 3 : 0)));
+    const struct format *format = format_guess(name);
+    free(name);
+    return has_delimiter && (format == NULL || format == &format_lines) ? &format_csv : format;
+}
+
+const struct format *transfer_format(const struct args *args, const char *file,
+                                     uint8_t *ret_delimiter)
+{
+    const char *name = args_text(args, "format"), *delimiter = args_text(args, "delimiter");
+    const struct format *format =
+        name != NULL ? format_find(name) : guess_format(file, delimiter != NULL);
+    *ret_delimiter = delimiter != NULL ? csv_delimiter_parse(delimiter) : 0;
+    if (delimiter != NULL && *ret_delimiter == 0)
+        report_message(
+            "invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
+            delimiter);
+    else if (format == NULL && name != NULL)
+        report_message("unknown format '%s'; --format takes one of %s", name, format_names());
+    else if (format == NULL)
+        report_message("cannot guess the format of '%s'; give --format, one of %s", file,
+                       format_names());
+    else if (format->no_fields_reason != NULL && args_flag(args, "key"))
+        report_message("--key %s: %s", args_text(args, "key"), format->no_fields_reason);
+    else
+        return format;
+    return NULL;
+}
+
+void record_failed_cb(void *arg, const struct ops_error *failure)
+{
+    struct record_failures *failures = arg;
+    failures->exit_code =
+        more_serious_exit_code(failures->exit_code, exit_code_for_status(failure->status));
+    /* The JSON output prefers any specific code. */
+    if (failure->status != OPS_EFAILED)
+        print_set_error(failure->status, failure->message);
+    if (++failures->count <= PRINTED_MAX)
+        ops_warn(&terminal_observer, "%s", failure->message);
+    else if (failures->count == PRINTED_MAX + 1)
+        ops_warn(&terminal_observer, "further failed records are counted but not listed");
+}

@@ -1,0 +1,23 @@
+/* common.h: the options and the reports that `kho import` and `kho export` share. */
+#ifndef KHO_CLIENT_CLI_TRANSFER_COMMON_H
+#define KHO_CLIENT_CLI_TRANSFER_COMMON_H
+
+#include "client/cli/util/command.h"
+#include "client/ops/base/error.h"
+#include "client/ops/format/format.h"
+
+/* Reads --format, or else guesses the format from the name of `file`. It also checks --key, and
+ * reads --delimiter, for which it stores 0 by default. Returns NULL after printing an error. */
+const struct format *transfer_format(const struct args *args, const char *file,
+                                     uint8_t *ret_delimiter);
+bool transfer_has_gzip_suffix(const char *file);
+
+/* The records that have failed so far. Zero it first. */
+struct record_failures {
+    uint64_t count;
+    int exit_code; /* the most serious one */
+};
+/* Counts a failure in `arg`, which is a struct record_failures, and prints the first few. */
+void record_failed_cb(void *arg, const struct ops_error *failure);
+
+#endif

@@ -1,0 +1,17 @@
+/* collection_name.h: checks the names of collections that come from files or from users. */
+#ifndef KHO_CLIENT_OPS_COPY_COLLECTION_NAME_H
+#define KHO_CLIENT_OPS_COPY_COLLECTION_NAME_H
+
+#include <stdbool.h>
+#include <string.h>
+
+enum { COLLECTION_NAME_SIZE = 65 };
+
+/* Returns true if the first `len` bytes of the string are a valid name for a collection. */
+static inline bool collection_name_valid(const char *name, size_t len)
+{
+    return len > 0 && len < COLLECTION_NAME_SIZE &&
+           strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789._-") >= len;
+}
+
+#endif

@@ -1,0 +1,360 @@
+/* export.c: see export.h. Each value is parsed as an import would parse it, and then written.
+ *
+ * Failure: a record that is unreadable or not valid in the format is reported and omitted, and the
+ * export continues. */
+#include "client/ops/transfer/export.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ops/base/atomic_file.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/format/format_json_text.h"
+
+enum { PAGE_RECORDS = 2000, FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
+
+struct exporting {
+    const struct export_options *options;
+    const struct format *format;
+    struct splitter validator; /* parses each value as an import would, to check it */
+    struct csv_layout layout;  /* what to write for csv and tsv */
+    char key_column[24];       /* the validator's key field for csv and tsv */
+    FILE *out;
+    struct kho_scan *scan;    /* NULL if a listing is used instead */
+    struct kho_cursor cursor; /* where the listing continues */
+    struct export_counts counts;
+    bool header_due; /* the CSV header has yet to be written */
+    bool page_done, end;
+    int status;      /* of the latest page */
+    int write_error; /* 0 or -errno */
+};
+
+static void write_out(struct exporting *ex, const void *bytes, size_t len)
+{
+    if (len > 0 && ex->write_error == 0 && fwrite(bytes, 1, len, ex->out) < len)
+        ex->write_error = errno != 0 ? -errno : -EIO;
+}
+
+/* Writes the header row of csv or tsv. If the names of the columns are not known, it writes
+ * `columns` generated names: column1, column2 and so on. */
+static void write_header(struct exporting *ex, size_t columns)
+{
+    const struct csv_layout *layout = &ex->layout;
+    char text[32];
+    if (layout->dialect.sep_line && layout->dialect.delimiter != CSV_NO_DELIMITER)
+        write_out(ex, text,
+                  (size_t)snprintf(text, sizeof text, "sep=%c\n", layout->dialect.delimiter));
+    write_out(ex, layout->header, layout->header_len);
+    for (size_t i = 1; layout->header == NULL && i <= columns; i++) {
+        write_out(ex, &layout->dialect.delimiter, i > 1);
+        write_out(ex, text, (size_t)snprintf(text, sizeof text, "column%zu", i));
+    }
+    write_out(ex, "\n", 1);
+    ex->header_due = false;
+}
+
+/* Writes valid JSON without its line breaks and the indentation that follows them. */
+static void write_json_line(struct exporting *ex, const uint8_t *at, const uint8_t *end)
+{
+    while (at < end) {
+        const uint8_t *line_end = format_find_line_end(at, end);
+        write_out(ex, at, (size_t)(line_end - at));
+        for (at = line_end; at < end && json_text_is_space(*at);)
+            at++;
+    }
+}
+
+static void report_record(struct exporting *ex, const struct kho_result *result, const char *cause)
+{
+    struct key_text key;
+    struct ops_error failure;
+    ops_fail(&failure, result->status != 0 ? result->status : OPS_EFAILED, "%s/%s: %s",
+             ex->options->collection, key_escape(result->key, result->key_len, &key), cause);
+    ex->options->failed(ex->options->arg, &failure);
+}
+
+/* Returns true if the value begins like a JSON object or array. A CSV row normally does not. */
+static bool starts_like_json(const struct format_record *record)
+{
+    for (size_t i = 0; i < record->value_len; i++)
+        if (!json_text_is_space(record->value[i]))
+            return record->value[i] == '{' || record->value[i] == '[';
+    return false;
+}
+
+static void export_record(struct exporting *ex, const struct kho_result *result)
+{
+    if (result->status != 0) {
+        ex->counts.failed++;
+        report_record(ex, result, kho_strerror(result->status));
+        return;
+    }
+    struct format_record record = {.key = result->key,
+                                   .key_len = result->key_len,
+                                   .value = result->value,
+                                   .value_len = result->value_len,
+                                   .expires_s = result->expires_s};
+    /* A line end after a JSON value is not part of it. */
+    while (format_is_json(ex->format) && record.value_len > 0 &&
+           format_is_line_end(record.value[record.value_len - 1]))
+        record.value_len--;
+    enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* it can hold any bytes */
+                                                        : format_fit(&ex->validator, &record);
+    if (fit == FORMAT_INVALID) {
+        char cause[FORMAT_MESSAGE_MAX + 80];
+        ex->counts.invalid++;
+        snprintf(cause, sizeof cause,
+                 "omitted, because it is not a valid %s record: %s; try another --format",
+                 ex->format->name, ex->validator.message);
+        if (format_is_json(ex->format) && !starts_like_json(&record))
+            snprintf(
+                cause, sizeof cause,
+                "omitted, because its value is not a JSON object, and an export does not convert "
+                "values; use --format csv for CSV rows, or --format records for any values");
+        report_record(ex, result, cause);
+        return;
+    }
+    ex->counts.other_keys += fit == FORMAT_OTHER_KEY;
+    if (ex->header_due)
+        write_header(ex, ex->validator.csv.columns);
+    if (ex->format == &format_json)
+        write_out(ex, ex->counts.records == 0 ? "[\n" : ",\n", 2);
+    uint8_t prefix[FORMAT_PREFIX_MAX];
+    if (ex->format->write_prefix != NULL)
+        write_out(ex, prefix, ex->format->write_prefix(&record, prefix));
+    if (ex->format == &format_jsonl)
+        write_json_line(ex, record.value, record.value + record.value_len);
+    else
+        write_out(ex, record.value, record.value_len);
+    write_out(ex, ex->format->separator, strlen(ex->format->separator));
+    ex->counts.records++;
+    ex->counts.bytes += result->value_len;
+}
+
+static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
+                    int done, void *arg)
+{
+    struct exporting *ex = arg;
+    (void)client;
+    ex->page_done = true;
+    ex->status = status;
+    for (size_t i = 0; status == 0 && i < count; i++)
+        export_record(ex, &results[i]);
+    ex->end = done != 0;
+    const struct ops_progress progress = {
+        .what = "export", .records = ex->counts.records, .bytes = ex->counts.bytes};
+    ops_progress(ex->options->observer, &progress);
+}
+
+static void listed_cb(struct kho *client, int status, const struct kho_result *results,
+                      size_t count, const struct kho_cursor *next, int done, void *arg)
+{
+    struct exporting *ex = arg;
+    ex->cursor = *next;
+    page_cb(client, status, results, count, done, arg);
+}
+
+static int request_page(struct exporting *ex, const struct connection *connection)
+{
+    ex->page_done = false;
+    if (ex->scan != NULL)
+        return kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex,
+                             NULL);
+    return kho_list(connection->client, ex->options->collection, &ex->cursor, PAGE_RECORDS,
+                    KHO_LIST_WITH_VALUES, connection->deadline_ms, listed_cb, ex, NULL);
+}
+
+static bool is_complete(const struct exporting *ex)
+{
+    return ex->status == 0 && ex->counts.invalid + ex->counts.failed == 0;
+}
+
+/* Fetches the collection one page (batch of records) at a time, and writes it to ex->out. Returns 0
+ * or the error of a page or a write. */
+static int export_pages(struct exporting *ex, struct connection *connection)
+{
+    if (!ex->options->ordered)
+        ex->status = kho_scan_open(connection->client, ex->options->collection, ex->options->memory,
+                                   &ex->scan);
+    while (ex->status == 0 && !ex->end && ex->write_error == 0) {
+        ex->status = request_page(ex, connection);
+        if (ex->status == 0)
+            connection_wait(connection, &ex->page_done);
+        if (ex->out == ex->options->stream && ex->write_error == 0 && fflush(ex->out) != 0)
+            ex->write_error = -errno;
+    }
+    kho_scan_close(connection->client, ex->scan);
+    /* An incomplete export gets no closing bracket or trailer, so that nobody mistakes it for a
+     * complete one. */
+    if (is_complete(ex) && ex->format == &format_json)
+        write_out(ex, ex->counts.records == 0 ? "[]\n" : "\n]\n", 3);
+    if (is_complete(ex) && ex->header_due && ex->layout.header != NULL)
+        write_header(ex, 0);
+    if (is_complete(ex) && ex->format->trailer_prefix != NULL) {
+        char last[64];
+        int len = snprintf(last, sizeof last, "%s%llu\n", ex->format->trailer_prefix,
+                           (unsigned long long)ex->counts.records);
+        write_out(ex, last, (size_t)len);
+    }
+    ops_progress(ex->options->observer, NULL);
+    return ex->write_error != 0 ? ex->write_error : ex->status;
+}
+
+/* Like export_pages(), but it encrypts the output if there is a master key. */
+static int export_to_stream(struct exporting *ex, struct connection *connection, FILE *out)
+{
+    struct encrypted_writer *writer;
+    ex->out = out;
+    if (ex->options->keyring.count == 0)
+        return export_pages(ex, connection);
+    int rc = encrypted_writer_create(&ex->options->keyring, out, ENCRYPTED_SEQUENTIAL, &writer);
+    if (rc != 0)
+        return rc;
+    ex->out = encrypted_writer_stream(writer);
+    return encrypted_writer_destroy(writer, export_pages(ex, connection));
+}
+
+/* Like export_to_stream(). It returns OPS_EFAILED if all records were omitted. */
+static int export_to_file(struct exporting *ex, struct connection *connection, const char *file)
+{
+    struct atomic_file atomic;
+    int rc = atomic_file_open(&atomic, file);
+    if (rc != 0)
+        return rc;
+    char *buffer = abort_if_null(malloc(FILE_BUFFER));
+    setvbuf(atomic.out, buffer, _IOFBF, FILE_BUFFER);
+    rc = export_to_stream(ex, connection, atomic.out);
+    if (rc != 0 || is_complete(ex) || atomic.part == NULL) {
+        rc = atomic_file_close(&atomic, rc);
+    } else if (ex->counts.records > 0) {
+        ops_warn(ex->options->observer,
+                 "the export is incomplete, so %s was not written; the other records are in %s",
+                 file, atomic.part);
+        rc = atomic_file_keep_partial(&atomic);
+    } else {
+        rc = atomic_file_close(&atomic, OPS_EFAILED);
+    }
+    free(buffer);
+    return rc;
+}
+
+static int export_records(struct exporting *ex, struct connection *connection,
+                          struct ops_error *error)
+{
+    const char *file = ex->options->file;
+    int rc = file != NULL ? export_to_file(ex, connection, file)
+                          : export_to_stream(ex, connection, ex->options->stream);
+    if (rc == 0)
+        return 0;
+    if (rc == ex->status)
+        return ops_fail(error, rc, "%s: %s", ex->options->collection, ops_strerror(rc));
+    if (file == NULL)
+        return ops_fail(error, rc, "cannot write the output: %s", kho_strerror(rc));
+    if (rc == OPS_EFAILED)
+        return ops_fail(error, rc, "no record could be exported, so %s was not written", file);
+    return ops_fail(error, rc, "cannot write %s: %s", file,
+                    rc == -EBUSY ? "another program is writing it" : kho_strerror(rc));
+}
+
+/* Finds the number of columns and the key's column by parsing the header as an import would. */
+static int parse_header(struct csv_layout *layout, const char *key_field, struct ops_error *error)
+{
+    struct splitter s;
+    struct format_record none;
+    splitter_init(&s, &(struct splitter_options){.format = &format_csv,
+                                                 .source = "header",
+                                                 .key_field = key_field,
+                                                 .force_header = true,
+                                                 .csv = layout->dialect});
+    s.stage = SPLITTER_RECORDS;
+    for (size_t at = 0, space; at < layout->header_len; at += space) {
+        uint8_t *to = abort_if_null(splitter_reserve(&s, &space));
+        space = space < layout->header_len - at ? space : layout->header_len - at;
+        memcpy(to, layout->header + at, space);
+        splitter_filled(&s, space);
+    }
+    splitter_end(&s);
+    int rc = splitter_next(&s, &none);
+    if (rc != 0)
+        rc =
+            ops_fail(error, OPS_EUSAGE, "%s", rc < 0 ? s.message : "--header must be a single row");
+    layout->dialect.columns = s.csv.columns;
+    layout->dialect.trim_key = s.csv.trim_key;
+    if (key_field != NULL)
+        layout->key_column = s.column;
+    splitter_fini(&s);
+    return rc;
+}
+
+/* Determines the CSV layout (delimiter, header and key column) to export. It starts from the layout
+ * that an import has stored for the collection, and applies the export's options. It also fills in
+ * `validator`, the options of the parser that checks each exported row. */
+static int prepare_csv(struct exporting *ex, struct connection *connection,
+                       struct splitter_options *validator, struct ops_error *error)
+{
+    struct csv_layout *layout = &ex->layout;
+    const char *collection = ex->options->collection, *header = ex->options->header;
+    uint8_t wanted = ex->options->delimiter;
+    char name[2];
+    int rc = csv_layout_load(connection, collection, layout, error);
+    if (rc != 0)
+        return rc;
+    if (wanted == 0 && ex->format == &format_tsv)
+        wanted = '\t';
+    if (layout->dialect.delimiter == 0) {
+        layout->dialect.delimiter = wanted != 0 ? wanted : ',';
+    } else if (wanted != 0 && wanted != layout->dialect.delimiter) {
+        return ops_fail(
+            error, OPS_EUSAGE,
+            "the rows of %s were imported with the delimiter '%s', and an export does not convert "
+            "them; use --format csv without --delimiter",
+            collection, csv_delimiter_name(layout->dialect.delimiter, name));
+    }
+    if (header != NULL && *header != '\0') {
+        free(layout->header);
+        layout->header = abort_if_null(strdup(header));
+        layout->header_len = strlen(header);
+    }
+    if (layout->header != NULL && (rc = parse_header(layout, validator->key_field, error)) != 0)
+        return rc;
+    if (layout->header != NULL || validator->key_field == NULL) {
+        snprintf(ex->key_column, sizeof ex->key_column, "%zu", layout->key_column + 1);
+        validator->key_field = ex->key_column;
+    } else if (*validator->key_field < '1' || *validator->key_field > '9') {
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s has no header, so --key is a column's number from 1, not '%s'",
+                        collection, validator->key_field);
+    }
+    validator->csv = layout->dialect;
+    validator->csv.allow_ragged |= ex->options->allow_ragged;
+    ex->header_due = !ex->options->no_header;
+    if (layout->mixed && ex->header_due && header == NULL)
+        ops_warn(
+            ex->options->observer,
+            "warning: %s was imported from files with different columns, so the header of the last "
+            "file may be wrong for older rows; check them, and give --header ROW or --no-header",
+            collection);
+    return 0;
+}
+
+int export_run(struct connection *connection, const struct export_options *options,
+               struct export_counts *ret_counts, struct ops_error *error)
+{
+    struct exporting ex = {.options = options, .format = options->format};
+    struct splitter_options validator = {.format =
+                                             ex.format == &format_json ? &format_jsonl : ex.format,
+                                         .key_field = options->key_field,
+                                         .no_header = true};
+    connection_refresh_if_missing(connection, options->collection);
+    int rc = format_is_csv(ex.format) ? prepare_csv(&ex, connection, &validator, error) : 0;
+    splitter_init(&ex.validator, &validator);
+    if (rc == 0)
+        rc = export_records(&ex, connection, error);
+    if (rc == 0)
+        *ret_counts = ex.counts;
+    splitter_fini(&ex.validator);
+    free(ex.layout.header);
+    return rc;
+}

@@ -1,0 +1,40 @@
+/* export.h: writes the records of a collection in a format that an import reads. */
+#ifndef KHO_CLIENT_OPS_TRANSFER_EXPORT_H
+#define KHO_CLIENT_OPS_TRANSFER_EXPORT_H
+
+#include "client/ops/encryption/encrypted_file.h"
+#include "client/ops/transfer/csv_layout.h"
+
+struct export_options {
+    const char *collection;
+    const char *file; /* replaced only by a complete export; NULL to write to `stream` */
+    FILE *stream;
+    const struct format *format;
+    const char *key_field; /* the field from which an import will take the keys, or NULL */
+    const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
+    uint8_t delimiter;     /* csv: that of the stored rows, or 0 */
+    bool allow_ragged, no_header; /* csv */
+    bool ordered;                 /* use a listing, whose order is repeatable, instead of a scan */
+    uint64_t memory;              /* the memory limit of the scan; 0 for the default */
+    struct keyring keyring;       /* if it is not empty, the output is encrypted */
+    /* Receives each record that is omitted. The status is OPS_EFAILED if the format cannot hold its
+     * value, and otherwise that of its read. */
+    void (*failed)(void *arg, const struct ops_error *failure);
+    void *arg;
+    const struct ops_observer *observer;
+};
+
+struct export_counts {
+    uint64_t records, bytes; /* written */
+    uint64_t invalid;        /* records omitted because the format cannot hold their values */
+    uint64_t failed;         /* records omitted because they could not be read */
+    uint64_t other_keys;     /* records that an import would store under a different key */
+};
+
+/* Returns 0 if the output was kept. If records were omitted, it is in FILE.part instead of FILE.
+ * Otherwise it returns OPS_EUSAGE if the CSV options do not fit the collection, OPS_EFAILED if all
+ * records for a file were omitted, the -errno of a failed write, or an error of the cluster. */
+int export_run(struct connection *connection, const struct export_options *options,
+               struct export_counts *ret_counts, struct ops_error *error);
+
+#endif
