@@ -15,6 +15,7 @@ import (
 type Client struct {
 	// The queue's goroutines do not refer to the Client, so a forgotten one can be finalized.
 	queue *queue
+	turns turns
 }
 
 // An Option configures a client in [Open].
@@ -78,7 +79,7 @@ func Open(ctx context.Context, cluster string, options ...Option) (*Client, erro
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{queue}
+	c := &Client{queue: queue}
 	runtime.SetFinalizer(c, func(c *Client) { c.queue.shutdown() })
 	if err := c.do(ctx, &call{op: opConnect}); err != nil {
 		c.Close()

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"math/rand"
+	"sync"
 	"time"
 )
 
@@ -92,10 +93,56 @@ type UpdateFunc func(value []byte, found bool) ([]byte, error)
 // DeleteRecord is returned by an [UpdateFunc] to delete the record. No call fails with it.
 var DeleteRecord = errors.New("kho: delete this record")
 
+// turns lets one client's updates of a key run in their order of arrival. Otherwise the winner of a
+// conflict would also win the next ones, while the losers pause.
+type turns struct {
+	mutex sync.Mutex
+	lines map[recordName]*line
+}
+
+type recordName struct{ collection, key string }
+
+type line struct {
+	turn    chan struct{} // It is full while an update runs.
+	members int
+}
+
+// take waits for the turn, at most until the context ends. The caller must call leave in both cases.
+func (t *turns) take(ctx context.Context, name recordName) (leave func()) {
+	t.mutex.Lock()
+	if t.lines == nil {
+		t.lines = map[recordName]*line{}
+	}
+	l := t.lines[name]
+	if l == nil {
+		l = &line{turn: make(chan struct{}, 1)}
+		t.lines[name] = l
+	}
+	l.members++
+	t.mutex.Unlock()
+	taken := false
+	select {
+	case l.turn <- struct{}{}:
+		taken = true
+	case <-ctx.Done():
+	}
+	return func() {
+		if taken {
+			<-l.turn
+		}
+		t.mutex.Lock()
+		defer t.mutex.Unlock()
+		if l.members--; l.members == 0 {
+			delete(t.lines, name)
+		}
+	}
+}
+
 // Update replaces a value by the result of f, without losing other writes. It reads the key, calls
 // f, and writes the result if the record has not changed. After a conflict or a retryable error, it
 // pauses and starts again. So f may run several times, but at most one of its results is applied.
 // If the context has no deadline, Update gives up after 10 seconds.
+// One client's updates of a key take turns, so f must not update that key itself.
 //
 // The result has the new value. The record keeps its expiry time.
 //
@@ -108,6 +155,8 @@ func (c *Client) Update(ctx context.Context, collection string, key []byte, f Up
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
+	leave := c.turns.take(ctx, recordName{collection, string(key)})
+	defer leave()
 	// Once the context has ended, Get fails with its error.
 	for b := (backoff{4 * time.Millisecond, 250 * time.Millisecond}); ; b.pause(ctx) {
 		record, err := c.Get(ctx, collection, key)

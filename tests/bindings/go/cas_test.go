@@ -34,7 +34,13 @@ func TestConcurrentUpdatesAreEachAppliedOnce(t *testing.T) {
 	var results [goroutines * updates]byte
 	done := start(goroutines, func(i int) error {
 		for j := 0; j < updates; j++ {
-			record, err := client.Update(ctx, collection, key, increment)
+			attempts := 0
+			record, err := client.Update(ctx, collection, key, func(value []byte, found bool) ([]byte, error) {
+				if attempts++; attempts > 1 {
+					t.Error("the updates of one client compete")
+				}
+				return increment(value, found)
+			})
 			if err != nil {
 				return err
 			}

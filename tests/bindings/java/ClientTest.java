@@ -165,12 +165,17 @@ final class ClientTest {
 
     private static void concurrentUpdates() {
         Client patient = client.withDeadline(Duration.ofMinutes(1));
+        int[] attempts = {0};
         Callable<List<Byte>> tenUpdates = () -> IntStream.range(0, 10)
-                .mapToObj(i -> patient.update(CAS, bytes("counter"), ClientTest::increment).value()[0])
+                .mapToObj(i -> patient.update(CAS, bytes("counter"), value -> {
+                    attempts[0]++;
+                    return increment(value);
+                }).value()[0])
                 .toList();
         Set<Byte> values = new HashSet<>();
         IntStream.range(0, 4).mapToObj(i -> inThread(tenUpdates)).toList()
                 .forEach(thread -> values.addAll(thread.join()));
+        check(attempts[0] == 40, "the updates of one client do not compete");
         check(values.size() == 40, "each update has its own result");
         check(client.get(CAS, bytes("counter")).orElseThrow().value()[0] == 40, "the counter is 40");
     }

@@ -319,12 +319,15 @@ class ClientTest(Checks, unittest.TestCase):
             self.client.resolve(write)
 
     def test_concurrent_updates_are_each_applied_once(self):
+        function = mock.Mock(wraps=increment)
+
         def update(_):
-            return self.client.update(CAS, "counter", increment, timeout=60)
+            return self.client.update(CAS, "counter", function, timeout=60)
 
         with ThreadPoolExecutor(4) as threads:
             values = [int(r.value) for r in threads.map(update, range(40))]
         self.assertEqual(sorted(values), list(range(1, 41)))
+        self.assertEqual(function.call_count, 40, "they do not compete")
         self.assertEqual(self.client.get(CAS, "counter"), b"40")
 
     def test_a_collection_reports_auditing_and_its_hold(self):
@@ -603,12 +606,14 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
             self.assertEqual(keys_of(found), PAGED_KEYS)
 
     async def test_concurrent_updates_are_each_applied_once(self):
+        function = mock.Mock(wraps=increment)
         records = await asyncio.gather(*(
-            self.client.update(CAS, "tasks", increment, timeout=60)
+            self.client.update(CAS, "tasks", function, timeout=60)
             for _ in range(12)
         ))
         values = sorted(int(record.value) for record in records)
         self.assertEqual(values, list(range(1, 13)))
+        self.assertEqual(function.call_count, 12, "they do not compete")
 
     async def test_a_cancelled_wait_loses_no_change(self):
         await self.client.put(CAS, "fed", "value")

@@ -11,6 +11,7 @@ import os
 import weakref
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
+from contextlib import suppress
 from contextvars import Context
 from typing import Any, Generic, Self, TypeVar
 
@@ -209,6 +210,7 @@ class AsyncClient:
 
     def __init__(self, queue: CData) -> None:
         self._dispatcher = _Dispatcher(queue)
+        self._turns = retries.Turns()
         self._shut_down = weakref.finalize(self, self._dispatcher.shut_down)
 
     async def __aenter__(self) -> Self:
@@ -279,8 +281,14 @@ class AsyncClient:
         timeout: float = 10.0,
     ) -> Record:
         """See Client.update(). `function` is not a coroutine function."""
-        steps = retries.update(collection, key, function, timeout)
-        return await self._run_steps(steps)
+        deadline, turn = retries.Deadline(timeout), asyncio.Event()
+        with self._turns.join(collection, key, turn.set):
+            with suppress(TimeoutError):  # The first step reports it.
+                async with asyncio.timeout(deadline.remaining()):
+                    await turn.wait()
+            return await self._run_steps(
+                retries.update(collection, key, function, deadline.remaining())
+            )
 
     async def get(
         self, collection: str, key: Data, *, timeout: float | None = None

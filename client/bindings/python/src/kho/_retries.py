@@ -6,8 +6,11 @@ the generator, or throws the step's exception into it.
 """
 
 import random
+import threading
 import time
-from collections.abc import Callable, Generator
+from collections import deque
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
 from typing import Any, TypeAlias
 
 from . import _calls as calls
@@ -22,17 +25,56 @@ Updater: TypeAlias = Callable[[bytes | None], Data | None]
 _OVERTAKEN = native.ECHANGED, native.ENOTAPPLIED
 
 
-class _Backoff:
-    """A deadline, and random pauses that double up to a limit."""
+class Turns:
+    """Lets one client's updates of a key run in their order of arrival.
 
-    def __init__(self, timeout: float, first: float, limit: float) -> None:
+    Otherwise the winner of a conflict would also win the next ones, while the
+    losers pause.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+        self._lines: dict[tuple[str, bytes], deque[Callable[[], None]]] = {}
+
+    @contextmanager
+    def join(
+        self, collection: str, key: Data, wake: Callable[[], None]
+    ) -> Iterator[None]:
+        """Stand in the key's line. `wake` is called at its front."""
+        name = collection, to_bytes(key, "a key")
+        with self._lock:
+            line = self._lines.setdefault(name, deque())
+            line.append(wake)
+            line[0]()
+        try:
+            yield
+        finally:
+            with self._lock:
+                line.remove(wake)
+                if line:
+                    line[0]()
+                else:
+                    del self._lines[name]
+
+
+class Deadline:
+    """The time at which all steps of a call must have ended."""
+
+    def __init__(self, timeout: float) -> None:
         timeout = min(timeout, native.DEADLINE_MAX_MS / 1000)
         self._expires = time.monotonic() + timeout
-        self._pause = first
-        self._limit = limit
 
     def remaining(self) -> float:
         return self._expires - time.monotonic()
+
+
+class _Backoff(Deadline):
+    """A deadline, and random pauses that double up to a limit."""
+
+    def __init__(self, timeout: float, first: float, limit: float) -> None:
+        super().__init__(timeout)
+        self._pause = first
+        self._limit = limit
 
     def pause_after(self, error: Error) -> float:
         """Return the seconds to the next attempt, or raise `error`."""

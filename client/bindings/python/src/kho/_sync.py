@@ -68,6 +68,7 @@ class Client:
 
     def __init__(self, queue: CData) -> None:
         self._queue: CData | None = queue
+        self._turns = retries.Turns()
 
     def __enter__(self) -> Self:
         return self
@@ -163,7 +164,8 @@ class Client:
         This reads the key, calls the function, and writes its result if the
         record has not changed. After a conflict or a retryable error, it
         pauses and starts again. So the function may run several times, but at
-        most one of its results is applied.
+        most one of its results is applied. One client's updates of a key take
+        turns, so the function must not update that key itself.
 
         Args:
             function: Receives the value, or None if the key is absent. It
@@ -180,8 +182,12 @@ class Client:
             Error: No result was applied. If the time is up, this is the error
                 of the last attempt, which may be a ChangedError.
         """
-        steps = retries.update(collection, key, function, timeout)
-        return self._run_steps(steps)
+        deadline, turn = retries.Deadline(timeout), threading.Event()
+        with self._turns.join(collection, key, turn.set):
+            turn.wait(deadline.remaining())
+            return self._run_steps(
+                retries.update(collection, key, function, deadline.remaining())
+            )
 
     def get(
         self, collection: str, key: Data, *, timeout: float | None = None

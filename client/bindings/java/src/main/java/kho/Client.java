@@ -58,11 +58,13 @@ public final class Client implements AutoCloseable {
     /** A client and its views share this object. The queue closes if it becomes unreachable. */
     private final Object lifetime;
 
+    private final Turns turns;
     private final int deadlineMs;
 
-    private Client(NativeQueue queue, Object lifetime, int deadlineMs) {
+    private Client(NativeQueue queue, Object lifetime, Turns turns, int deadlineMs) {
         this.queue = queue;
         this.lifetime = lifetime;
+        this.turns = turns;
         this.deadlineMs = deadlineMs;
     }
 
@@ -83,7 +85,7 @@ public final class Client implements AutoCloseable {
         Map<String, String> all = new LinkedHashMap<>(options);
         all.put("cluster", requireNonNull(cluster, "the cluster is null"));
         NativeQueue queue = NativeQueue.open(all);
-        Client client = new Client(queue, new Object(), NativeQueue.DEADLINE_DEFAULT);
+        Client client = new Client(queue, new Object(), new Turns(), NativeQueue.DEADLINE_DEFAULT);
         CLEANER.register(client.lifetime, queue::shutdown);
         try {
             client.run(new Request(Op.CONNECT), Completion::nothing);
@@ -110,7 +112,7 @@ public final class Client implements AutoCloseable {
         } else {
             ms = (int) deadline.plusNanos(999_999).toMillis();
         }
-        return new Client(queue, lifetime, ms);
+        return new Client(queue, lifetime, turns, ms);
     }
 
     /**
@@ -191,7 +193,7 @@ public final class Client implements AutoCloseable {
      * calls the function, and writes its result if the record has not changed. After a conflict or a
      * retryable error, it pauses and starts again. So the function may run several times, but at most
      * one of its results is applied. All attempts together may take the time that {@link
-     * #withDeadline} sets, or else 10 seconds.
+     * #withDeadline} sets, or else 10 seconds. One client's updates of a key take turns.
      *
      * @param function receives the value, or null if the key is absent. It returns the new value, or
      *     null to delete the record. If it throws an exception, the update ends with that exception.
@@ -204,6 +206,11 @@ public final class Client implements AutoCloseable {
     public Result update(String collection, byte[] key, UnaryOperator<byte[]> function) {
         requireNonNull(function, "the function is null");
         Backoff backoff = new Backoff(deadlineMs, UPDATE_PAUSE_MIN_MS, UPDATE_PAUSE_MAX_MS);
+        return turns.run(collection, requireNonNull(key, "the key is null"), backoff.remainingMs(),
+                () -> updateInTurn(collection, key, function, backoff));
+    }
+
+    private Result updateInTurn(String collection, byte[] key, UnaryOperator<byte[]> function, Backoff backoff) {
         while (true) {
             Optional<Result> old;
             try {
@@ -516,7 +523,7 @@ public final class Client implements AutoCloseable {
 
     /** Returns a view for the next attempt of a call that retries. */
     private Client within(Backoff backoff) {
-        return new Client(queue, lifetime, backoff.remainingMs());
+        return new Client(queue, lifetime, turns, backoff.remainingMs());
     }
 
     private List<Result> runBatch(Request request, Function<Completion, List<Result>> decoder) {
