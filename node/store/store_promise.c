@@ -29,8 +29,11 @@ static void mark_advance(struct store *store, uint64_t counter, struct kho_now n
     uint64_t not_ahead = kho_min(counter, version_counter_at(now.wall_ms));
     uint64_t wanted = kho_max(not_ahead + version_counter_at(MARK_AHEAD_MS),
                               counter + version_counter_at(MARK_AHEAD_MIN_MS));
+    KHO_ASSERT(store->phase == STORE_READY); /* a stopping shard has lowered its mark */
+    KHO_ASSERT(counter <= store->promises.ceiling);
     if (shared->manifest.promise_mark >= counter + (wanted - counter) / 2)
         return;
+    KHO_ASSERT(wanted > shared->manifest.promise_mark);
     shared->manifest.promise_mark = wanted;
     shared->manifest_dirty = true;
 }
@@ -73,6 +76,7 @@ static int table_allocate(struct store *store)
 {
     const struct shard_env *env = store->shared.env;
     uint32_t buckets = PROMISE_BUCKETS_MAX;
+    KHO_ASSERT(store->promises.bucket_count == PROMISE_BUCKETS_MIN);
     while (buckets > 2 * PROMISE_BUCKETS_MIN &&
            buckets * sizeof(struct promise_bucket) > env->memory_max / 64)
         buckets /= 2;
@@ -308,12 +312,18 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
     if (request->release) {
         promises_release(promises, collection, key, request->ballot);
     } else if (refusal == WIRE_PROMISED) {
+        /* R8.1 */
+        KHO_ASSERT(probe->state != WIRE_UNKNOWN && !store->shared.read_only);
+        KHO_ASSERT(version_compare(request->ballot, promise) >= 0);
+        KHO_ASSERT(version_compare(request->ballot, probe->version) > 0);
+        KHO_ASSERT(request->ballot.counter > probe->watermark);
         promise = request->ballot;
         if (proposer->rewrites != NULL && !KHO_MUTATION(reader_holds))
             promises_give_reader(promises, collection, key, promise);
         else
             promises_give(promises, collection, key, promise, now.mono_ns);
         mark_advance(store, promise.counter + 1, now);
+        KHO_ASSERT(promise.counter < store->shared.manifest.promise_mark); /* R8.3 */
     } else if (proposer->rewrites == NULL) {
         promises_note_refused_writer(promises, collection, key, now.mono_ns);
     }

@@ -15,18 +15,16 @@
 #include <assert.h>
 #include <errno.h>
 
-enum { HUGE_PAGE = 2 << 20, HOLD_FACTOR = 4 };
+enum { HUGE_PAGE = 2 << 20, HOLD_FACTOR = 4, HOLD_HALVING_S = 10 };
 
 static_assert(sizeof(struct promise_bucket) == 64, "a bucket is one CPU cache line");
 
 static const uint64_t READER_BIT = KHO_COUNTER_MAX + 1;
-static const uint64_t HOLD_HALVING_NS = UINT64_C(10000000000);
 
 void promises_init(struct promises *promises, struct shard_env *env, uint64_t seed)
 {
     *promises = (struct promises){.env = env, .seed = seed, .bucket_count = PROMISE_BUCKETS_MIN};
     promises->buckets = promises->built_in;
-    promises->hold_ms = PROMISE_HOLD_MS;
 }
 
 void promises_fini(struct promises *promises)
@@ -65,12 +63,16 @@ void promises_separate(struct promises *promises, const struct map *map)
 {
     uint32_t count = 0;
     bool moved = false;
+    KHO_ASSERT(map->collection_count <= KHO_COUNT_OF(promises->regions));
     if (map->security.level == KHO_SECURITY_OFF || KHO_MUTATION(promises_shared))
         return;
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
         map_collection(map, i, &collection);
-        moved |= promises->regions[count] != collection.id;
+        if (promises->regions[count] != collection.id) {
+            promises->holds[count] = (struct promise_hold){0};
+            moved = true;
+        }
         promises->regions[count++] = collection.id;
     }
     if (moved || count != promises->region_count)
@@ -85,11 +87,9 @@ struct place {
     uint16_t tag;
 };
 
-/* Returns the index of a bucket in the collection's region. Regions overlap only if there are more
- * of them than buckets. */
-static uint64_t bucket_in_region(const struct promises *promises, uint32_t collection,
-                                 uint32_t hash)
+static uint32_t region_of(const struct promises *promises, uint32_t collection)
 {
+    KHO_ASSERT(promises->region_count > 0 && promises->region_count <= KHO_MAP_COLLECTIONS_MAX);
     uint32_t low = 0, high = promises->region_count - 1;
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
@@ -98,8 +98,16 @@ static uint64_t bucket_in_region(const struct promises *promises, uint32_t colle
         else
             high = middle;
     }
+    return low;
+}
+
+/* Returns the index of a bucket in the collection's region. Regions overlap only if there are more
+ * of them than buckets. */
+static uint64_t bucket_in_region(const struct promises *promises, uint32_t collection,
+                                 uint32_t hash)
+{
     uint64_t size = kho_max(promises->bucket_count / promises->region_count, 1);
-    return low * size + (hash * size >> 32);
+    return region_of(promises, collection) * size + (hash * size >> 32);
 }
 
 static struct place place_of(const struct promises *promises, uint32_t collection,
@@ -151,14 +159,22 @@ static uint16_t short_ms(uint64_t mono_ns)
     return (uint16_t)(mono_ns / 1000000u);
 }
 
+static uint32_t hold_index(const struct promises *promises, uint32_t collection)
+{
+    return promises->region_count > 0 ? region_of(promises, collection)
+                                      : collection % KHO_MAP_COLLECTIONS_MAX;
+}
+
 static void hold_begin(struct promise_entry *entry, uint64_t mono_ns)
 {
+    KHO_ASSERT(entry->hold_start_ms == 0); /* nothing extends a hold */
     uint16_t start_ms = short_ms(mono_ns);
     entry->hold_start_ms = start_ms != 0 ? start_ms : UINT16_MAX;
 }
 
 static uint32_t hold_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
 {
+    KHO_ASSERT(entry->hold_start_ms != 0);
     return (uint16_t)(short_ms(mono_ns) - entry->hold_start_ms);
 }
 
@@ -166,10 +182,14 @@ static uint32_t hold_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
  *
  * An expired hold seems to return each time the 16-bit clock wraps around. That only delays a
  * client briefly, and a writer only if the promised write never came. */
-static bool hold_running(const struct promises *promises, const struct promise_entry *entry,
-                         uint32_t extra_ms, uint64_t mono_ns)
+static bool hold_running(const struct promises *promises, uint32_t collection,
+                         const struct promise_entry *entry, uint32_t extra_ms, uint64_t mono_ns)
 {
-    return entry->hold_start_ms != 0 && hold_age_ms(entry, mono_ns) < promises->hold_ms + extra_ms;
+    if (entry->hold_start_ms == 0)
+        return false;
+    if (!given_to_reader(entry))
+        extra_ms += promises->holds[hold_index(promises, collection)].extra_ms;
+    return hold_age_ms(entry, mono_ns) < PROMISE_HOLD_MS + extra_ms;
 }
 
 /* Raises the key's promise, and returns its entry, which has no hold. */
@@ -179,6 +199,7 @@ static struct promise_entry *entry_raise(struct promises *promises, uint32_t col
     struct place place = place_of(promises, collection, key);
     struct promise_entry *entry = entry_at(place);
     KHO_ASSERT(version_compare(ballot, ballot_of(entry)) >= 0 && ballot.counter < READER_BIT);
+    KHO_ASSERT(entry->counter == 0 || ballot_of(entry).counter < promises->ceiling);
     *entry = (struct promise_entry){
         .counter = ballot.counter, .writer = ballot.writer, .tag = place.tag};
     promises->ceiling = kho_max(promises->ceiling, ballot.counter + 1);
@@ -195,6 +216,7 @@ struct version promises_get(const struct promises *promises, uint32_t collection
                             struct key_fingerprint key)
 {
     uint64_t below = kho_max(promises->floor, promises->fences[collection % PROMISE_FENCES]);
+    KHO_ASSERT(below <= promises->ceiling);
     return version_max(ballot_of(entry_at(place_of(promises, collection, key))),
                        (struct version){.counter = below});
 }
@@ -203,8 +225,8 @@ struct version promises_holder(const struct promises *promises, uint32_t collect
                                struct key_fingerprint key, uint64_t mono_ns)
 {
     const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
-    bool held =
-        entry != NULL && !given_to_reader(entry) && hold_running(promises, entry, 0, mono_ns);
+    bool held = entry != NULL && !given_to_reader(entry) &&
+                hold_running(promises, collection, entry, 0, mono_ns);
     return held ? ballot_of(entry) : (struct version){0};
 }
 
@@ -222,11 +244,14 @@ void promises_note_write(struct promises *promises, uint32_t collection, struct 
         version_compare(ballot_of(entry), ballot) != 0)
         return;
     uint64_t needed_ms = kho_max(HOLD_FACTOR * hold_age_ms(entry, mono_ns), PROMISE_HOLD_MS);
-    if (needed_ms < promises->hold_ms && mono_ns < promises->hold_set_ns + HOLD_HALVING_NS)
+    struct promise_hold *hold = &promises->holds[hold_index(promises, collection)];
+    uint32_t hold_ms = PROMISE_HOLD_MS + hold->extra_ms;
+    uint16_t now_s = (uint16_t)(mono_ns / 1000000000u);
+    KHO_ASSERT(hold_ms <= PROMISE_HOLD_MAX_MS);
+    if (needed_ms < hold_ms && (uint16_t)(now_s - hold->set_s) < HOLD_HALVING_S)
         return;
-    needed_ms = kho_max(needed_ms, promises->hold_ms / 2);
-    promises->hold_ms = (uint32_t)kho_min(needed_ms, PROMISE_HOLD_MAX_MS);
-    promises->hold_set_ns = mono_ns;
+    needed_ms = kho_min(kho_max(needed_ms, hold_ms / 2), PROMISE_HOLD_MAX_MS);
+    *hold = (struct promise_hold){(uint16_t)(needed_ms - PROMISE_HOLD_MS), now_s};
 }
 
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
@@ -262,7 +287,8 @@ bool promises_reader_waits(const struct promises *promises, uint32_t collection,
     const struct promise_entry *entry = entry_at(place);
     bool writer_finished = entry->tag == place.tag && !given_to_reader(entry) &&
                            version_compare(version, ballot_of(entry)) >= 0;
-    return !writer_finished && hold_running(promises, entry, PROMISE_READER_WAIT_MS, mono_ns);
+    return !writer_finished &&
+           hold_running(promises, collection, entry, PROMISE_READER_WAIT_MS, mono_ns);
 }
 
 /* --- Many keys at once ------------------------------------------------------------------------ */

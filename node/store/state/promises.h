@@ -40,14 +40,18 @@ struct promise_bucket {
     struct promise_entry entries[PROMISE_WAYS];
 };
 
+/* The length of one collection's holds. */
+struct promise_hold {
+    uint16_t extra_ms; /* beyond PROMISE_HOLD_MS */
+    uint16_t set_s;    /* when it was last set, in monotonic time modulo 2^16 */
+};
+
 /* The struct must not move, because it may point into itself. */
 struct promises {
     struct shard_env *env;
     uint64_t seed;
     struct promise_bucket *buckets; /* `built_in` until promises_grow() succeeds */
     uint32_t bucket_count;
-    uint32_t hold_ms;
-    uint64_t hold_set_ns; /* when `hold_ms` was last set */
     uint64_t floor;
     uint64_t ceiling; /* a floor at this counter would refuse all that the promises refuse */
     uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
@@ -55,6 +59,8 @@ struct promises {
     uint32_t region_count; /* 0 if all collections share the whole table */
     /* The id of each region's collection, in ascending order. */
     uint32_t regions[KHO_MAP_COLLECTIONS_MAX];
+    /* Indexed by region, or without regions by the collection's id, modulo their number. */
+    struct promise_hold holds[KHO_MAP_COLLECTIONS_MAX];
 };
 
 /* Starts with the small built-in table. Nodes need different seeds, so that keys that share a
@@ -79,9 +85,9 @@ struct version promises_holder(const struct promises *promises, uint32_t collect
  * hold. */
 void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                    struct version ballot, uint64_t mono_ns);
-/* Notes that the write for a ballot has arrived. Holds last four times as long as the slowest
- * recent writer took from its promise to its write, within PROMISE_HOLD_MS and PROMISE_HOLD_MAX_MS.
- */
+/* Notes that the write for a ballot has arrived. A collection's holds last four times as long as
+ * its slowest recent writer took from its promise to its write, within PROMISE_HOLD_MS and
+ * PROMISE_HOLD_MAX_MS. */
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                          struct version ballot, uint64_t mono_ns);
 /* Ends the key's hold if `ballot` has it. The promise remains. */
@@ -95,7 +101,7 @@ void promises_release(struct promises *promises, uint32_t collection, struct key
 void promises_give_reader(struct promises *promises, uint32_t collection,
                           struct key_fingerprint key, struct version ballot);
 /* Notes that a writer was refused. If the key's promise is a reader's, readers may not raise it for
- * a hold and PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
+ * PROMISE_HOLD_MS and PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns);
 /* Returns true if a reader must wait because a writer was refused, or because its promise would

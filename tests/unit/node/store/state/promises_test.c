@@ -124,6 +124,22 @@ static void hold_follows_writers(void **state)
     }
 }
 
+/* A slow writer lengthens neither the holds of another collection, nor the time for which readers
+ * give way to a refused writer. */
+static void slow_writer_is_contained(void **state)
+{
+    (void)state;
+    promises_give(&promises, 1, key(1), ballot(1), 1000 * MS);
+    promises_note_write(&promises, 1, key(1), ballot(1), 1900 * MS);
+    promises_give(&promises, 2, key(2), ballot(2), 2000 * MS);
+    assert_int_equal(promises_holder(&promises, 2, key(2), 2019 * MS).counter, 2);
+    assert_int_equal(promises_holder(&promises, 2, key(2), 2020 * MS).counter, 0);
+    promises_give_reader(&promises, 1, key(1), ballot(3));
+    promises_note_refused_writer(&promises, 1, key(1), 3000 * MS);
+    assert_true(promises_reader_waits(&promises, 1, key(1), ballot(1), 3119 * MS));
+    assert_false(promises_reader_waits(&promises, 1, key(1), ballot(1), 3120 * MS));
+}
+
 /* A key is not held by the ballots of other keys, even if they fill its bucket. */
 static void hold_is_per_key(void **state)
 {
@@ -171,7 +187,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PROMISES_TEST(never_falls),          PROMISES_TEST(keys_rarely_collide),
         PROMISES_TEST(hold_expires),         PROMISES_TEST(hold_is_per_key),
-        PROMISES_TEST(hold_follows_writers), PROMISES_TEST(hold_is_per_key),
+        PROMISES_TEST(hold_follows_writers), PROMISES_TEST(slow_writer_is_contained),
         PROMISES_TEST(growth_fails),         PROMISES_TEST(large_table_uses_huge_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
