@@ -59,7 +59,10 @@ struct pending {
     struct listen_peer peer;
     int fd;
     struct tls *tls; /* NULL while waiting, and after a failure */
+    /* Both times start again at the node's first response, so that the client is not charged for
+     * the time that a busy node has taken. */
     uint64_t deadline_ns, started_ns;
+    bool responded;
     /* These hold the socket's first bytes while it waits, and then the decrypted HELLO. The extra
      * byte reveals a client that does not wait for the node's HELLO. */
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE + 1];
@@ -81,6 +84,7 @@ struct tls_handshaker {
     /* The rest belongs to the handshake thread. */
     struct queue started; /* oldest first */
     uint32_t started_count;
+    uint64_t polled_ns; /* the input that had arrived by this time has been handled */
     struct listen_log logs[KHO_COUNT_OF(logged_causes) + 1];
 };
 
@@ -174,13 +178,12 @@ static struct source *source_next(const struct tls_handshaker *handshaker)
 }
 
 /* Returns true if the source may start a handshake, if necessary in place of the oldest one. */
-static bool source_has_room(const struct tls_handshaker *handshaker, const struct source *source,
-                            uint64_t now_ns)
+static bool source_has_room(const struct tls_handshaker *handshaker, const struct source *source)
 {
     if (handshaker->started_count < STARTED_MAX)
         return true;
     const struct pending *oldest = pending_of(handshaker->started.next);
-    return now_ns >= oldest->started_ns + GRACE_S * SECOND_NS &&
+    return handshaker->polled_ns >= oldest->started_ns + GRACE_S * SECOND_NS &&
            oldest->source->started_count > source->started_count;
 }
 
@@ -192,7 +195,7 @@ static struct pending *started_add(struct tls_handshaker *handshaker, uint64_t n
     struct pending *pending = NULL;
     pthread_mutex_lock(&handshaker->lock);
     struct source *source = source_next(handshaker);
-    if (source != NULL && source_has_room(handshaker, source, now_ns)) {
+    if (source != NULL && source_has_room(handshaker, source)) {
         pending = pending_of(source->waiting.next);
         waiting_remove(handshaker, pending);
         source->started_count++;
@@ -264,6 +267,11 @@ static void started_advance(struct tls_handshaker *handshaker, struct pending *p
 {
     int len = tls_receive(pending->tls, &input, pending->bytes + pending->len,
                           sizeof pending->bytes - pending->len);
+    if (len >= 0 && !pending->responded && tls_output(pending->tls).len > 0) {
+        pending->responded = true;
+        pending->started_ns = mono_ns();
+        pending->deadline_ns = pending->started_ns + TIMEOUT_S * SECOND_NS;
+    }
     if (len < 0) {
         failure_report(handshaker, pending, len, tls_error_detail(pending->tls));
         listen_flush(pending->fd, pending->tls);
@@ -310,8 +318,9 @@ static void started_receive(struct tls_handshaker *handshaker, struct pending *p
 
 /* --- The thread ------------------------------------------------------------------------------- */
 
-/* Drops the handshakes that have timed out, and starts as many as there is room for. A socket that
- * times out while it waits is dropped when its turn comes, before it costs any cryptography. */
+/* Drops the handshakes that have timed out, and starts as many as there is room for. A socket is
+ * read at least once, however long it has waited. Otherwise a long queue would make all of its
+ * clients start again, and none would finish. */
 static void handshakes_schedule(struct tls_handshaker *handshaker)
 {
     uint64_t now_ns = mono_ns();
@@ -323,8 +332,9 @@ static void handshakes_schedule(struct tls_handshaker *handshaker)
         started_begin(handshaker, pending);
     }
     QUEUE_FOREACH_SAFE (link, &handshaker->started) {
-        if (pending_of(link)->deadline_ns <= now_ns)
-            started_drop(handshaker, pending_of(link), -ETIMEDOUT,
+        pending = pending_of(link);
+        if (kho_max(pending->deadline_ns, pending->started_ns) < handshaker->polled_ns)
+            started_drop(handshaker, pending, -ETIMEDOUT,
                          "the handshake and the HELLO were not complete within 10 s");
     }
 }
@@ -339,22 +349,27 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
     KHO_ASSERT(handshaker->started_count <= STARTED_MAX);
     QUEUE_FOREACH (link, &handshaker->started) {
         pendings[count] = pending_of(link);
-        watched[count++] = (struct pollfd){.fd = pending_of(link)->fd, .events = POLLIN};
+        watched[count++] =
+            (struct pollfd){.fd = pending_of(link)->fd, .events = POLLIN | POLLRDHUP};
     }
     watched[count] = (struct pollfd){.fd = handshaker->event_fd, .events = POLLIN};
-    if (poll(watched, count + 1, timeout_ms) <= 0)
+    int ready = poll(watched, count + 1, timeout_ms);
+    handshaker->polled_ns = mono_ns();
+    if (ready <= 0)
         return;
     eventfd_read(handshaker->event_fd, &wakeups);
     for (size_t i = 0; i < count; i++) {
-        if (watched[i].revents == 0)
-            continue;
-        started_receive(handshaker, pendings[i]);
+        /* A client that has left while it waited must not cost any cryptography. */
+        if ((watched[i].revents & POLLRDHUP) != 0 && !pendings[i]->responded)
+            started_drop(handshaker, pendings[i], -ECONNRESET, "the client closed the connection");
+        else if (watched[i].revents != 0)
+            started_receive(handshaker, pendings[i]);
     }
 }
 
 /* On Linux, the call affects only this thread. SCHED_BATCH keeps it from preempting a shard when
- * it wakes up. It keeps its share of the CPU, because clients take a node that starves their
- * handshakes for dead. */
+ * it wakes up. It keeps its share of the CPU, because new clients would otherwise miss their
+ * deadlines on a busy machine. */
 static void priority_lower(void)
 {
     if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0)

@@ -86,8 +86,8 @@ static const char *init_error_text(int status, char *number, size_t size)
     case -EPIPE:
         return "the connection was lost";
     case -ETIMEDOUT:
-        return "the connection timed out; the machine is down, a firewall drops its packets, or "
-               "the program there is stopped or is not a kho node";
+        return "the connection timed out; the program there is overloaded, stopped or not a kho "
+               "node, or packets do not reach its machine (check the firewall)";
     case -EHOSTUNREACH:
         return "there is no route to the host";
     case -ENETUNREACH:

@@ -36,6 +36,8 @@ struct client_op {
     uint32_t driver; /* private to the driver */
     /* CONNECT: the driver sets it if `host` resolves to loopback addresses only. */
     bool loopback;
+    /* CONNECT: the driver sets it once TCP has connected, which may be long before the op ends. */
+    bool accepted;
     /* CONNECT: a driver with credentials completes the op after the TLS handshake, and sets the
      * node's verified identity. */
     struct principal peer;

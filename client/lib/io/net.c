@@ -368,6 +368,7 @@ static void conn_connected(struct conn *conn, struct sock *sock)
     conn->events = UV_WRITABLE;
     if (conn->lookup != NULL)
         conn->lookup->first = conn->rotation + sock->address;
+    conn->connect->accepted = true;
     op_end(conn->net, conn->connect, 0);
     conn->connect = NULL;
     conn_flush(conn);

@@ -731,9 +731,10 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
         /* The call's collection has not been found in a map yet. If the client has no map, the call
          * keeps waiting while some seed is usable. During a map refresh, it keeps waiting while at
          * least two of the queried nodes have not responded. It does not wait for the last one,
-         * which may be dead. */
+         * which may be dead, unless it is the only node. */
+        uint32_t spared = client->endpoint_count > 1 ? 1 : 0;
         bool has_map = client_has_map(client);
-        if (has_map ? client->refreshes_pending > 1 : !routing_seeds_unusable(client))
+        if (has_map ? client->refreshes_pending > spared : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));
         else
             kv_call_abort(client, call, has_map ? call->unresolved_error : KHO_EUNAVAILABLE, now);

@@ -4,6 +4,8 @@
  * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
  * not count. A timeout or a break of an established connection only leads to a new attempt. The
  * verdict needs an attempt that fails after `down_since_ns + unavailable_after`. */
+#include "client/lib/base/quorum.h"
+#include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/session.h"
 
 /* A timer that is handled this much too late shows that the process was paused. */
@@ -12,6 +14,8 @@
  * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
  * can arrive in time for the calls that wait. */
 #define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
+/* A connection may be lost without notice, so even the longest deadline needs new attempts. */
+#define REACHABILITY_HANDSHAKE_MAX_NS (120000 * CLIENT_MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
@@ -69,36 +73,81 @@ bool session_overloaded(const struct session *session)
            (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
 }
 
+/* Returns true if the node's machine has accepted the current attempt. */
+static bool attempt_accepted(const struct session *session)
+{
+    return session->state == SESSION_HELLO ||
+           (session->state == SESSION_CONNECTING && session->connect_op.accepted);
+}
+
+static bool endpoint_failing(const struct endpoint *endpoint)
+{
+    for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
+        const struct session *session = endpoint->sessions[shard];
+        if (session != NULL && (session->failing || session_unusable(session)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if calls may need this failing node, because it is not known from the map, or
+ * because more nodes are failing than a quorum can spare. */
+static bool node_needed(const struct client *client, const struct session *session)
+{
+    uint32_t failing = 0;
+    if (session->endpoint->seed)
+        return true;
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        failing += endpoint_failing(client->endpoints[i]);
+    return failing + quorum_of(client->map.replicas) > client->map.replicas;
+}
+
 /* --- Timers ----------------------------------------------------------------------------------- */
 
-static uint64_t silence_ns(const struct client *client)
+/* Returns how long a connection may be silent. One that was slow to set up gets longer, because the
+ * node or the link is slow, and a new connection would cost that time again. */
+static uint64_t silence_ns(const struct client *client, const struct session *session)
 {
-    return kho_min(kho_max(client->unavailable_after_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
+    uint64_t wanted_ns = kho_max(client->unavailable_after_ns, 2 * session->setup_ns);
+    return kho_min(kho_max(wanted_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
+}
+
+/* Returns how long an accepted attempt may wait. A new one would lose its place in the node's queue
+ * of handshakes, so an awaited node gets as long as a call does. */
+static uint64_t handshake_ns(const struct client *client, const struct session *session)
+{
+    uint64_t wanted_ns = session->awaited ? client->default_deadline_ms * CLIENT_MS_NS : 0;
+    return kho_min(kho_max(wanted_ns, SESSION_HELLO_NS), REACHABILITY_HANDSHAKE_MAX_NS);
 }
 
 /* Returns when the current state times out, or CLIENT_NEVER. */
 static uint64_t timeout_at(const struct client *client, const struct session *session)
 {
     if (session->state == SESSION_UP && session->inflight_count > 0)
-        return kho_max(session->waiting_since_ns, session->last_received_ns) + silence_ns(client);
+        return kho_max(session->waiting_since_ns, session->last_received_ns) +
+               silence_ns(client, session);
     if (session->state == SESSION_BACKOFF && !session->parked)
         return session->retry_ns;
-    return attempting(session) ? session->state_since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
+    if (attempt_accepted(session))
+        return session->state_since_ns + handshake_ns(client, session);
+    return attempting(session) ? session->state_since_ns + SESSION_CONNECT_NS : CLIENT_NEVER;
 }
 
 /* Returns the time at which the node becomes unreachable if the current connection attempt gets no
- * response. Returns CLIENT_NEVER if no attempt is pending, or the node is already unreachable. */
+ * response. Returns CLIENT_NEVER if no attempt is pending, or the node is awaited or already
+ * unreachable. */
 static uint64_t unreachable_at(const struct client *client, const struct session *session)
 {
-    if (!attempting(session) || session->unreachable)
+    if (!attempting(session) || session->unreachable || session->awaited)
         return CLIENT_NEVER;
     return kho_max(session->state_since_ns + REACHABILITY_ATTEMPT_NS,
                    session->down_since_ns + client->unavailable_after_ns);
 }
 
+/* Returns when the node becomes failing, or when to check again that it is still awaited. */
 static uint64_t failing_at(const struct session *session)
 {
-    if (session_serving(session) || session->failing || session->parked ||
+    if (session_serving(session) || (session->failing && !session->awaited) || session->parked ||
         session_overloaded(session))
         return CLIENT_NEVER;
     return session->down_since_ns + REACHABILITY_FAILING_NS;
@@ -114,16 +163,23 @@ void reachability_reset(struct session *session, struct kho_now now)
 {
     session->down_since_ns = now.mono_ns;
     session->failing = session->unreachable = session->unavailable = false;
+    session->slow = session->awaited = false;
 }
 
 void reachability_broke(const struct client *client, struct session *session, struct kho_now now)
 {
+    /* A node with too many handshakes closes connections without a response. */
+    session->slow =
+        attempt_accepted(session) &&
+        (session->error == -ETIMEDOUT || session->error == -ECONNRESET || session->error == -EPIPE);
+    session->awaited &= session->slow;
     if (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY) {
         reachability_reset(session, now);
     } else if (session_serving(session)) {
         bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
-        session->down_since_ns = now.mono_ns - (silent ? silence_ns(client) : 0);
-    } else if (session->state_since_ns >= session->down_since_ns + client->unavailable_after_ns) {
+        session->down_since_ns = now.mono_ns - (silent ? silence_ns(client, session) : 0);
+    } else if (!session->awaited &&
+               session->state_since_ns >= session->down_since_ns + client->unavailable_after_ns) {
         session->unreachable = true;
     }
 }
@@ -160,6 +216,13 @@ bool reachability_tick(const struct client *client, struct session *session, str
 {
     reachability_discount(client, session, now);
     session->failing |= now.mono_ns >= failing_at(session);
+    session->slow |=
+        attempt_accepted(session) && !wrong_node(session) && session_refusal(session) == 0;
+    session->awaited = session->slow && session->failing && node_needed(client, session);
+    if (session->awaited) {
+        session->down_since_ns = now.mono_ns;
+        session->unreachable = false;
+    }
     session->unreachable |= now.mono_ns >= unreachable_at(client, session);
     return now.mono_ns >= timeout_at(client, session);
 }

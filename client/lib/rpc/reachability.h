@@ -11,7 +11,12 @@
  *
  * - resolving the host name;
  * - trying the host's earlier addresses, if it has several;
- * - a pause of this process. */
+ * - a pause of this process;
+ * - the time in which the node is slow and the client cannot do without it.
+ *
+ * A node is slow if its machine accepts connections, but its HELLO does not come. It may be busy or
+ * stopped, and only waiting can tell. The client therefore gives up on a slow node if that lets
+ * calls go on with the other nodes, but not if that would make them fail. */
 #ifndef KHO_CLIENT_LIB_RPC_REACHABILITY_H
 #define KHO_CLIENT_LIB_RPC_REACHABILITY_H
 

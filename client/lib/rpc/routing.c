@@ -141,7 +141,8 @@ static bool routing_most_nodes_failing(const struct client *client)
             const struct session *session = endpoint->sessions[shard];
             if (session == NULL || session->parked)
                 continue;
-            fails |= session->failing;
+            /* Connections to the seeds would only add to a queue of handshakes. */
+            fails |= session->failing && !(session->slow && session->error == 0);
             responds |=
                 !session->failing && (session->state == SESSION_UP || session_overloaded(session));
         }

@@ -165,7 +165,7 @@ static void session_backoff(struct client *client, struct session *session, stru
      * backoff must not delay it. */
     uint64_t decisive_ns =
         kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
-    if (!session->unreachable && !session_overloaded(session))
+    if (!session->unreachable && !session->awaited && !session_overloaded(session))
         session->retry_ns = kho_min(session->retry_ns, decisive_ns);
     session->backoff_ns = kho_min(session->backoff_ns * 2, SESSION_BACKOFF_MAX);
     session_state_set(session, SESSION_BACKOFF, now);
@@ -223,6 +223,7 @@ static void session_connect(struct client *client, struct session *session, stru
     session->connect_op.host = session->host;
     session->connect_op.port = session->endpoint->port;
     session->connect_op.attempt_ns = now.mono_ns;
+    session->connect_op.accepted = false;
     session_submit_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
 }
 
@@ -389,6 +390,7 @@ static int session_hello_check(const struct client *client, const struct session
 static void session_up(struct client *client, struct session *session, struct kho_now now)
 {
     session_state_set(session, SESSION_UP, now);
+    session->setup_ns = now.mono_ns - kho_min(session->connect_op.attempt_ns, now.mono_ns);
     session->waiting_since_ns = now.mono_ns;
     session->renewal = SESSION_RENEWAL_NONE;
     if (!session->incarnation_mismatch) {

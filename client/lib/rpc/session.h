@@ -4,7 +4,7 @@
  * and that its durable sequence has not decreased (R2). The session is then up.
  *
  * The connection is closed if it breaks, delivers malformed bytes, or is silent for
- * unavailable_after (clamped to between 2 s and 5 s) while a request is in flight. A busy node
+ * 2 s to 5 s (reachability.c) while a request is in flight. A busy node
  * sends heartbeats, so it is never silent. The owners of the requests in flight are notified, and
  * the session reconnects after a backoff of 50 ms to 2 s, with jitter. reachability.h defines when
  * a node counts as unreachable.
@@ -49,7 +49,8 @@ enum session_renewal {
 #define SESSION_SENDS_MAX         2u
 #define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
 #define SESSION_SILENCE_MAX       (5000 * CLIENT_MS_NS)
-#define SESSION_HELLO_NS          (3000 * CLIENT_MS_NS) /* timeout to connect, then for HELLO */
+#define SESSION_CONNECT_NS        (3000 * CLIENT_MS_NS)  /* timeout for TCP to connect */
+#define SESSION_HELLO_NS          (10000 * CLIENT_MS_NS) /* for the TLS handshake, then for HELLO */
 #define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
 #define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
 /* For the first attempts, the backoff is at most unavailable_after / SESSION_TRIES. A node
@@ -113,7 +114,9 @@ struct session {
     uint64_t down_since_ns;
     /* Down for at least 500 ms; if most nodes are failing, the seeds are queried again. */
     bool failing;
-    bool unreachable;      /* the node is unreachable, as reachability.h defines it */
+    bool unreachable; /* the node is unreachable, as reachability.h defines it */
+    bool slow;    /* the node's machine has accepted the latest attempt, but no HELLO has come */
+    bool awaited; /* the node is slow, and the client cannot do without it */
     bool timeout_extended; /* the current wait was restarted because this process had been paused */
     uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
     /* Since when requests have been in flight without a byte of a response. */
@@ -128,6 +131,7 @@ struct session {
     uint64_t backoff_ns;
     uint32_t connect_attempts; /* connection attempts since the last successful response, capped */
     uint64_t state_since_ns;   /* when the current state began */
+    uint64_t setup_ns;         /* how long the connection took from its attempt to its HELLO */
 
     /* Renewal. `crypto_serial` is the value that the client had when the latest attempt began. */
     uint8_t renewal; /* enum session_renewal */

@@ -1,5 +1,5 @@
 """One node that hangs (SIGSTOP) makes no call miss its deadline. If two nodes hang or die, calls
-fail as unavailable in time. Nothing is lost when the nodes return."""
+fail in time. Nothing is lost when the nodes return."""
 
 import signal
 

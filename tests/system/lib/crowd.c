@@ -1,6 +1,6 @@
 /* crowd.c: many independent clients that all start at the same moment.
  *
- *   system_crowd SEEDS COLLECTION CLIENTS BYTES
+ *   system_crowd SEEDS COLLECTION CLIENTS BYTES DEADLINE_MS
  *
  * Each client has its own connections. It puts one value of BYTES bytes under its own key, reads it
  * back, and stays connected. When all have done so, the program prints the number of failures and
@@ -11,8 +11,6 @@
 
 #include <kho/kho.h>
 #include <uv.h>
-
-#define DEADLINE_MS "200000"
 
 struct member {
     struct kho *client;
@@ -59,8 +57,8 @@ static void ignore(struct kho *client, int status, void *arg)
 
 int main(int argc, char **argv)
 {
-    if (argc != 5) {
-        fprintf(stderr, "usage: system_crowd SEEDS COLLECTION CLIENTS BYTES\n");
+    if (argc != 6) {
+        fprintf(stderr, "usage: system_crowd SEEDS COLLECTION CLIENTS BYTES DEADLINE_MS\n");
         return 2;
     }
     size_t count = strtoul(argv[3], NULL, 10), bytes = strtoul(argv[4], NULL, 10);
@@ -72,7 +70,8 @@ int main(int argc, char **argv)
         abort();
     collection = argv[2];
     kho_options_set(options, "cluster", argv[1]);
-    kho_options_set(options, "deadline_ms", DEADLINE_MS);
+    kho_options_set(options, "deadline_ms", argv[5]);
+    kho_options_set(options, "certs", getenv("KHO_CERTS"));
     for (running = 0; running < count; running++) {
         struct member *member = &members[running];
         int len = snprintf(member->key, sizeof member->key, "crowd-%zu", running);

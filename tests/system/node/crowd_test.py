@@ -1,7 +1,11 @@
 """A node with the default options serves 2,000 clients at once. A node with the least memory and
-few connections serves a burst of large values from more clients than it has connections."""
+few connections serves a burst of large values from more clients than it has connections.
+Secured nodes serve a burst of new clients, even on a busy machine."""
 
+import contextlib
 import os
+import signal
+import time
 
 import pytest
 
@@ -13,9 +17,14 @@ def opts(settings):
     return settings(clients=2000, large_clients=12, large_bytes=4 << 20)
 
 
+def start_crowd(members, clients, size, deadline_ms):
+    return Program(os.path.join(BIN, "system_crowd"), members.cluster, "records", str(clients), str(size),
+                   str(deadline_ms), environment=members.as_service())
+
+
 def crowd(members, clients, size):
     """Returns the node's statistics while all clients are still there."""
-    program = Program(os.path.join(BIN, "system_crowd"), members.cluster, "records", str(clients), str(size))
+    program = start_crowd(members, clients, size, 200000)
     if program.process.stdout.readline() != b"0 failures\n":
         program.wait()
     status = members.status()["a"]
@@ -33,6 +42,37 @@ def test_default_options_serve_thousands_of_clients(clusters, opts):
     assert stats["records"] == opts.clients, "each client stored its record: %s" % stats
     assert stats["connections"] > opts.clients, "all are connected, and so is the admin: %s" % stats
     assert "connections are in use" not in node.log(), "no client was evicted or refused"
+
+
+@pytest.mark.unsanitized
+def test_500_secured_clients_connect_at_once(clusters, settings):
+    """The setting `deadline_ms` is each call's deadline."""
+    limit = raise_file_limit()
+    if limit < 8192:
+        pytest.skip("the limit of open files is only %d" % limit)
+    start_crowd(clusters.loopback(), 500, 300, settings(deadline_ms=10000).deadline_ms).wait(within=240)
+
+
+@pytest.mark.unsanitized
+def test_new_clients_wait_for_nodes_on_a_busy_machine(clusters):
+    """The nodes get no CPU time for 4 s, and then share one core with two busy loops."""
+    members = clusters.loopback()
+    core = {max(os.sched_getaffinity(0))}
+    for member in members:
+        for thread in os.listdir("/proc/%d/task" % member.process.pid):
+            with contextlib.suppress(OSError):  # The kernel's I/O threads come and go.
+                os.sched_setaffinity(int(thread), core)
+        member.signal(signal.SIGSTOP)
+    clients = start_crowd(members, 64, 300, 30000)
+    time.sleep(4)
+    loops = [Program("sh", "-c", "while :; do :; done") for _ in range(2)]
+    for loop in loops:
+        os.sched_setaffinity(loop.process.pid, core)
+    for member in members:
+        member.signal(signal.SIGCONT)
+    clients.wait()
+    for loop in loops:
+        loop.stop(expect=None)
 
 
 def test_default_connection_limit_leaves_memory_for_records_on_a_small_node(clusters):

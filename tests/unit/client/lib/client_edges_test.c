@@ -74,9 +74,9 @@ static void test_long_step(void **state)
     assert_true(put.completed);
     assert_int_equal(put.first.status, 0);
     assert_true(fake_holders(cluster, "a", "2") >= 2);
-    /* A node that stays silent still times out, however many requests it is sent. */
+    /* A silent connection still times out, however many requests it carries. */
     for (int i = 0; i < FAKE_NODES; i++)
-        cluster->nodes[i].mute = true;
+        cluster->nodes[i].mute = cluster->nodes[i].down = true;
     uint64_t since = cluster->now.mono_ns;
     fake_submit(cluster, CLIENT_PUT, "people", "a", "3", NULL, 0, &put);
     for (int i = 0; i < 30 && !put.completed; i++) {
@@ -88,7 +88,7 @@ static void test_long_step(void **state)
             fake_run(cluster, 60, &other);
     }
     assert_true(put.completed);
-    assert_in_range((cluster->now.mono_ns - since) / CLIENT_MS_NS, 2900, 3300);
+    assert_in_range((cluster->now.mono_ns - since) / CLIENT_MS_NS, 1900, 2300);
     fake_destroy(cluster);
 }
 

@@ -42,6 +42,9 @@ static void test_unreachable(void **state)
     cluster->nodes[2].mute = true;
     const char *detail = "node b at node-b:7001: Connection refused; "
                          "node c at node-c:7002: no response";
+    expect(cluster, CLIENT_GET, 0, KHO_EDEADLINE, detail);
+    fake_node_down(cluster, 2);
+    detail = B_AND_C("Connection refused");
     expect(cluster, CLIENT_GET, 0, KHO_EUNAVAILABLE, detail);
     for (enum client_verb verb = CLIENT_PUT; verb <= CLIENT_STAT; verb++)
         expect(cluster, verb, 0, KHO_EUNAVAILABLE, detail);
@@ -122,6 +125,9 @@ static void test_seeds(void **state)
                          "seed node-c:7002: Connection refused";
     cluster->nodes[0].down = cluster->nodes[1].mute = cluster->nodes[2].down = true;
     expect(cluster, CLIENT_PUT, 100, KHO_EDEADLINE, detail);
+    fake_node_down(cluster, 1);
+    detail = "seed node-a:7000: Connection refused; seed node-b:7001: Connection refused; "
+             "seed node-c:7002: Connection refused";
     expect(cluster, CLIENT_GET, 0, KHO_EUNAVAILABLE, detail);
     fake_destroy(cluster);
 }

@@ -175,8 +175,8 @@ static void test_sent_and_cut_off_is_in_doubt(void **state)
     fake_destroy(cluster);
 }
 
-/* With one silent node, reads are hedged and writes succeed. With two, calls fail as
- * unavailable. */
+/* With one silent node, reads are hedged and writes succeed. With two, calls wait until
+ * their deadline. */
 static void test_silent_nodes(void **state)
 {
     (void)state;
@@ -194,9 +194,8 @@ static void test_silent_nodes(void **state)
     cluster->nodes[2].mute = true;
     uint64_t since = cluster->now.mono_ns;
     put = fake_call(cluster, CLIENT_PUT, "k", "x");
-    assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
-    /* The call waits 2 s for a response, and then 1 s for a new connection. */
-    assert_int_equal(fake_elapsed_ms(cluster, since), 3001);
+    assert_int_equal(put.first.status, KHO_EDEADLINE);
+    assert_int_equal(fake_elapsed_ms(cluster, since), CLIENT_DEADLINE_MS);
     /* The client keeps reconnecting, so writes succeed once the nodes respond again. */
     uint32_t hellos = cluster->nodes[2].hellos;
     fake_run(cluster, 6000, NULL);
