@@ -234,6 +234,9 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     struct proposer *proposer = proposer_of(key_op);
     uint64_t wall_ms =
         KHO_MUTATION(version_from_client_clock) ? now.wall_ms : ballot_node_time(key_op, now);
+    KHO_ASSERT(key_op_running(key_op));
+    KHO_ASSERT(key_op->bucket_link != NULL || KHO_MUTATION(order_swapped));
+    KHO_ASSERT(proposer->rewriting || (kv_call_is_write(key_op->call) && !key_op->attested));
     if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
         key_op_abort(client, key_op, -ENOMEM, now);
         return;
@@ -261,6 +264,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     bool unprepared = wall_ms != 0 && ballot_may_skip_promises(key_op, wall_ms);
     key_op->fresh_key &= wall_ms == 0;
     if (unprepared) {
+        KHO_ASSERT(!proposer->rewriting && proposer->losses == 0);
         proposer->ballot.writer = KHO_WRITER_UNPREPARED;
         /* The record replaces whatever is below its ballot, so that is its parent. */
         proposer->promised_version = proposer->ballot;
@@ -279,6 +283,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
 
 static void ballot_check_clocks(struct client *client, struct key_op *key_op, struct kho_now now)
 {
+    KHO_ASSERT(key_op->phase == KEY_OP_QUERY && key_op->responded == 0);
     if (ballot_node_time(key_op, now) != 0)
         ballot_begin(client, key_op, now);
     else if (!placements_have_quorum(key_op->placements,
@@ -294,6 +299,7 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
  */
 static uint64_t ballot_pause_ns(const struct proposer *proposer, struct kho_now now)
 {
+    KHO_ASSERT(proposer->losses <= BALLOT_LOSSES_MAX);
     uint64_t round_trips = kho_min(1u << 2 * proposer->losses, BALLOT_BACKOFF_ROUND_TRIPS);
     uint64_t halvings = (now.mono_ns - proposer->first_loss_ns) / BALLOT_BACKOFF_HALVING_NS;
     uint64_t measured_ns = round_trips * proposer->round_trip_ns >> kho_min(halvings, 5);
@@ -304,6 +310,8 @@ static uint64_t ballot_pause_ns(const struct proposer *proposer, struct kho_now 
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(proposer->step == PROPOSER_PREPARING || proposer->step == PROPOSER_PROPOSING);
+    KHO_ASSERT(proposer->rewriting || !key_op_attempt_may_be_stored(key_op));
     bool may_hold = proposer->step == PROPOSER_PREPARING && !key_op->attested;
     key_op_set_phase(client, key_op, KEY_OP_QUERY);
     key_op->call->has_backed_off = true;
@@ -375,6 +383,7 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
 {
     struct proposer *proposer = proposer_of(key_op);
     const struct kv_call *call = key_op->call;
+    KHO_ASSERT(key_op->phase == KEY_OP_QUERY && proposer->step == PROPOSER_PREPARING);
     if (ballot_has_promises(key_op)) {
         if (ballot_is_outdated(key_op, now)) {
             ballot_note_loss(client, proposer, now);
@@ -479,6 +488,7 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
 {
     struct key_op *key_op = replica_op->key_op;
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(refusal != WIRE_PROMISED && proposer->step == PROPOSER_PREPARING);
     if (refusal == WIRE_REFUSED_UNABLE) {
         replica_op->unknown = true;
         return;
@@ -530,6 +540,11 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     struct proposer *proposer = proposer_of(key_op);
     KHO_ASSERT(version_compare(proposer->promised_version, proposer->ballot) <= 0);
     KHO_ASSERT((key_op->votes & ~key_op->responded) == 0);
+    /* A ballot has one proposal (R8.6), which needs promises (R8.4, R8.10). */
+    KHO_ASSERT(proposer->step == PROPOSER_PREPARING || proposer->step == PROPOSER_READING_PARENT ||
+               KHO_MUTATION(same_epoch));
+    KHO_ASSERT(ballot_has_promises(key_op) || proposer->ballot.writer == KHO_WRITER_UNPREPARED ||
+               KHO_MUTATION(same_epoch));
     write_block_leave(client, key_op);
     key_op->standalone = key_op->attested; /* a write block has no room for attestations */
     key_op_set_phase(client, key_op, KEY_OP_WRITE);
@@ -549,6 +564,8 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
 {
     struct proposer *proposer = proposer_of(key_op);
     uint32_t quorum = KHO_MUTATION(write_quorum_one) ? 1 : key_op->call->quorum;
+    KHO_ASSERT(key_op->phase == KEY_OP_WRITE && proposer->step == PROPOSER_PROPOSING);
+    KHO_ASSERT(version_compare(key_op->version, proposer->ballot) == 0);
     if (placements_have_quorum(key_op->placements, key_op->acks, quorum)) {
         if (proposer->rewriting)
             cas_read_done(client, key_op, now);

@@ -18,6 +18,9 @@
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/read.h"
 #include "client/lib/kv/replica_op.h"
+#include "client/lib/kv/state/key_queue.h"
+
+#define CAS_PARENT_WAIT_MIN_NS (80 * CLIENT_MS_NS) /* enough for a read from a slow disk */
 
 static const struct version cas_unbounded = {KHO_COUNTER_MAX, UINT32_MAX};
 
@@ -75,6 +78,8 @@ static void cas_count_holders(struct client *client, struct key_op *key_op)
 void cas_applied(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(kv_call_is_write(key_op->call));
+    KHO_ASSERT(proposer->step == PROPOSER_PROPOSING || key_op_in_doubt(key_op));
     if (key_op->phase == KEY_OP_READ)
         cas_count_holders(client, key_op);
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
@@ -133,6 +138,7 @@ static bool cas_condition_holds(const struct key_op *key_op)
 static void cas_end_changed(struct client *client, struct key_op *key_op, struct version current,
                             struct kho_now now)
 {
+    KHO_ASSERT(!key_op_in_doubt(key_op));
     client->observed.cas_conflicts++;
     key_op_reset_replicas(client, key_op); /* so that the error's detail names no replica */
     key_op_abort(client, key_op, KHO_ECHANGED, now);
@@ -145,6 +151,7 @@ static void cas_prepare(struct client *client, struct key_op *key_op, struct kho
 {
     struct proposer *proposer = proposer_of(key_op);
     struct key_condition condition = key_op_condition(key_op);
+    KHO_ASSERT(kv_call_is_write(key_op->call) && !key_op_in_doubt(key_op));
     if (!proposer->has_base)
         proposer->bound = condition.kind == KHO_IF_VERSION || condition.kind == KHO_IF_NEWER
                               ? condition.version
@@ -157,7 +164,11 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
 {
     struct proposer *proposer = proposer_of(key_op);
     bool in_doubt = key_op_in_doubt(key_op);
+    KHO_ASSERT(key_op_running(key_op) && key_op->replica_ops != NULL);
     if (!kv_call_is_write(key_op->call)) {
+        /* A rewrite that keeps losing must not block this client's writes. */
+        if (proposer->step == PROPOSER_BACKING_OFF)
+            key_queue_leave(client, key_op);
         chosen_read(client, key_op, now);
     } else if (in_doubt || proposer->must_read) {
         cas_save_own(key_op);
@@ -177,6 +188,7 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
 {
     /* A second proposal could apply the write twice, and a token asks only for a verdict. */
     KHO_ASSERT(!key_op->sent_before && !key_op->has_token);
+    KHO_ASSERT(!proposer_of(key_op)->rewriting && !key_op->attested);
     cas_restore_own(key_op);
     cas_set_lineage(key_op, proposer_of(key_op)->ballot, parent);
     key_op->ballot_epoch = (uint32_t)client->map.epoch;
@@ -190,20 +202,24 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
 static void cas_read_parent(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(proposer->step == PROPOSER_PREPARING && !proposer->has_base);
     proposer->step = PROPOSER_READING_PARENT;
     proposer->wake_ns = 0;
     key_op->want_value = false;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->replied)
             replica_op_submit(client, r, REPLICA_OP_READ, now);
-    cas_sleep(client, key_op,
-              CAS_PATIENCE_ROUND_TRIPS * kho_max(proposer->round_trip_ns, CAS_PATIENCE_NS), now);
+    /* The proposal must arrive within the hold of four round trips (R8.1), and by the deadline. */
+    uint64_t wait_ns = kho_max(2 * (uint64_t)proposer->round_trip_ns, CAS_PARENT_WAIT_MIN_NS);
+    uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;
+    cas_sleep(client, key_op, kho_min(wait_ns, left_ns / 2), now);
 }
 
 void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
                          struct kho_now now)
 {
     struct version promised = proposer_of(key_op)->promised_version;
+    KHO_ASSERT(cas_reads_parent(key_op));
     if (record != NULL && cas_same(record->version, promised))
         cas_propose(client, key_op, record_origin(record), now);
     else if (!reader_read_outstanding(client, key_op, false, now))
@@ -252,6 +268,7 @@ static bool cas_trace_may_be_gone(const struct client *client, const struct key_
 static enum kho_outcome cas_verdict(const struct client *client, const struct key_op *key_op)
 {
     const struct record *own = &proposer_of(key_op)->own;
+    KHO_ASSERT(proposer_of(key_op)->own_saved && key_op_in_doubt(key_op));
     struct version origin = record_origin(own);
     struct lineage found = lineage_decode(key_op->lineage);
     if (cas_same(found.origin, origin) || cas_same(found.parent, origin) ||
@@ -267,6 +284,7 @@ static void cas_check_condition(struct client *client, struct key_op *key_op, st
 {
     struct proposer *proposer = proposer_of(key_op);
     struct version origin = key_op_origin(key_op), ballot = key_op->version;
+    KHO_ASSERT(proposer->own_saved && !key_op_in_doubt(key_op));
     if (!cas_condition_holds(key_op)) {
         cas_end_changed(client, key_op, key_op->tombstone ? (struct version){0} : origin, now);
         key_op->version = ballot; /* an erasure needs the version that the replicas have */
@@ -288,6 +306,8 @@ static void cas_check_condition(struct client *client, struct key_op *key_op, st
 void cas_read_done(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(proposer->step == PROPOSER_READING ||
+               (proposer->step == PROPOSER_PROPOSING && proposer->rewriting));
     if (!kv_call_is_write(key_op->call)) {
         key_op_end_read(client, key_op, key_op->tombstone ? KHO_ENOTFOUND : 0);
         return;
@@ -322,6 +342,7 @@ static void cas_timer_advance(struct client *client, struct kv_call *call, uint6
 void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(key_op_running(key_op));
     if (proposer->wake_ns != 0)
         return;
     proposer->wake_ns = now.mono_ns + pause_ns;

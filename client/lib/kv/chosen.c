@@ -16,6 +16,7 @@
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/proposer.h"
 #include "client/lib/kv/read.h"
+#include "client/lib/kv/state/key_queue.h"
 
 #define CHOSEN_PAUSE_MIN_NS  UINT64_C(250000)
 #define CHOSEN_DOUBLINGS_MAX 4u
@@ -23,6 +24,8 @@
 void chosen_read(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(key_op_running(key_op));
+    KHO_ASSERT(proposer->own_saved == kv_call_is_write(key_op->call));
     proposer->step = PROPOSER_READING;
     proposer->wake_ns = 0;
     proposer->overdue = false;
@@ -129,23 +132,54 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
     return false;
 }
 
-/* Rewrites the highest record. If it cannot be rewritten, a lower one will do, provided that the
- * replicas without a higher version are a quorum. The bound makes sure that only they give
- * promises. */
+/* Returns true if no other key op of this client may run a ballot for the key. Otherwise the key op
+ * has ended, or waits in the key queue and then reads again. */
+static bool chosen_take_turn(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (kv_call_is_write(key_op->call))
+        return true;
+    if (key_queue_reserve(client, 1) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return false;
+    }
+    if (key_queue_join_read(client, key_op))
+        return true;
+    key_op_reset_replicas(client, key_op);
+    key_op->replica_ops = NULL;
+    key_op_set_phase(client, key_op, KEY_OP_QUEUED);
+    return false;
+}
+
+/* Narrows the view to the record to rewrite. If the highest one cannot be rewritten, a lower one
+ * will do, provided that the replicas without a higher version are a quorum. */
+static struct reader_view chosen_target(const struct key_op *key_op, const struct reader_view *view)
+{
+    struct reader_view lower = *view;
+    while (!chosen_rewritable(key_op, &lower))
+        if (!chosen_look_below(key_op, &lower))
+            return *view;
+    return lower;
+}
+
+/* Begins the ballot of a rewrite. Its bound keeps replicas with a higher version from promising. */
 static void chosen_rewrite(struct client *client, struct key_op *key_op,
                            const struct reader_view *view, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    struct reader_view lower = *view;
-    bool is_quorum = true;
-    while (is_quorum && !chosen_rewritable(key_op, &lower))
-        is_quorum = chosen_look_below(key_op, &lower);
-    const struct reader_view *target = is_quorum ? &lower : view;
-    if (!chosen_want_record(client, key_op, target, now) ||
-        !chosen_obtain(client, key_op, target, now))
+    KHO_ASSERT(proposer->overdue);
+    struct reader_view target = chosen_target(key_op, view);
+    /* An attested ballot cannot fall back on the absence of a record. The relay of the clocks that
+     * the refusal has started brings the far promises within its limit (R15). */
+    if (version_is_zero(target.highest) && proposer->far_replicas != 0) {
+        proposer->far_replicas = 0;
+        target = chosen_target(key_op, view);
+    }
+    if (!chosen_want_record(client, key_op, &target, now) ||
+        !chosen_obtain(client, key_op, &target, now) || !chosen_take_turn(client, key_op, now))
         return;
-    key_op->highest_version = version_max(key_op->highest_version, target->highest);
-    proposer->bound = target->highest;
+    KHO_ASSERT(key_op->phase == KEY_OP_READ && chosen_in_hand(key_op, target.highest));
+    key_op->highest_version = version_max(key_op->highest_version, target.highest);
+    proposer->bound = target.highest;
     proposer->rewriting = true;
     ballot_begin(client, key_op, now);
 }
@@ -155,6 +189,8 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
 {
     struct proposer *proposer = proposer_of(key_op);
     struct reader_view chosen = *view;
+    KHO_ASSERT(key_op->phase == KEY_OP_READ && proposer->step == PROPOSER_READING);
+    KHO_ASSERT((view->votes & ~view->responded) == 0);
     if (chosen_find(key_op, &chosen)) {
         proposer->wake_ns = 0;
         if (chosen_obtain(client, key_op, &chosen, now))
@@ -185,6 +221,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
 void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
+    KHO_ASSERT(key_op->phase == KEY_OP_READ && proposer->step == PROPOSER_READING);
     uint64_t patience_ns =
         kho_max(CAS_PATIENCE_NS, CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns);
     proposer->overdue = now.mono_ns >= proposer->disagreed_ns + patience_ns;

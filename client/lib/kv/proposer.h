@@ -90,6 +90,11 @@ static inline void proposer_note_round_trip(struct proposer *proposer, uint64_t 
 
 /* --- cas.c ------------------------------------------------------------------------------------ */
 
+static inline bool cas_reads_parent(const struct key_op *key_op)
+{
+    return key_op->phase == KEY_OP_QUERY && proposer_of(key_op)->step == PROPOSER_READING_PARENT;
+}
+
 /* Makes the current step continue after `pause_ns`, unless it is already due to. */
 void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, struct kho_now now);
 /* Begins the key op's next attempt. */

@@ -277,6 +277,10 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
 void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
+    if (cas_reads_parent(key_op)) {
+        cas_parent_response(client, key_op, NULL, now);
+        return;
+    }
     if (!replica_op->replied)
         reader_request(client, replica_op, REPLICA_OP_PROBE, now);
     if (!reader_read_outstanding(client, key_op, false, now))
@@ -549,7 +553,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
                           const struct reader_record *read, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
-    if (key_op->phase == KEY_OP_QUERY && proposer_of(key_op)->step == PROPOSER_READING_PARENT) {
+    if (cas_reads_parent(key_op)) {
         cas_parent_response(client, key_op, read != NULL ? &read->record : NULL, now);
         return;
     }

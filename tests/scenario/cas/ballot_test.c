@@ -458,6 +458,55 @@ static void test_settle(void **state)
     story_end(s);
 }
 
+/* A write whose reads of its parent have all failed proposes at once, while its hold lasts. */
+static void test_parent_read_fails(void **state)
+{
+    struct call_result call;
+    (void)state;
+    struct story *s = begin();
+    leave_in_doubt(s, 1, item_of("lone"), N0);
+    expect_get(s, 0, N0 | N1, "lone");
+    write_begin(s, 0, item_of("new"), 0, &call);
+    const struct key_op *key_op =
+        run_to_step(s, &s->client->client->calls, PROPOSER_READING_PARENT);
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        session_break(s->client->client, r->session, -ECONNRESET, sim_client_now(s->client));
+    assert_int_equal(proposer_of(key_op)->step, PROPOSER_PROPOSING);
+    sim_client_step_soon(s->client);
+    expect_result(result_of(s, 0, &call), 0, KHO_APPLIED);
+    story_end(s);
+}
+
+/* A reader settles a new key whose only holder has promises far ahead, once it has relayed that
+ * replica's clocks. */
+static void test_settle_after_relay(void **state)
+{
+    static struct fake_crypto reader;
+    struct cluster_options options;
+    struct settle settle;
+    char value[16];
+    (void)state;
+    cluster_options_init(&options);
+    options.clients = 2;
+    options.level = KHO_SECURITY_ENFORCED;
+    struct story *s = story_begin(&options, 7);
+    fake_crypto_init(&reader, KHO_ROLE_SERVICE, "reader", 0);
+    story_grant(s, "reader", 1, KHO_RIGHT_LIST);
+    sim_client_restart_as(s->client, &reader.crypto);
+    expect_get(s, 0, ALL_NODES, NULL);
+    expect_get(s, 1, ALL_NODES, NULL);
+    struct kho_result lone = leave_in_doubt(s, 1, item_of("lone"), N0);
+    s->nodes[0].skew_ms = 3600 * 1000;
+    fence(s, 0, counter_in(s, 0));
+    story_run_ms(s, 2000);
+    struct settle_key key = {(const uint8_t *)"k", 1,
+                             .at_least = {lone.version.counter, lone.version.writer}};
+    settle_begin(s, &settle, &key, value);
+    story_run_ms(s, 2000);
+    assert_string_equal(value, "lone.");
+    story_end(s);
+}
+
 /* If the only replica with the highest version has lost its value, a lower record is rewritten. */
 static void test_lost_value(void **state)
 {
@@ -620,6 +669,8 @@ int main(void)
         cmocka_unit_test(test_promises_of_two_epochs),
         cmocka_unit_test(test_rebalance),
         cmocka_unit_test(test_settle),
+        cmocka_unit_test(test_parent_read_fails),
+        cmocka_unit_test(test_settle_after_relay),
         cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_ballots_differ),
         cmocka_unit_test(test_version_at_limit),

@@ -104,6 +104,27 @@ static void test_plain_puts(void **state)
     }
 }
 
+/* Creates a secured cluster at a round trip of 30 ms. Its clients are services with the default
+ * options, which have not connected yet. */
+static struct story *distant_begin(unsigned clients)
+{
+    static struct fake_crypto service;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.clients = clients;
+    options.level = KHO_SECURITY_ENFORCED;
+    options.deadline_ms = CLIENT_DEADLINE_MS;
+    options.hedge_ms = CLIENT_HEDGE_MS;
+    options.net.connections_max = 2 * VNET_CLIENTS_MAX;
+    struct story *s = story_begin(&options, 7);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "writer", 0);
+    story_grant(s, "writer", 1, KHO_RIGHT_WRITE);
+    vnet_options(s->cluster->net)->distance_ns = 15 * SIM_MS;
+    for (unsigned i = 0; i < clients; i++)
+        sim_client_restart_as(client_of(s, i), &service.crypto);
+    return s;
+}
+
 /* At a round trip of 30 ms, none of 24 writers of one key reaches its deadline, and under 1 % of
  * their writes stay in doubt. */
 static void test_distant_writers(void **state)
@@ -111,8 +132,7 @@ static void test_distant_writers(void **state)
     enum { WRITERS = 24, WRITES_EACH = 42 };
     static struct race race = {.next = racer_put};
     (void)state;
-    struct story *s = race.story = cas_begin(3, WRITERS);
-    vnet_options(s->cluster->net)->distance_ns = 15 * SIM_MS;
+    struct story *s = race.story = distant_begin(WRITERS);
     for (unsigned i = 0; i < WRITERS; i++) {
         race.racers[i] = (struct racer){.race = &race, .client = i, .left = WRITES_EACH};
         racer_put(&race.racers[i]);
@@ -121,6 +141,47 @@ static void test_distant_writers(void **state)
     assert_int_equal(race.applied + race.in_doubt, WRITERS * WRITES_EACH);
     assert_in_range(race.in_doubt, 0, 9);
     story_end(s);
+}
+
+/* One client loses no ballot to itself. Its gets, a token and a batch with duplicates all meet a
+ * write in doubt, and at most one of them rewrites it. */
+static void test_one_client_takes_turns(void **state)
+{
+    enum { GETS = 24 };
+    (void)state;
+    for (unsigned with_writes = 0; with_writes < 2; with_writes++) {
+        struct call_result gets[GETS] = {0}, batch = {0};
+        struct story *s = cas_begin(3, 2);
+        story_put(s, "k", "old");
+        struct kho_item item = item_of("lone"), key = item_of(NULL);
+        struct kho_result lone = leave_in_doubt(s, 1, item, N0);
+        item.token = &lone.token;
+        const struct kho_item writes[] = {
+            item, item_of("first"),
+            item_if("second", KHO_IF_NEWER, (struct kho_version){counter_in(s, 9000), 0}),
+            item_of("third")};
+        node_kill(&s->nodes[2]);
+        story_run_ms(s, 3000);
+        vnet_options(s->cluster->net)->distance_ns = 15 * SIM_MS;
+        uint64_t retries = observed(s, 0)->cas_retries;
+        for (unsigned i = 0; i < GETS; i++)
+            assert_int_equal(
+                submit_records(&gets[i], s->client, CLIENT_GET, "records", &key, 1, 500), 0);
+        if (with_writes)
+            assert_int_equal(submit_records(&batch, s->client, CLIENT_PUT, "records", writes,
+                                            KHO_COUNT_OF(writes), 0),
+                             0);
+        assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
+        for (unsigned i = 0; i < GETS; i++)
+            assert_int_equal(result_of(s, 0, &gets[i]).status, 0);
+        for (size_t i = 0; i < batch.count; i++)
+            assert_int_equal(batch.results[i].status, 0);
+        call_result_fini(&batch);
+        assert_int_equal(observed(s, 0)->cas_retries, retries);
+        assert_int_equal(observed(s, 0)->cas_rewrites, 1);
+        story_expect(s, "k", with_writes ? "third" : "lone");
+        story_end(s);
+    }
 }
 
 /* Exactly one client creates a key, and the others learn its version. */
@@ -200,11 +261,9 @@ static void test_backing_off_ends_deferring(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_counter),
-        cmocka_unit_test(test_plain_puts),
-        cmocka_unit_test(test_distant_writers),
-        cmocka_unit_test(test_one_creator),
-        cmocka_unit_test(test_backing_off_ends_deferring),
+        cmocka_unit_test(test_counter),         cmocka_unit_test(test_plain_puts),
+        cmocka_unit_test(test_distant_writers), cmocka_unit_test(test_one_client_takes_turns),
+        cmocka_unit_test(test_one_creator),     cmocka_unit_test(test_backing_off_ends_deferring),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

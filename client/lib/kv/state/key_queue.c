@@ -3,7 +3,10 @@
  * One client's writes to a key are sent in order of submission, with rising counters, so a write
  * starts only when its predecessor has ended. It inherits the predecessor's version as a lower
  * bound, because its own promises may not see a write that ended in doubt. A chained hash table
- * holds the front of each queue. If there is no memory to grow the table, it only gets slower. */
+ * holds the front of each queue. If there is no memory to grow the table, it only gets slower.
+ *
+ * A read joins the queue only if it needs a ballot. It waits for the front alone, which usually
+ * leaves a chosen version, so all reads that wait then start again together. */
 #include "client/lib/kv/state/key_queue.h"
 
 static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
@@ -82,21 +85,48 @@ void key_queue_prefetch_leave(const struct key_op *key_op)
     kho_prefetch_write(key_op->bucket_next);
 }
 
-bool key_queue_join(struct client *client, struct key_op *key_op)
+/* Returns the front of the key's queue. If there is none, the key op becomes the front. */
+static struct key_op *key_queue_front(struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(client->key_queues.bucket_count > 0);
     struct key_op **bucket = &client->key_queues.buckets[key_queue_bucket(client, key_op)];
     if (KHO_MUTATION(order_swapped))
-        return true;
-    for (struct key_op *head = *bucket; head != NULL; head = head->bucket_next) {
-        if (!key_queue_same_key(head, key_op))
-            continue;
-        queue_push(&head->waiters, &key_op->link);
-        return false;
-    }
+        return key_op;
+    for (struct key_op *head = *bucket; head != NULL; head = head->bucket_next)
+        if (key_queue_same_key(head, key_op))
+            return head;
     bucket_insert(bucket, key_op);
     client->key_queues.count++;
-    return true;
+    return key_op;
+}
+
+bool key_queue_join(struct client *client, struct key_op *key_op)
+{
+    struct key_op *front = key_queue_front(client, key_op);
+    if (front != key_op)
+        queue_push(&front->waiters, &key_op->link);
+    return front == key_op;
+}
+
+bool key_queue_join_read(struct client *client, struct key_op *key_op)
+{
+    struct key_op *front = key_op->bucket_link != NULL ? key_op : key_queue_front(client, key_op);
+    if (front != key_op)
+        queue_push_front(&front->waiters, &key_op->link);
+    return front == key_op;
+}
+
+/* Passes the version of a write that leaves the front on to the next write. */
+static void key_queue_pass_version(struct key_op *front)
+{
+    QUEUE_FOREACH (link, &front->waiters) {
+        struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
+        if (!kv_call_is_write(next->call))
+            continue;
+        next->highest_version =
+            version_max(next->highest_version, version_max(front->highest_version, front->version));
+        return;
+    }
 }
 
 void key_queue_leave(struct client *client, struct key_op *key_op)
@@ -105,6 +135,8 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
     if (at == NULL)
         return;
     bucket_remove(key_op);
+    if (kv_call_is_write(key_op->call))
+        key_queue_pass_version(key_op);
     struct queue *link = queue_pop(&key_op->waiters);
     if (link == NULL) {
         client->key_queues.count--;
@@ -113,7 +145,8 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
     struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
     bucket_insert(at, next);
     queue_append_all(&next->waiters, &key_op->waiters);
-    next->highest_version =
-        version_max(next->highest_version, version_max(key_op->highest_version, key_op->version));
     queue_push(&client->ready_key_ops, &next->link);
+    while (!queue_empty(&next->waiters) &&
+           !kv_call_is_write(KHO_CONTAINER_OF(next->waiters.next, struct key_op, link)->call))
+        queue_push(&client->ready_key_ops, queue_pop(&next->waiters));
 }

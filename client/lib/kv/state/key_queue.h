@@ -6,13 +6,16 @@
 
 /* Adds a write to the queue of its key. Returns true if it is at the front and may start. */
 bool key_queue_join(struct client *client, struct key_op *key_op);
+/* Adds a read that must rewrite its key, ahead of the writes that wait. Returns true if it is at
+ * the front, which it may have been before. Otherwise it becomes ready when the front leaves. */
+bool key_queue_join_read(struct client *client, struct key_op *key_op);
 /* Prefetches the bucket that key_queue_join() will read. */
 void key_queue_prefetch(const struct client *client, const struct key_op *key_op);
 /* Reads that bucket, and prefetches the first key op in it. */
 void key_queue_prefetch_chain(const struct client *client, const struct key_op *key_op);
 /* Prefetches what key_queue_leave() will write. */
 void key_queue_prefetch_leave(const struct key_op *key_op);
-/* Removes the write if it is at the front of its queue, and makes the next one ready. */
+/* Removes the key op if it is at the front of its queue, and makes the next one ready. */
 void key_queue_leave(struct client *client, struct key_op *key_op);
 /* Grows the hash table of key queues for `more` additional writes. Returns -ENOMEM only if there is
  * no table yet and none can be allocated, and 0 otherwise. */

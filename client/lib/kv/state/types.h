@@ -70,7 +70,7 @@ struct replica_op {
 
 enum key_op_phase {
     KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
-    KEY_OP_QUEUED,     /* behind another write to its key, or ready to start */
+    KEY_OP_QUEUED,     /* behind another key op for its key, or ready to start */
     KEY_OP_QUERY,
     KEY_OP_WRITE,
     KEY_OP_READ,
@@ -82,7 +82,7 @@ struct key_op {
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
     struct queue link;    /* in the `waiters` of another key op, or in client->ready_key_ops */
-    struct queue waiters; /* at the front of a key queue: the writes behind this one */
+    struct queue waiters; /* at the front of a key queue: the key ops behind this one */
     struct kv_call *call;
     uint32_t index;
     uint32_t partition;
