@@ -482,8 +482,6 @@ void verdict(struct workload *w)
         sim_fail(w->sim, "%u calls have not completed two minutes after the faults ended",
                  w->calls_in_flight);
     unaided_check(w);
-    vnet_options(w->cluster->net)->distance_ns =
-        0; /* services must cope with it, so it ends last */
     privacy_settle(w);
     if (w->sim->failed)
         return;
@@ -616,7 +614,6 @@ static void unsurvivable_heal(struct workload *w)
 {
     w->faults_stopped = true;
     vnet_heal(w->cluster->net);
-    vnet_options(w->cluster->net)->distance_ns = 0;
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];

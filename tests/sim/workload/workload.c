@@ -233,6 +233,8 @@ static void round_begin(struct workload *w)
     w->round++;
     w->faults_stopped = w->calls_completed = false;
     w->wipe_count = 0;
+    /* A slow link is no outage, so it lasts through the repairs, races and checks of its round. */
+    vnet_options(w->cluster->net)->distance_ns = 0;
     sim_rng(w->sim, "weak", w->round, &rng);
     bool may_change = w->round == 1 || weak_node_may_change(w);
     if (may_change)

@@ -176,6 +176,7 @@ static void record_write(struct caller *caller, struct history_line *line, struc
 {
     struct tally *tally = &caller->tally;
     bool was_in_doubt = item->retry;
+    bool repeated = was_in_doubt && r->status == item->status; /* it counts once per write */
     copy_result(line, r);
     item->status = r->status;
     item->retry = r->outcome == KHO_IN_DOUBT;
@@ -185,6 +186,8 @@ static void record_write(struct caller *caller, struct history_line *line, struc
     if ((r->outcome == KHO_APPLIED) != (r->status == 0) ||
         (r->outcome == KHO_IN_DOUBT && r->status != KHO_EINDOUBT && r->status != KHO_EUNDECIDABLE))
         report_failure(caller, item, "the status contradicts the outcome", r->status);
+    if (r->status == KHO_ENOTAPPLIED && !was_in_doubt)
+        report_failure(caller, item, "a write without a token got a verdict", r->status);
     if (line->verb == HISTORY_APPEND && item->key_len == 0 && r->key != NULL && r->key_len == 16) {
         memcpy(item->key, r->key, 16);
         memcpy(line->key, r->key, 16);
@@ -201,7 +204,7 @@ static void record_write(struct caller *caller, struct history_line *line, struc
     tally->in_doubt += item->retry && !was_in_doubt;
     tally->in_doubt -= !item->retry && was_in_doubt;
     tally->resolved += !item->retry && was_in_doubt;
-    if (r->status != 0)
+    if (r->status != 0 && !repeated)
         count_status(tally, r->status, 1);
 }
 

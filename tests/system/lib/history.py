@@ -146,6 +146,16 @@ class Story:
         check(result.code == expect, "the history is linearizable: %s" % result.text[-8000:])
         return result.json()
 
+    def check_verdicts(self, acknowledged):
+        """Limits the two errors that are verdicts, and not outages. A token yields one verdict, and only
+        a write that a fault has left in doubt has a token that can be decided. Apart from those,
+        competing writers may hide the verdicts of under 1 % of the writes, as without faults."""
+        interrupted, not_applied, hidden = (
+            self.statuses.get(name, 0) for name in ("EINDOUBT", "ENOTAPPLIED", "EUNDECIDABLE"))
+        check(not_applied <= interrupted, "only interrupted writes are found not applied: %s" % self.statuses)
+        check(hidden <= interrupted - not_applied + acknowledged // 100,
+              "only interrupted writes and 1 %% of %d others are undecidable: %s" % (acknowledged, self.statuses))
+
     def verify(self, with_each_node_down=True):
         """Reads everything back and checks the history. The first check runs before the repair,
         because a repair could hide an earlier loss."""
@@ -165,6 +175,7 @@ class Story:
         totals = self.check_history()
         unexpected = set(self.statuses) - self.allowed
         check(not unexpected, "the only errors are %s: %s" % (sorted(self.allowed), self.statuses))
+        self.check_verdicts(totals["acknowledged"])
         for fault, times in self.faults.items():
             check(times > 0, "the fault %s was injected" % fault)
         check(totals["acknowledged"] > 0 and totals["reads"] > 0,
