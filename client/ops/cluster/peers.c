@@ -33,8 +33,8 @@ const char *peers_describe_error(int cause)
     case -ECONNREFUSED:
         return "connection refused; nothing listens at this address";
     case -ETIMEDOUT:
-        return "timed out; the machine is down, a firewall drops its packets, or the program there "
-               "is stopped or speaks another protocol";
+        return "timed out; the program there is overloaded, stopped or speaks another protocol, or "
+               "packets do not reach its machine (check the firewall)";
     case -EMFILE:
         return "this process has too many open files; raise its limit with 'ulimit -n'";
     case -ENFILE:
