@@ -32,9 +32,10 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
-/* The longest mean pause, in round trips. It halves each time a key op has waited this long. */
+/* The longest mean pause, in round trips. It halves each time a key op has waited for a tenth of
+ * its time, or for this long. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
-#define BALLOT_BACKOFF_HALVING_NS  (300 * CLIENT_MS_NS)
+#define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
 /* How long a contended proposal waits for a replica that has promised its ballot. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
 /* How far ahead of its clock a node lets a restricted client go (R11.7). */
@@ -296,15 +297,20 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
 
 /* Returns the mean pause before the next ballot. It grows with the losses, so that competitors
  * spread out. It then shrinks with time, so that the one that has waited longest is likely to win.
- */
-static uint64_t ballot_pause_ns(const struct proposer *proposer, struct kho_now now)
+ * If it shrank long before the deadline, all competitors would soon be equal, and some would
+ * starve. */
+static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
 {
+    const struct proposer *proposer = proposer_of(key_op);
+    uint64_t end_ns = kho_max(key_op->call->call.deadline_ns, proposer->first_loss_ns);
+    uint64_t halving_ns =
+        kho_min(1 + (end_ns - proposer->first_loss_ns) / 10, BALLOT_BACKOFF_HALVING_NS);
     KHO_ASSERT(proposer->losses <= BALLOT_LOSSES_MAX);
     uint64_t round_trips = kho_min(1u << 2 * proposer->losses, BALLOT_BACKOFF_ROUND_TRIPS);
-    uint64_t halvings = (now.mono_ns - proposer->first_loss_ns) / BALLOT_BACKOFF_HALVING_NS;
+    uint64_t halvings = (now.mono_ns - proposer->first_loss_ns) / halving_ns;
     uint64_t measured_ns = round_trips * proposer->round_trip_ns >> kho_min(halvings, 5);
     uint64_t least_ns = kho_min(BALLOT_BACKOFF_MIN_NS << proposer->losses, CAS_PATIENCE_NS);
-    return kho_max(kho_min(measured_ns, BALLOT_BACKOFF_HALVING_NS), least_ns);
+    return kho_max(kho_min(measured_ns, halving_ns), least_ns);
 }
 
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -325,7 +331,7 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
     }
     if (proposer->losses == 0)
         proposer->first_loss_ns = now.mono_ns;
-    uint64_t mean_ns = ballot_pause_ns(proposer, now);
+    uint64_t mean_ns = ballot_pause_ns(key_op, now);
     if (proposer->losses < BALLOT_LOSSES_MAX)
         proposer->losses++;
     proposer->wake_ns = 0;

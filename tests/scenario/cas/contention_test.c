@@ -104,9 +104,9 @@ static void test_plain_puts(void **state)
     }
 }
 
-/* Creates a secured cluster at a round trip of 30 ms. Its clients are services with the default
+/* Creates a secured cluster at this round trip. Its clients are services with the default
  * options, which have not connected yet. */
-static struct story *distant_begin(unsigned clients)
+static struct story *distant_begin(unsigned clients, unsigned round_trip_ms)
 {
     static struct fake_crypto service;
     struct cluster_options options;
@@ -119,28 +119,36 @@ static struct story *distant_begin(unsigned clients)
     struct story *s = story_begin(&options, 7);
     fake_crypto_init(&service, KHO_ROLE_SERVICE, "writer", 0);
     story_grant(s, "writer", 1, KHO_RIGHT_WRITE);
-    vnet_options(s->cluster->net)->distance_ns = 15 * SIM_MS;
+    vnet_options(s->cluster->net)->distance_ns = round_trip_ms * SIM_MS / 2;
     for (unsigned i = 0; i < clients; i++)
         sim_client_restart_as(client_of(s, i), &service.crypto);
     return s;
 }
 
-/* At a round trip of 30 ms, none of 24 writers of one key reaches its deadline, and under 1 % of
- * their writes stay in doubt. */
-static void test_distant_writers(void **state)
+/* None of 24 writers of one key reaches its deadline, and under 1 % of
+ * their 1,008 writes stay in doubt. */
+static void distant_race(unsigned round_trip_ms)
 {
     enum { WRITERS = 24, WRITES_EACH = 42 };
-    static struct race race = {.next = racer_put};
-    (void)state;
-    struct story *s = race.story = distant_begin(WRITERS);
+    static struct race race;
+    race = (struct race){.next = racer_put};
+    struct story *s = race.story = distant_begin(WRITERS, round_trip_ms);
     for (unsigned i = 0; i < WRITERS; i++) {
         race.racers[i] = (struct racer){.race = &race, .client = i, .left = WRITES_EACH};
         racer_put(&race.racers[i]);
     }
-    assert_true(call_results_wait_all(s->cluster, 120 * SIM_S));
+    assert_true(call_results_wait_all(s->cluster, round_trip_ms * 4 * SIM_S));
     assert_int_equal(race.applied + race.in_doubt, WRITERS * WRITES_EACH);
     assert_in_range(race.in_doubt, 0, 9);
     story_end(s);
+}
+
+/* Writers take turns between two sites, and also if the link or the machines are much slower. */
+static void test_distant_writers(void **state)
+{
+    (void)state;
+    distant_race(30);
+    distant_race(80);
 }
 
 /* One client loses no ballot to itself. Its gets, a token and a batch with duplicates all meet a
