@@ -293,7 +293,7 @@ static void list_end(struct client *client, struct list *list, int status)
 }
 
 /* Ends the page early with the complete results. The error is reported only if there are none. A
- * timeout is not an error if the cursor has advanced over skipped entries. */
+ * timeout is not an error if the cursor has advanced over skipped entries or empty ranges. */
 static void list_give_up(struct client *client, struct list *list, int status)
 {
     bool cursor_advanced = status == KHO_EDEADLINE && list->skipped > 0 &&
@@ -573,6 +573,8 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
         list_group_trim(&list->group, merge);
     }
+    /* An empty range is progress too. On a slow link, a page may get no further by its deadline. */
+    list->skipped += merge->count == 0;
     list->next_entry = 0;
     list_process_entries(client, list, now);
 }

@@ -403,13 +403,43 @@ static void test_out_of_memory(void **state)
     assert_true(failed > 0);
 }
 
+/* On a slow link, a page that has only passed empty partitions by its deadline is no failure. */
+static void test_empty_partitions_on_slow_link(void **state)
+{
+    struct cluster_options options;
+    struct kho_cursor cursor = {{0}};
+    unsigned pages = 0;
+    (void)state;
+    cluster_options_init(&options);
+    options.shards = 2;
+    options.partitions = 64;
+    struct story *s = story_begin(&options, 1);
+    vnet_options(s->cluster->net)->distance_ns = 50 * SIM_MS;
+    for (bool done = false; !done;) {
+        struct call_result page = {0};
+        assert_int_equal(submit_list(&page, s->client, "records", &cursor, 16, 0, 2000), 0);
+        assert_true(call_result_wait(&page, s->client, 60 * SIM_S));
+        assert_int_equal(page.status, 0);
+        assert_true(++pages < 10);
+        cursor = page.next_cursor;
+        done = page.list_done;
+        call_result_fini(&page);
+    }
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_pages),         cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_nodes_down),    cmocka_unit_test(test_large_values),
-        cmocka_unit_test(test_writes_back),   cmocka_unit_test(test_damage_is_reported),
-        cmocka_unit_test(test_lost_value),    cmocka_unit_test(test_rebalancing),
+        cmocka_unit_test(test_empty_partitions_on_slow_link),
+        cmocka_unit_test(test_pages),
+        cmocka_unit_test(test_refusals),
+        cmocka_unit_test(test_nodes_down),
+        cmocka_unit_test(test_large_values),
+        cmocka_unit_test(test_writes_back),
+        cmocka_unit_test(test_damage_is_reported),
+        cmocka_unit_test(test_lost_value),
+        cmocka_unit_test(test_rebalancing),
         cmocka_unit_test(test_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
