@@ -2,8 +2,6 @@
 # them, so a normal build does not need their libraries. A generator whose library is missing is
 # skipped.
 pkg_check_modules(NGHTTP2 QUIET IMPORTED_TARGET libnghttp2)
-find_library(KHO_ROCKSDB rocksdb)
-find_library(KHO_RADOS rados)
 
 add_custom_target(compare_loads)
 add_library(kho_peer STATIC EXCLUDE_FROM_ALL peer.c)
@@ -18,10 +16,4 @@ kho_peer_load(dump_records "")
 kho_peer_load(redis_load "" conn.c)
 if(NGHTTP2_FOUND)
   kho_peer_load(etcd_load PkgConfig::NGHTTP2 conn.c)
-endif()
-if(KHO_ROCKSDB)
-  kho_peer_load(rocksdb_load ${KHO_ROCKSDB})
-endif()
-if(KHO_RADOS)
-  kho_peer_load(rados_load ${KHO_RADOS})
 endif()

@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 
-from systems import SATURATED
+from systems import COPIES, SATURATED
 
 TIMEOUT_SECONDS = 240  # of a run, in addition to its window
 
@@ -158,8 +158,6 @@ class Bench:
     @staticmethod
     def _measure_peer(system, argv, directory):
         with contextlib.closing(system.server(directory)) as server:
-            argv = [*argv, "--at", server.at]
-            if server.processes:
-                argv += ["--servers", ",".join(str(process.pid) for process in server.processes)]
-            rows = _run_generator(argv, directory)
-            return {**rows, "disk": server.finish() / rows["stored"] / system.copies}
+            pids = ",".join(str(process.pid) for process in server.processes)
+            rows = _run_generator([*argv, "--at", server.at, "--servers", pids], directory)
+            return {**rows, "disk": server.finish() / rows["stored"] / COPIES}

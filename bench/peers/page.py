@@ -6,7 +6,7 @@ from html import escape
 from pathlib import Path
 
 from results import NOISE_FACTOR, capitalise, factor, number
-from systems import CASES, READ_RECORDS, SATURATED, SYSTEMS
+from systems import CASES, COPIES, READ_RECORDS, SATURATED, SYSTEMS
 
 TITLE = "kho compared with other durable stores"
 
@@ -59,8 +59,8 @@ def _result(results):
              f"{_tag('small', one.evidence)}</div>" for one in results.comparisons()]
     return [_tag("h1", TITLE), '<div class="cards">', *cards, "</div>", _tag(
         "p", "kho is a replicated store of records by key. Here every system stores the same records, with keys of "
-        "16 bytes and JSON values of 300, and syncs each write to the disk before it acknowledges it. All but "
-        "RocksDB keep three copies. Unless a label says otherwise, kho runs without TLS, "
+        "16 bytes and JSON values of 300, and syncs each write to the disk before it acknowledges it. All "
+        "keep three copies. Unless a label says otherwise, kho runs without TLS, "
         "as the peers do."), _tag("p", results.provenance())]
 
 
@@ -92,8 +92,8 @@ def _costs(results):
               ("put.1", "disk", 1, "Disk space", "bytes per record and copy"))
     return _charts(
         "Latency, CPU time and disk space", "CPU time is that of all servers and the client. Disk space is measured "
-        "right after the writes, and does not count preallocated space. It includes the write-ahead logs of etcd "
-        "and RocksDB, but not BookKeeper's journal and index, Kafka's index or Ceph's database. An idle kho node "
+        "right after the writes, and does not count preallocated space. It includes the write-ahead log of etcd, "
+        "but not BookKeeper's journal and index, or Kafka's index. An idle kho node "
         "later sorts its records by partition. Batched records then take about a tenth more space with LZ4, and "
         "less with zstd. The bar for zstd comes from a separate load of one node, after that work has ended.",
         [_chart(f"{title}: {CASES[case]}", f"{unit}; less is better", _bars(results, case, row, divisor))
@@ -159,7 +159,7 @@ def _figures_of(results, system, case):
     rates = results.series(system.name, case, "rate")
     return [system.label, median("rate"), f"{number(min(rates))} to {number(max(rates))}",
             *(median(row, 1000) for row in ("p50", "p99", "p999")), median("cpu.nodes"), median("cpu.client"),
-            median("disk"), median("memory.rss", system.copies)]
+            median("disk"), median("memory.rss", COPIES)]
 
 
 def _figures(results):
@@ -168,7 +168,7 @@ def _figures(results):
                 "Memory of a server, MB"]
     lines = [_tag("h2", "All figures"), _tag(
         "p", "Latency is that of a call, which can be a batch. A JVM's memory mostly shows the heap that it was "
-        "given. RocksDB's CPU time and memory include its client.")]
+        "given.")]
     for case in results.cases:
         systems = results.systems_in(case)
         lines += [f"<details>{_tag('summary', capitalise(CASES[case]))}",

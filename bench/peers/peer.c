@@ -46,13 +46,13 @@ static bool parse_servers(const char *text, void *ret_peer)
 #define AT(member) offsetof(struct peer, member)
 
 static const struct arg option_table[] = {
-    {"at", "WHERE", ARG_TEXT, AT(at), .help = "HOST:PORT of the server, or a data directory."},
+    {"at", "WHERE", ARG_TEXT, AT(at), .help = "HOST:PORT of the server."},
     {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1e-9, 1e9, .default_text = "3s",
      .help = "Length of the measurement."},
     {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 1e9, .default_text = "1s",
      .help = "Length of the warm-up."},
     {"connections", "N", ARG_COUNT, AT(conns), 1, UINT32_MAX, .default_text = "1",
-     .help = "Connections or threads."},
+     .help = "Connections."},
     {"inflight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .default_text = "1",
      .help = "Requests in flight per connection."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, UINT32_MAX, .default_text = "1",
@@ -73,7 +73,7 @@ void peer_init(struct peer *peer, const char *name, int argc, char **argv)
 {
     const struct args_command command = {.name = name, .options = option_table};
     char error[ARGS_ERROR_MAX];
-    *peer = (struct peer){.name = name, .read_back_max = PEER_READ_BACK};
+    *peer = (struct peer){.name = name};
     if (args_parse(&command, argc - 1, argv + 1, peer, error, sizeof error) != 0)
         peer_die(peer, error);
     if (peer->at == NULL)
@@ -101,8 +101,6 @@ static void sample(struct peer *peer, double sign)
     if (process_usage(getpid(), &usage) != 0)
         peer_die(peer, "cannot read the CPU time and memory of this process");
     peer->client_cpu += sign * usage.cpu_seconds;
-    if (peer->server_count == 0)
-        peer->rss = (double)usage.rss_bytes;
 }
 
 static void sleep_until(uint64_t at_ns)
@@ -146,7 +144,7 @@ static bool phase_has_work(const struct peer *peer, uint64_t now_ns)
     case PEER_RUN:
         return now_ns < peer->end_ns;
     default:
-        return peer->records == 0 && peer->next > peer->first && peer->drawn < peer->read_back_max;
+        return peer->records == 0 && peer->next > 0 && peer->drawn < PEER_READ_BACK;
     }
 }
 
@@ -157,9 +155,7 @@ bool peer_next_request(struct peer *peer, struct peer_request *request, uint64_t
     request->writes = peer->phase == PEER_LOAD || (peer->phase == PEER_RUN && peer->records == 0);
     request->began_ns = now_ns;
     for (uint64_t i = 0; i < peer->batch; i++)
-        request->numbers[i] = request->writes
-                                  ? peer->next++
-                                  : peer->first + rng_below(&peer->rng, peer->next - peer->first);
+        request->numbers[i] = request->writes ? peer->next++ : rng_below(&peer->rng, peer->next);
     peer->drawn += peer->batch;
     return true;
 }
@@ -181,17 +177,6 @@ void peer_check(struct peer *peer, uint64_t number, const void *value, size_t le
         peer->wrong++;
 }
 
-void peer_merge(struct peer *peer, const struct peer *from)
-{
-    histogram_merge(&peer->latency, &from->latency);
-    peer->done += from->done;
-    peer->read_back += from->read_back;
-    peer->wrong += from->wrong;
-    /* In a read benchmark, all records were written before the threads started. */
-    if (peer->records == 0)
-        peer->next += from->next - from->first;
-}
-
 /* --- Report ----------------------------------------------------------------------------------- */
 
 int peer_report(struct peer *peer)
@@ -204,10 +189,6 @@ int peer_report(struct peer *peer)
     double us_per_record_scale = peer->done > 0 ? 1e6 / (double)peer->done : 0;
     bool ok = peer->wrong == 0 && peer->done > 0;
     pthread_join(peer->sampler, NULL);
-    if (peer->server_count == 0) {
-        peer->servers_cpu = peer->client_cpu;
-        peer->client_cpu = 0;
-    }
     report_init(&report, peer->name);
     report_row(&report, "rate", (double)peer->done / peer->seconds, "records/s");
     for (size_t i = 0; i < sizeof points / sizeof points[0]; i++)
@@ -216,7 +197,7 @@ int peer_report(struct peer *peer)
     report_row(&report, "cpu.nodes", peer->servers_cpu * us_per_record_scale, "us/record");
     report_row(&report, "cpu.client", peer->client_cpu * us_per_record_scale, "us/record");
     report_row(&report, "memory.rss", peer->rss / 1e6, "MB");
-    report_row(&report, "stored", (double)(peer->next - peer->first), "records");
+    report_row(&report, "stored", (double)peer->next, "records");
     report_row(&report, "read_back", (double)peer->read_back, "records");
     report_row(&report, "wrong", (double)peer->wrong, "records");
     if (report_write(&report, ok, peer->json != NULL ? peer->json : "-") != 0)

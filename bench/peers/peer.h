@@ -30,15 +30,15 @@ enum peer_phase {
 struct peer {
     /* Options. */
     const char *name;
-    const char *at; /* HOST:PORT, or a path */
+    const char *at; /* HOST:PORT */
     double seconds, warmup;
-    uint64_t conns;    /* connections or, for RocksDB, threads */
+    uint64_t conns;    /* connections */
     uint64_t flight;   /* requests in flight per connection */
     uint64_t batch;    /* records per request */
     uint64_t replicas; /* Redis replicas that must confirm a write */
     uint64_t records;  /* records to load and then read; 0 selects a write benchmark */
     const char *json;
-    /* Processes whose CPU and memory are measured; if none, this process. */
+    /* Processes whose CPU and memory are measured. */
     pid_t servers[PEER_SERVERS_MAX];
     size_t server_count;
     /* State of the run. */
@@ -47,9 +47,9 @@ struct peer {
     enum peer_phase phase;
     uint64_t drawn; /* records issued in this phase */
     uint64_t begin_ns, end_ns;
-    uint64_t first, next; /* the records written have the numbers [first, next) */
-    uint64_t done;        /* records whose request completed in the window */
-    uint64_t read_back, read_back_max, wrong;
+    uint64_t next; /* the records written have the numbers below this */
+    uint64_t done; /* records whose request completed in the window */
+    uint64_t read_back, wrong;
     struct histogram latency; /* nanoseconds per request */
     pthread_t sampler;
     double servers_cpu, client_cpu, rss; /* CPU seconds in the window; resident bytes at its end */
@@ -73,8 +73,6 @@ void peer_complete(struct peer *peer, const struct peer_request *request, uint64
 /* Checks a value read for record `number`, and counts it as wrong if it differs. `value` is NULL if
  * the record was not found. */
 void peer_check(struct peer *peer, uint64_t number, const void *value, size_t len);
-/* Adds the counters from a thread's copy of the struct. */
-void peer_merge(struct peer *peer, const struct peer *from);
 /* Writes the report. Returns the exit code, which is 1 if a record was wrong or nothing was
  * measured. */
 int peer_report(struct peer *peer);

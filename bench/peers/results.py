@@ -98,8 +98,8 @@ class Results:
     # --- The result -------------------------------------------------------------------------------
 
     def fastest_peer(self, case):
-        """Returns the name of the fastest replicated peer, or None."""
-        names = [system.name for system in self.systems_in(case) if system.is_peer and system.copies > 1]
+        """Returns the name of the fastest peer, or None."""
+        names = [system.name for system in self.systems_in(case) if system.is_peer]
         return max(names, key=lambda name: self.median(name, case, "rate"), default=None)
 
     def comparisons(self):
@@ -125,7 +125,7 @@ class Results:
                     if self.candidates(variant, case)]
         if variants:
             evidence += f" The ratio is {' and '.join(variants)}."
-        rank = ", the fastest replicated peer" if peer == self.fastest_peer(case) else ""
+        rank = ", the fastest peer" if peer == self.fastest_peer(case) else ""
         return Comparison(name, capitalise(CASES[case]), ours / theirs,
                           f"the rate of {SYSTEMS[peer].label}{rank}", evidence)
 

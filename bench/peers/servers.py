@@ -193,11 +193,3 @@ class Etcd(Servers):
             if status["header"]["member_id"] == leader:
                 found = "127.0.0.1:%d" % port
         return found if len(leaders) == 1 else None
-
-
-class Library(Servers):
-    """A system that runs inside its generator and only needs a directory."""
-
-    def __init__(self, directory):
-        super().__init__(directory)
-        self.at = os.path.join(directory, "db")

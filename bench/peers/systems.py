@@ -3,10 +3,10 @@ order of the report. This file also has everything that the report says about a 
 
 from dataclasses import dataclass, field, replace
 
-from ceph import Ceph
 from logs import BookKeeper, Kafka
-from servers import Etcd, Library, Redis
+from servers import Etcd, Redis
 
+COPIES = 3  # of each record, in every system
 READ_RECORDS = 50000
 SATURATED = "put.saturated"
 
@@ -33,7 +33,6 @@ class System:
     server: type = None  # None for kho, because kho-bench starts its nodes
     needs: tuple = ()  # programs without which the system is skipped
     package: str = ""  # the Debian package that has the system's version
-    copies: int = 3
     priming: str = ""  # for a log, the options that make the most requests per second
     # Why the system can beat kho, by "MEASURE CASE" or, for any case, by "MEASURE".
     advantages: dict = field(default_factory=dict)
@@ -140,7 +139,7 @@ _BOOKKEEPER_PACKED = replace(
     cases={"put.batch": ["--inflight 8 --batch 256"], SATURATED: ["--inflight 16 --batch 1024"]},
     advantages={"rate": _PACKED, "p99": _PACKED, "cpu": _PACKED, "disk": _NO_HEADERS})
 
-# --- Key-value and object stores ------------------------------------------------------------------
+# --- Key-value stores -----------------------------------------------------------------------------
 
 _REDIS_CASES = {
     "put.1": _shape(1, 1, 1),
@@ -186,42 +185,5 @@ _ETCD = System(
     generator="etcd_load", server=Etcd, needs=("etcd",), package="etcd-server",
     advantages={"disk put.1": _NO_PADDING})
 
-_CEPH = System(
-    "ceph", "Ceph RADOS", "#6b4c9a", "3 of 3",
-    "A write is acknowledged when all OSDs have committed it. Reads query only the primary. Ceph is made "
-    "for larger objects, and for disks of its own.",
-    "Asynchronous librados calls write one object per record, because RADOS cannot batch across objects. "
-    "BlueStore uses files that were written beforehand. There are 32 placement groups and no authentication.",
-    {
-        "put.1": _shape(1, 1, 1),
-        "put.64": _shape(1, 64, 1),
-        "put.512": _shape(1, 512, 1),
-        "put.batch": _shape(1, 2048, 1),
-        SATURATED: _shape(1, 4096, 1),
-        "get.64": _reads(1, 64, 1),
-    },
-    generator="rados_load", server=Ceph, needs=("ceph-osd", "ceph-mon", "ceph", "monmaptool"),
-    package="ceph-osd")
-
-_ONE_COPY = "RocksDB has one copy, in the caller's process. kho sends each record to three nodes."
-
-_ROCKSDB = System(
-    "rocksdb", "RocksDB, one copy", "#999999", "1 of 1",
-    "RocksDB is a library that syncs its log before a write returns. It has no replicas and no network, "
-    "so it shows what one disk allows, and is never counted as the best peer.",
-    "The C API is used with LZ4, bloom filters and a block cache of 256 MB. Each request in flight has a thread.",
-    {
-        "put.1": _shape(1, 1, 1),
-        "put.64": _shape(64, 1, 1),
-        "put.512": _shape(512, 1, 1),
-        "put.batch": _shape(4, 1, 512),
-        SATURATED: _shape(4, 1, 4096),
-        "get.64": _reads(64, 1, 1),
-    },
-    generator="rocksdb_load", server=Library, package="librocksdb-dev", copies=1,
-    advantages={"rate": _ONE_COPY, "p99": _ONE_COPY, "cpu": _ONE_COPY, "disk put.1": _NO_PADDING,
-                "disk": "RocksDB sorts records by key before it compresses them, and has no hash per record."})
-
 SYSTEMS = {system.name: system for system in (
-    _KHO, _KHO_SECURED, _KAFKA, _BOOKKEEPER, _BOOKKEEPER_PACKED, _REDIS, _REDIS_ALL, _ETCD, _CEPH,
-    _ROCKSDB)}
+    _KHO, _KHO_SECURED, _KAFKA, _BOOKKEEPER, _BOOKKEEPER_PACKED, _REDIS, _REDIS_ALL, _ETCD)}

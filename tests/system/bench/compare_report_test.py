@@ -20,7 +20,6 @@ SYSTEMS = {
     "kafka": {"put.1": {"a": rounds(10, 10, 10)},
               "put.saturated": {"erratic": rounds(100, 200, 999), "steady": rounds(500, 500, 500)}},
     "etcd": {"put.1": {"a": rounds(20, 20, 20)}, "put.saturated": {"a": rounds(100, 100, 100, disk=150)}},
-    "rocksdb": {"put.1": {"a": rounds(60, 60, 60)}},
 }
 
 
@@ -41,7 +40,7 @@ def page(report):
     return (directory / "index.html").read_text(encoding="utf-8")
 
 
-def test_result_uses_the_best_median_and_the_fastest_replicated_peer(report):
+def test_result_uses_the_best_median_and_the_fastest_peer(report):
     text, directory = report
     result = json.loads((directory / "report.json").read_bytes())["result"]
     assert result == {"saturated.kafka": 0.8, "put.1.fastest": 1.5, "disk.kafka": 1.5}, "result: %s" % result
@@ -61,5 +60,5 @@ def test_bars_are_linear_and_carry_their_values(page):
 
 def test_only_better_peers_are_listed_with_the_reason(page):
     wins = page[page.index('<section class="wins">'):page.index("</section>")]
-    assert set(re.findall(r"<li>(.*?) \(", wins)) == {"Kafka", "RocksDB, one copy"}, "wins: %s" % wins
+    assert set(re.findall(r"<li>(.*?) \(", wins)) == {"Kafka"}, "wins: %s" % wins
     assert "rate 1.25×" in wins and "no index by key" in wins, "wins: %s" % wins
