@@ -4,7 +4,6 @@ kho and the peers from Debian get new servers with empty directories for each ru
 theirs (see logs.py). A run that fails or does not end in time raises RuntimeError."""
 
 import contextlib
-import json
 import os
 import signal
 import subprocess
@@ -12,6 +11,7 @@ import sys
 import tempfile
 import time
 
+from script import local_nodes, run_load
 from systems import COPIES, SATURATED
 
 TIMEOUT_SECONDS = 240  # of a run, in addition to its window
@@ -42,28 +42,6 @@ def _deadline(seconds):
         yield
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
-
-
-def _run_json(argv, directory):
-    """Runs a program with its temporary files in `directory`, and returns the JSON that it prints."""
-    # The variables of the user's own cluster must not lead a benchmark there.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("KHO_")}
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-                          env=dict(environment, TMPDIR=directory)) as process:
-        try:
-            output, complaint = process.communicate()
-        except BaseException:
-            process.terminate()
-            process.communicate()  # kho-bench stops its nodes before it exits.
-            raise
-    if process.returncode != 0:
-        raise RuntimeError((complaint or output).strip()[-4000:] or f"{argv[0]} exited with code {process.returncode}")
-    return json.loads(output)
-
-
-def _run_generator(argv, directory):
-    """Runs a load generator, and returns its rows by name."""
-    return {row["name"]: row["value"] for row in _run_json([*argv, "--json", "-"], directory)["rows"]}
 
 
 class Bench:
@@ -110,22 +88,12 @@ class Bench:
         """Returns kho's bytes per record in a collection that uses zstd, once compaction has ended.
         One node is enough, because each replica stores the same."""
         progress("waiting for kho to compress a collection with zstd, which takes about a minute")
-        kho = [os.path.join(self.options.bin, "kho"), "--json", "--dir", os.path.join(self.work, "zstd")]
-        with _deadline(TIMEOUT_SECONDS), contextlib.ExitStack() as cleanup:
-            cleanup.callback(_run_json, [*kho, "local", "down"], self.work)
-            _run_json([*kho, "local", "up", "--nodes", "1", "--memory", "1G"], self.work)
-            cluster = _run_json([*kho, "local", "status"], self.work)["cluster"]
+        with _deadline(TIMEOUT_SECONDS), local_nodes(self.options.bin, "--nodes", 1, "--memory", "1G") as nodes:
             # A read benchmark loads an exact number of records, and checks all of them.
-            _run_generator([os.path.join(self.options.bin, "kho-bench"), "get", "--cluster", cluster, "--keep",
-                            "--compression", "zstd", "--records", str(ZSTD_RECORDS), "--seconds", "0.1"], self.work)
-            copied = None
-            while True:
-                stats = _run_json([*kho, "status", "--cluster", cluster, "--no-probe"], self.work)["nodes"][0]["stats"]
-                waiting = stats["unclustered_bytes"] + stats["loose_bytes"]
-                if waiting == 0 and stats["compaction_copied_bytes"] == copied:
-                    return stats["segment_bytes"] / stats["records"]
-                copied = stats["compaction_copied_bytes"]
-                time.sleep(2)
+            run_load(f"{self.options.bin}/kho-bench", "get", "--cluster", nodes.cluster, "--keep",
+                     "--compression", "zstd", "--records", ZSTD_RECORDS, "--seconds", 0.1)
+            stats = nodes.compacted_stats()
+        return stats["segment_bytes"] / stats["records"]
 
     def _prime(self, system, end):
         requests = 0
@@ -152,12 +120,12 @@ class Bench:
             argv = [os.path.join(self.options.bin, system.generator), *options]
             if system.is_peer:
                 return self._measure_peer(system, argv, directory)
-            rows = _run_generator(argv, directory)
+            rows = run_load(*argv, "--dir", directory)
             return {**rows, "disk": rows["disk.per_record"]}
 
     @staticmethod
     def _measure_peer(system, argv, directory):
         with contextlib.closing(system.server(directory)) as server:
             pids = ",".join(str(process.pid) for process in server.processes)
-            rows = _run_generator([*argv, "--at", server.at, "--servers", pids], directory)
+            rows = run_load(*argv, "--at", server.at, "--servers", pids)
             return {**rows, "disk": server.finish() / rows["stored"] / COPIES}

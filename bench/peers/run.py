@@ -15,32 +15,17 @@ import os
 import platform
 import re
 import shutil
-import signal
 import subprocess
-import sys
-import tempfile
 from pathlib import Path
 
 import markdown
 import page
 from measure import Bench, progress
 from results import ROWS, Results, number
+from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
 from systems import CASES, SATURATED, SYSTEMS
 
-ROOT = Path(__file__).resolve().parents[2]
 SATURATED_SECONDS_MIN = 8  # Kafka's rate varies by a factor of two between shorter windows.
-STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-
-
-def selection(known):
-    """Returns a parser for a comma-separated list of names, which it puts in the order of `known`."""
-    def parse(text):
-        names = set(text.split(","))
-        if not names <= set(known):
-            raise argparse.ArgumentTypeError(f"choose from {', '.join(known)}")
-        return [name for name in known if name in names]
-
-    return parse
 
 
 def parse_options():
@@ -115,8 +100,7 @@ def measure_all(options):
     if not names:
         raise RuntimeError("none of the selected systems is installed and has a selected case")
     with contextlib.ExitStack() as cleanup:
-        work = cleanup.enter_context(tempfile.TemporaryDirectory(
-            prefix="kho-compare-", dir=os.environ.get("TMPDIR") or "/var/tmp"))
+        work = cleanup.enter_context(scratch_directory())
         bench = Bench(options, work, cleanup)
         report = {
             "bench": "compare",
@@ -156,23 +140,11 @@ def publish(options, report):
     progress(f"report written to {options.out / 'index.html'}")
 
 
-def exit_on_signal(signal_number, _frame):
-    """Exits, and ignores further signals so that they cannot interrupt the shutdown of the servers."""
-    for one in STOP_SIGNALS:
-        signal.signal(one, signal.SIG_IGN)
-    sys.exit(128 + signal_number)
-
-
 def main():
     options = parse_options()
-    for one in STOP_SIGNALS:
-        if signal.getsignal(one) != signal.SIG_IGN:
-            signal.signal(one, exit_on_signal)
-    try:
-        publish(options, json.loads(options.saved.read_bytes()) if options.saved else measure_all(options))
-    except (RuntimeError, OSError) as error:
-        sys.exit(f"bench/compare: {error}")
+    ignore_configuration()
+    os.environ.pop("KHO_IO_ENGINE", None)  # The report describes the default engine.
+    publish(options, json.loads(options.saved.read_bytes()) if options.saved else measure_all(options))
 
 
-if __name__ == "__main__":
-    main()
+run_main("compare", main)

@@ -1,0 +1,139 @@
+"""What the benchmark scripts share: options, signals, child programs, local nodes and the report."""
+
+import argparse
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+STOP_SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT]
+
+
+def run_main(name, main):
+    """Calls `main`. A RuntimeError or a signal ends it with a message and the exit code 1."""
+    def on_signal(*_):
+        for number in STOP_SIGNALS:  # A second signal would interrupt the cleanup.
+            signal.signal(number, signal.SIG_IGN)
+        sys.exit(f"bench/{name}: stopped by a signal")
+
+    for number in STOP_SIGNALS:
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup ignores it.
+            signal.signal(number, on_signal)
+    try:
+        main()
+    except (RuntimeError, OSError) as error:
+        sys.exit(f"bench/{name}: {error}")
+
+
+def option_parser(help_text):
+    """Returns a parser that knows --json, or prints the help. The help's third line is the usage."""
+    if {"-h", "--help"} & set(sys.argv):
+        print(help_text.strip())
+        sys.exit(0)
+    usage = help_text.splitlines()[2].strip()
+    parser = argparse.ArgumentParser(prog=usage.split()[0], usage=usage, allow_abbrev=False)
+    parser.add_argument("--json")
+    return parser
+
+
+def selection(known):
+    """Returns a parser for a comma-separated list of names, which it puts in the order of `known`."""
+    def parse(text):
+        names = set(text.split(","))
+        if not names <= set(known):
+            raise argparse.ArgumentTypeError(f"invalid list '{text}'; choose from {','.join(known)}")
+        return [name for name in known if name in names]
+
+    return parse
+
+
+def ignore_configuration():
+    """Hides this machine's configuration from all children, because it may name a real cluster."""
+    os.environ["KHO_CONFIG"] = os.devnull
+    for name in ("KHO_CLUSTER", "KHO_ETCD", "KHO_CERTS", "KHO_PURPOSE"):
+        os.environ.pop(name, None)
+
+
+def scratch_directory():
+    """Returns a TemporaryDirectory. /tmp may be in memory, where direct I/O does not work."""
+    return tempfile.TemporaryDirectory(
+        prefix="kho-bench-", dir=os.path.realpath(os.environ.get("TMPDIR") or "/var/tmp"))
+
+
+def run(*args, progress=False):
+    """Runs a program and returns its output, which is parsed if --json is among the arguments. With
+    `progress`, the program's standard error is shown."""
+    args = [str(arg) for arg in args]
+    with subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                          stderr=None if progress else subprocess.PIPE) as process:
+        try:
+            out, err = process.communicate()
+        except BaseException:
+            process.terminate()
+            process.communicate()  # A benchmark stops its nodes before it exits.
+            raise
+    if process.returncode != 0:
+        raise RuntimeError(f"{' '.join(args)} exited with code {process.returncode}:\n"
+                     + (err or out).decode(errors="replace")[-4000:])
+    return json.loads(out) if "--json" in args else out
+
+
+def run_load(*args, progress=False):
+    """Runs kho-bench or another load generator, and returns the values of its rows by name."""
+    return {row["name"]: row["value"] for row in run(*args, "--json", "-", progress=progress)["rows"]}
+
+
+class Nodes:
+    """Local nodes in the directory `scratch`/nodes. local_nodes() sets `cluster`, their addresses."""
+
+    def __init__(self, programs, scratch):
+        self.programs, self.scratch, self.cluster = programs, scratch, None
+
+    def kho(self, *args):
+        return run(f"{self.programs}/kho", "--dir", f"{self.scratch}/nodes", *args)
+
+    def stats(self):
+        """Returns the statistics of each node."""
+        status = self.kho("status", "--json", "--no-probe", "--deadline", "10s")
+        return [node["stats"] for node in status["nodes"]]
+
+    def compacted_stats(self):
+        """Waits until compaction has ended on the first node, and returns that node's statistics."""
+        previous, deadline = None, time.monotonic() + 3600
+        while time.monotonic() < deadline:
+            stats = self.stats()[0]
+            copied = stats["compaction_copied_bytes"]
+            if stats["unclustered_bytes"] + stats["loose_bytes"] == 0 and copied == previous:
+                return stats
+            previous = copied
+            time.sleep(2)
+        raise RuntimeError(f"compaction has not ended within an hour in {self.scratch}")
+
+
+@contextlib.contextmanager
+def local_nodes(programs, *options):
+    """Runs `kho local up` from the directory `programs`, yields the Nodes, and then destroys them."""
+    with scratch_directory() as scratch:
+        nodes = Nodes(programs, scratch)
+        try:
+            nodes.kho("local", "up", *options)
+            nodes.cluster = nodes.kho("local", "status", "--json")["cluster"]
+            yield nodes
+        finally:
+            nodes.kho("local", "down", "--destroy")
+
+
+def publish(path, print_table, **report):
+    """Prints the report's rows, and writes it as JSON to `path`, which may be "-" or None."""
+    print_table(report["rows"], sys.stderr if path == "-" else sys.stdout)
+    text = json.dumps({"code": "OK", **report}, indent=2)
+    if path == "-":
+        print(text)
+    elif path:
+        Path(path).write_text(text + "\n", encoding="utf-8")
