@@ -4,33 +4,36 @@
 #include <string.h>
 #include <sys/resource.h>
 
+#include <internal/base/base.h>
 #include <internal/base/std_fds.h>
+#include <internal/program/help.h>
 #include <kho/kho.h>
 
 #include "bench/engine/engine.h"
 #include "bench/load/load_main.h"
-#include "bench/scenarios/churn.h"
-#include "bench/scenarios/feed.h"
-#include "bench/scenarios/hanoi.h"
-#include "bench/scenarios/national.h"
+#include "bench/scenarios/scenarios.h"
+#include "bench/util/message.h"
 
-static const char usage[] =
-    "usage: kho-bench COMMAND [OPTION...]\n"
-    "\n"
-    "Throughput and latency of a cluster\n"
-    "  put       Write records under keys that the benchmark chooses.\n"
-    "  append    Write records under keys that the library generates.\n"
-    "  get       Read records by key.\n"
-    "  mixed     Read and write records according to a YCSB workload.\n"
-    "\n"
-    "Scenarios\n"
-    "  hanoi     Load synthetic records of Hà Nội's citizens and check them all.\n"
-    "  national  Load and check 100 million citizens, then restart a killed node.\n"
-    "  churn     Measure latency while nodes are drained, replaced and repaired.\n"
-    "  feed      Measure how fast the change feed catches up and delivers.\n"
-    "\n"
-    "Storage engine\n"
-    "  engine    Measure one shard against the raw speed of its disk and CPU.\n"
+static const struct program program = {.name = "kho-bench"};
+
+static const struct benchmark {
+    const char *heading; /* starts a group in the help; may be NULL */
+    const struct program *program;
+    const struct command *command;
+    int (*run)(const struct args *args);
+} benchmarks[] = {
+    {"Throughput and latency of a cluster", &load_program, &load_commands[LOAD_PUT], load_main},
+    {NULL, &load_program, &load_commands[LOAD_APPEND], load_main},
+    {NULL, &load_program, &load_commands[LOAD_GET], load_main},
+    {NULL, &load_program, &load_commands[LOAD_MIXED], load_main},
+    {"Scenarios", &program, &hanoi_command, hanoi_main},
+    {NULL, &program, &national_command, national_main},
+    {NULL, &program, &churn_command, churn_main},
+    {NULL, &program, &feed_command, feed_main},
+    {"Storage engine", &program, &engine_command, engine_main},
+};
+
+static const char usage_end[] =
     "\n"
     "Other\n"
     "  help      Print this text. 'help COMMAND' prints a command's options.\n"
@@ -46,42 +49,18 @@ static const char usage[] =
     "drops them at the end unless --keep is given. --local overrides KHO_CLUSTER.\n"
     "national, churn, feed and engine never use a running cluster.\n"
     "\n"
-    "Exit codes: 0 success; 1 failed operation, incorrect data, or no rate that meets\n"
-    "the target of --find-rate; 2 usage error.\n";
+    "Exit codes: 0 success; 1 failed operation, incorrect data, or a missed target of\n"
+    "--find-rate or --check; 2 usage error.\n";
 
-static int load_run_main(int argc, char **argv)
+static void print_usage(FILE *file)
 {
-    struct load_options options;
-    char error[ARGS_ERROR_MAX];
-    unsigned command = 0;
-    while (strcmp(argv[0], load_command_name(command)) != 0)
-        command++;
-    if (load_options_parse(command, argc - 1, argv + 1, &options, error, sizeof error) != 0)
-        return args_usage_error(&load_commands[command], error);
-    return load_main(&options);
-}
-
-static const struct {
-    const struct args_command *args;
-    int (*run)(int argc, char **argv); /* argv[0] is the command's name */
-} commands[] = {
-    {&load_commands[LOAD_PUT], load_run_main},
-    {&load_commands[LOAD_APPEND], load_run_main},
-    {&load_commands[LOAD_GET], load_run_main},
-    {&load_commands[LOAD_MIXED], load_run_main},
-    {&hanoi_command, hanoi_main},
-    {&national_command, national_main},
-    {&churn_command, churn_main},
-    {&feed_command, feed_main},
-    {&engine_command, engine_main},
-};
-
-static bool has_help_option(int argc, char **argv)
-{
-    for (int i = 1; i < argc; i++)
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)
-            return true;
-    return false;
+    fputs("Usage: kho-bench COMMAND [OPTION...]\n", file);
+    for (size_t i = 0; i < KHO_COUNT_OF(benchmarks); i++) {
+        if (benchmarks[i].heading != NULL)
+            fprintf(file, "\n%s\n", benchmarks[i].heading);
+        help_print_entry(file, benchmarks[i].command->words, benchmarks[i].command->summary, 12);
+    }
+    fputs(usage_end, file);
 }
 
 /* A client needs a socket for each shard of each node, and --connect runs many clients. */
@@ -97,7 +76,7 @@ static void raise_file_limit(void)
 int main(int argc, char **argv)
 {
     const char *command = argc > 1 ? argv[1] : "";
-    bool help = has_help_option(argc, argv);
+    bool help = args_mention(argc, argv, "--help") || args_mention(argc, argv, "-h");
     kho_std_fds_open();
     setvbuf(stdout, NULL, _IOLBF, 0); /* Progress must show in a pipe or a file too. */
     raise_file_limit();
@@ -105,16 +84,19 @@ int main(int argc, char **argv)
         help = true;
         command = argc > 2 ? argv[2] : "";
     }
-    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
-        if (strcmp(command, commands[i].args->name) != 0)
+    for (size_t i = 0; i < KHO_COUNT_OF(benchmarks); i++) {
+        struct args args = {.program = benchmarks[i].program, .command = benchmarks[i].command};
+        if (strcmp(command, args.command->words) != 0)
             continue;
         if (!help)
-            return commands[i].run(argc - 1, argv + 1);
-        args_print_help(commands[i].args);
+            return options_parse(&args, argc - 1, argv + 1) ? benchmarks[i].run(&args) : 2;
+        help_print_command(args.program, args.command);
+        if (args.program->globals != NULL)
+            help_print_options("Options of every load", args.program->globals);
         return 0;
     }
     if (help) {
-        fputs(usage, stdout);
+        print_usage(stdout);
         return 0;
     }
     if (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0) {
@@ -122,7 +104,7 @@ int main(int argc, char **argv)
         return 0;
     }
     if (argc > 1)
-        fprintf(stderr, "kho-bench: unknown command '%s'\n", command);
-    fputs(usage, stderr);
+        warnx("unknown command '%s'", command);
+    print_usage(stderr);
     return 2;
 }

@@ -11,6 +11,7 @@
 #include <internal/base/base.h>
 
 #include "bench/cluster/connection.h"
+#include "bench/util/message.h"
 
 enum {
     INDEX_BYTES_PER_RECORD = 32,
@@ -19,14 +20,9 @@ enum {
     GRANT_S = 7 * 86400
 };
 
-struct count_call {
-    struct connection *connection;
-    uint64_t records;
-};
-
 static int report_error(const char *what, int status)
 {
-    fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
+    warnx("%s: %s", what, kho_strerror(status));
     if (status == KHO_EDENIED || status == KHO_EPLAINTEXT)
         fputs("kho-bench: a benchmark creates collections and reads statistics, so it needs an "
               "admin's certificate; give one with --certs\n",
@@ -53,16 +49,14 @@ static int check_names(const struct collections *collections,
         if (collections->existing == (found != NULL))
             continue;
         if (collections->existing)
-            fprintf(stderr,
-                    "kho-bench: --loaded needs the collection '%s', which does not exist; run the "
-                    "benchmark once with --keep and without --loaded\n",
-                    name);
+            warnx("--loaded needs the collection '%s', which does not exist; run the benchmark "
+                  "once with --keep and without --loaded",
+                  name);
         else
-            fprintf(stderr,
-                    "kho-bench: the benchmark collection '%s' already exists, so nothing was "
-                    "written. Another benchmark is using it, or an earlier one has left it behind "
-                    "('kho collection drop %s' removes it).\n",
-                    name, name);
+            warnx("the benchmark collection '%s' already exists, so nothing was written. Another "
+                  "benchmark is using it, or an earlier one has left it behind ('kho collection "
+                  "drop %s' removes it).",
+                  name, name);
         return -1;
     }
     return 0;
@@ -88,13 +82,11 @@ static int check_within_half_capacity(const struct collections *collections, str
     bool disk = needed.disk_bytes > initial->disk_bytes / 2;
     if (!disk && needed.index_bytes <= initial->index_bytes / 2)
         return 0;
-    fprintf(stderr,
-            "kho-bench: %s %.0f MiB of %s, but a benchmark may use at most half of the %.0f MiB "
-            "that was free in the cluster; use fewer or smaller records, or a shorter run\n",
-            message_start, (disk ? needed.disk_bytes : needed.index_bytes) / mib,
-            disk ? "disk space" : "index memory",
-            fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
-    return -1;
+    return fail("%s %.0f MiB of %s, but a benchmark may use at most half of the %.0f MiB that was "
+                "free in the cluster; use fewer or smaller records, or a shorter run",
+                message_start, (disk ? needed.disk_bytes : needed.index_bytes) / mib,
+                disk ? "disk space" : "index memory",
+                fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
 }
 
 /* Warns once that the cluster is degraded. A client that closes waits for each write to reach all
@@ -141,30 +133,19 @@ int collections_check_usage(struct collections *collections, const struct node_s
     return check_within_half_capacity(collections, used, "stopped: the run has used");
 }
 
-static void on_verified(struct kho *client, int status, const struct kho_verify_result *results,
-                        size_t count, void *arg)
-{
-    struct count_call *call = arg;
-    call->records = count > 0 ? results[0].records : 0;
-    connection_done(client, status, call->connection);
-}
-
 /* Checks that an earlier run has left enough records in the collection. */
 static int check_loaded(const struct collections *collections, struct connection *connection)
 {
-    struct count_call call = {.connection = connection};
+    struct kho_verify_result found = {0};
     const char *name = collections->names[0];
-    int error = connection_wait(connection, kho_verify(connection->client, name,
-                                                       CONNECTION_DEADLINE_MS, on_verified, &call));
+    int error = connection_verify(connection, name, &found);
     if (error != 0)
         return report_error(name, error);
-    if (call.records >= collections->records)
+    if (found.records >= collections->records)
         return 0;
-    fprintf(stderr,
-            "kho-bench: --loaded expects %llu records in '%s', but it holds %llu; pass the same "
-            "--records as in the run that loaded it\n",
-            (unsigned long long)collections->records, name, (unsigned long long)call.records);
-    return -1;
+    return fail("--loaded expects %llu records in '%s', but it holds %llu; pass the same --records "
+                "as in the run that loaded it",
+                (unsigned long long)collections->records, name, (unsigned long long)found.records);
 }
 
 static int grant(struct connection *connection, const char *service, const char *name)
@@ -186,25 +167,23 @@ static int grant(struct connection *connection, const char *service, const char 
                                                connection_done, connection));
 }
 
-static int set_zstd(struct connection *connection, const char *name)
-{
-    const struct kho_collection_info settings = {.name = name, .compression = KHO_COMPRESSION_ZSTD};
-    return connection_wait(connection,
-                           kho_collection_set(connection->client, &settings, KHO_SET_COMPRESSION,
-                                              CONNECTION_DEADLINE_MS, connection_done, connection));
-}
-
 static int create_all(struct collections *collections, struct connection *connection)
 {
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
-        int error = connection_create_collection(connection, name, collections->audit);
+        const struct kho_collection_info settings = {
+            .name = name,
+            .separator = -1,
+            .unaudited = !collections->audit,
+            .compression = collections->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
+        int error =
+            connection_wait(connection, kho_collection_create_with(connection->client, &settings,
+                                                                   CONNECTION_DEADLINE_MS,
+                                                                   connection_done, connection));
         /* Unless the call was refused, the collection may exist even if the call failed.
          * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)
             collections->created++;
-        if (error == 0 && collections->zstd)
-            error = set_zstd(connection, name);
         if (error == 0 && collections->service != NULL)
             error = grant(connection, collections->service, name);
         if (error != 0)
@@ -245,11 +224,9 @@ static int drop_collection(const struct collections *collections, const char *na
     connection_close(&connection);
     if (error == 0 || error == KHO_ENOCOLLECTION)
         return 0;
-    fprintf(stderr,
-            "kho-bench: cannot drop the benchmark collection '%s': %s; remove it later with 'kho "
-            "collection drop %s'\n",
-            name, kho_strerror(error), name);
-    return -1;
+    return fail("cannot drop the benchmark collection '%s': %s; remove it later with 'kho "
+                "collection drop %s'",
+                name, kho_strerror(error), name);
 }
 
 int collections_cleanup(struct collections *collections, bool keep)
@@ -257,7 +234,7 @@ int collections_cleanup(struct collections *collections, bool keep)
     int result = 0;
     for (size_t i = 0; i < collections->created; i++) {
         if (keep)
-            fprintf(stderr, "kho-bench: kept the collection '%s'\n", collections->names[i]);
+            warnx("kept the collection '%s'", collections->names[i]);
         else if (drop_collection(collections, collections->names[i]) != 0)
             result = -1;
     }

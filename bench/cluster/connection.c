@@ -8,6 +8,8 @@
 
 #include <string.h>
 
+#include "bench/util/message.h"
+
 void connection_done(struct kho *client, int status, void *arg)
 {
     struct connection *connection = arg;
@@ -32,15 +34,14 @@ static void print_peer_errors(struct kho *client)
     struct kho_peer_error errors[16];
     size_t count = kho_peer_errors(client, errors, KHO_COUNT_OF(errors));
     for (size_t i = 0; i < count && i < KHO_COUNT_OF(errors); i++)
-        fprintf(stderr, "kho-bench: cannot connect to %s: %s\n", errors[i].address,
-                kho_strerror(errors[i].cause));
+        warnx("cannot connect to %s: %s", errors[i].address, kho_strerror(errors[i].cause));
 }
 
 int connection_options(const char *seeds, const char *certs, struct kho_options **ret_options)
 {
     char message[ADDRESS_MESSAGE_SIZE];
     if (!address_list_check(seeds, message, sizeof message)) {
-        fprintf(stderr, "kho-bench: --cluster: %s\n", message);
+        warnx("--cluster: %s", message);
         return -EINVAL;
     }
     struct kho_options *options = kho_options_create();
@@ -52,7 +53,7 @@ int connection_options(const char *seeds, const char *certs, struct kho_options 
         *ret_options = options;
         return 0;
     }
-    fprintf(stderr, "kho-bench: --certs: %s\n", kho_options_error(options));
+    warnx("--certs: %s", kho_options_error(options));
     kho_options_destroy(options);
     return error;
 }
@@ -96,13 +97,30 @@ void connection_close(struct connection *connection)
     connection->client = NULL;
 }
 
-int connection_create_collection(struct connection *connection, const char *name, bool audit)
+struct verify_call {
+    struct connection *connection;
+    struct kho_verify_result *sum;
+};
+
+static void on_verified(struct kho *client, int status, const struct kho_verify_result *results,
+                        size_t count, void *arg)
 {
-    const struct kho_collection_info settings = {
-        .name = name, .separator = -1, .unaudited = !audit};
-    return connection_wait(connection, kho_collection_create_with(connection->client, &settings,
-                                                                  CONNECTION_DEADLINE_MS,
-                                                                  connection_done, connection));
+    struct verify_call *call = arg;
+    for (size_t i = 0; i < count; i++) {
+        call->sum->partitions_differing += results[i].partitions_differing;
+        call->sum->partitions_unreached += results[i].partitions_unreached;
+        call->sum->partitions_damaged += results[i].partitions_damaged;
+        call->sum->records += results[i].records;
+    }
+    connection_done(client, status, call->connection);
+}
+
+int connection_verify(struct connection *connection, const char *name,
+                      struct kho_verify_result *sum)
+{
+    struct verify_call call = {connection, sum};
+    return connection_wait(connection, kho_verify(connection->client, name, CONNECTION_DEADLINE_MS,
+                                                  on_verified, &call));
 }
 
 int connection_flush(struct connection *connection)

@@ -35,8 +35,10 @@ void connection_close(struct connection *connection);
 void connection_done(struct kho *client, int status, void *connection);
 int connection_wait(struct connection *connection, int error);
 
-/* Creates a collection. Returns KHO_ECOLLECTIONEXISTS if the name is already in use. */
-int connection_create_collection(struct connection *connection, const char *name, bool audit);
+/* Compares the replicas of a collection, or of all if `name` is NULL, and adds the numbers of
+ * records and of faulty partitions to `sum`. */
+int connection_verify(struct connection *connection, const char *name,
+                      struct kho_verify_result *sum);
 /* Waits until all earlier writes have reached every replica (see kho_flush()). */
 int connection_flush(struct connection *connection);
 

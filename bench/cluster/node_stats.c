@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 
+#include "bench/util/message.h"
+
 struct status_call {
     struct connection *connection;
     struct node_stats *stats;
@@ -62,6 +64,6 @@ bool node_stats_report_failed(const struct node_stats *stats, const char *remedy
 {
     if (stats->failed_name[0] == '\0')
         return false;
-    fprintf(stderr, "kho-bench: node %s does not respond; %s\n", stats->failed_name, remedy);
+    warnx("node %s does not respond; %s", stats->failed_name, remedy);
     return true;
 }

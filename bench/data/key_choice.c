@@ -1,7 +1,7 @@
 /* key_choice.c: implements the request distributions of YCSB. */
 #include "bench/data/key_choice.h"
 
-const char *const key_choice_names[KEY_CHOICE_KINDS] = {
+const char *const key_choice_names[KEY_CHOICE_KINDS + 1] = {
     [KEY_CHOICE_SEQUENTIAL] = "sequential",
     [KEY_CHOICE_UNIFORM] = "uniform",
     [KEY_CHOICE_ZIPFIAN] = "zipfian",

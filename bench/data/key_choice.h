@@ -16,7 +16,7 @@ enum key_choice_kind {
 };
 
 /* The name of each distribution, as in --distribution and in the JSON report. */
-extern const char *const key_choice_names[KEY_CHOICE_KINDS];
+extern const char *const key_choice_names[KEY_CHOICE_KINDS + 1]; /* The last is NULL. */
 
 struct key_choice {
     enum key_choice_kind kind;

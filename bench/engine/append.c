@@ -9,6 +9,7 @@
 #include "bench/rig/baseline_disk.h"
 #include "bench/rig/writer.h"
 #include "bench/util/clock.h"
+#include "bench/util/message.h"
 
 enum { MIB = 1 << 20, CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, BASELINE_MIN = 64 * MIB };
 static const uint64_t NODE_MEMORY = (uint64_t)1 << 30;
@@ -64,11 +65,11 @@ static int testbed_close(struct testbed *testbed)
     char path[ENGINE_PATH_MAX];
     int error = shard_rig_close(&testbed->node);
     baseline_close(testbed->baseline);
-    engine_remove(testbed->node_path);
-    engine_remove(testbed->baseline_path);
+    scratch_remove(testbed->node_path);
+    scratch_remove(testbed->baseline_path);
     while (testbed->new_files > 0) {
         new_file_path(testbed, --testbed->new_files, path);
-        engine_remove(path);
+        scratch_remove(path);
     }
     return error;
 }
@@ -198,10 +199,8 @@ static int value_rows_measure(struct engine *engine, const char *name, const cha
         (overwrite || !engine_row_selected(engine->options, values.new_files.name)))
         return 0;
     if (record_set_init_random(&record_set, 1, value_bytes, 64 * MIB / value_bytes,
-                               kho_max(capacity, 16)) != 0) {
-        fprintf(stderr, "kho-bench: %s: cannot allocate memory for the test values\n", name);
-        return -1;
-    }
+                               kho_max(capacity, 16)) != 0)
+        return fail("%s: cannot allocate memory for the test values", name);
     int error = testbed_open(&testbed, engine);
     if (error == 0) {
         error = values_run(engine, &testbed, &record_set, &values);
@@ -276,11 +275,8 @@ static int cpu_bound_round(const struct record_set *record_set, const struct wri
                            struct citizens *c)
 {
     struct pack_figures pack;
-    if (!baseline_cpu_run(record_set, &pack)) {
-        fprintf(stderr,
-                "kho-bench: internal error: a generated record does not match its content hash\n");
-        return -1;
-    }
+    if (!baseline_cpu_run(record_set, &pack))
+        return fail("internal error: a generated record does not match its content hash");
     double baseline = (double)record_set->count / pack.seconds;
     row_add_with_baseline(&c->rate, (double)writer->records / writer->seconds, baseline);
     row_add_with_baseline(&c->core, (double)writer->records / writer->cpu_seconds, baseline);
@@ -315,11 +311,8 @@ static int citizen_rows_measure(struct engine *engine, struct citizens *c)
     if (!engine_row_selected(engine->options, c->rate.name) &&
         (c->core.name[0] == '\0' || !engine_row_selected(engine->options, c->core.name)))
         return 0;
-    if (record_set_init_citizens(&record_set, 1, kho_min(capacity, CITIZENS_MAX)) != 0) {
-        fprintf(stderr, "kho-bench: %s: cannot allocate memory for the test records\n",
-                c->rate.name);
-        return -1;
-    }
+    if (record_set_init_citizens(&record_set, 1, kho_min(capacity, CITIZENS_MAX)) != 0)
+        return fail("%s: cannot allocate memory for the test records", c->rate.name);
     int error = testbed_open(&testbed, engine);
     if (error == 0) {
         for (uint64_t i = 0; error == 0 && i < engine->options->rounds; i++) {

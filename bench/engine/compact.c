@@ -8,6 +8,7 @@
 #include "bench/engine/engine.h"
 #include "bench/rig/writer.h"
 #include "bench/util/clock.h"
+#include "bench/util/message.h"
 
 enum { RECORDS_MAX = 2000000, BATCH = 65536, SEGMENT_MIB = 32, OVERWRITES_PER_RECORD = 2 };
 
@@ -109,10 +110,8 @@ static int side_open(struct compaction *c, struct side *side, const char *name, 
 {
     uint64_t memory = ((uint64_t)384 << 20) + c->records * 64;
     engine_path(c->engine, name, side->path);
-    if (record_set_init_citizens(&side->record_set, 1, BATCH) != 0) {
-        fprintf(stderr, "kho-bench: compact: cannot allocate memory for the test records\n");
-        return -1;
-    }
+    if (record_set_init_citizens(&side->record_set, 1, BATCH) != 0)
+        return fail("compact: cannot allocate memory for the test records");
     int error = shard_rig_init(side->path, SEGMENT_MIB);
     if (error == 0)
         error = reference ? shard_rig_open_no_compaction(&side->node, side->path, memory)
@@ -126,7 +125,7 @@ static int side_close(struct side *side)
 {
     int error = shard_rig_close(&side->node);
     record_set_fini(&side->record_set);
-    engine_remove(side->path);
+    scratch_remove(side->path);
     return error;
 }
 

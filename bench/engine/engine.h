@@ -6,24 +6,22 @@
 #include "bench/engine/options.h"
 #include "bench/engine/rows.h"
 #include "bench/util/report.h"
+#include "bench/util/scratch.h"
 
 enum { ENGINE_PATH_MAX = 4096 };
 
 struct engine {
     const struct engine_options *options;
-    char dir[ENGINE_PATH_MAX]; /* temporary directory that holds all data */
+    char dir[SCRATCH_PATH_MAX]; /* temporary directory that holds all data */
     struct report report;
     bool terminal; /* stderr is a terminal, so progress is shown */
 };
 
-/* Runs the command; argv[0] is its name. Returns the exit code: 0 on success, 1 after a failure,
- * which is reported on stderr, and 2 for a usage error. */
-int engine_main(int argc, char **argv);
+/* Runs the command, and returns the exit code. */
+int engine_main(const struct args *args);
 
 /* Writes the path of `name` in the temporary directory into `to`. */
 void engine_path(const struct engine *engine, const char *name, char *to);
-/* Removes a file or a directory tree, if it exists. */
-void engine_remove(const char *path);
 /* Shows a progress line if stderr is a terminal. An empty text clears the line. */
 void engine_progress(const struct engine *engine, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

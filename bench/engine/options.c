@@ -9,97 +9,67 @@
 
 #include "bench/engine/rows.h"
 
-#define AT(member) offsetof(struct engine_options, member)
-
-static const struct arg option_table[] = {
-    {"dir", "DIR", ARG_TEXT, AT(dir),
-     .help = "Parent of the temporary data directory, which is removed at the end. Default: "
-             "$TMPDIR or /var/tmp."},
-    {"rows", "LIST", ARG_TEXT, AT(rows),
-     .help = "Run only these comma-separated measurements (see Rows below). A prefix such as "
-             "'append' selects all rows that start with 'append.'."},
-    {"rounds", "N", ARG_COUNT, AT(rounds), 1, ROUNDS_MAX, .default_text = "5",
-     .help = "How many times each measurement is repeated."},
-    {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .default_text = "10000000",
-     .help = "Records in the data set that the memory, disk, restart, read, multiget, scan and "
-             "compact rows use."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.01, 60, .default_text = "1s",
-     .help = "Maximum length of each measurement in a round."},
-    {"json", "FILE", ARG_TEXT, AT(json),
-     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
-    {.name = NULL},
+static const struct option_spec option_table[] = {
+    {"rows", "LIST",
+     "Run only these comma-separated measurements (see Rows above). A prefix such as 'append' "
+     "selects all rows that start with 'append.'."},
+    {"rounds", "N", "How many times each measurement is repeated. Default: 5."},
+    {"records", "N",
+     "Records in the data set that the memory, disk, restart, read, multiget, scan and compact "
+     "rows use. Default: 10000000."},
+    {"seconds", "TIME", "Maximum length of each measurement in a round. Default: 1s."},
+    DRIVER_OPTIONS,
+    {0},
 };
 
-static const char notes[] =
-    "Rows\n"
-    "  A citizen is a JSON record of about 300 bytes. A commit is one durable write\n"
-    "  of a group of records to the log. 'qd' is the queue depth.\n"
-    "\n"
-    "  append.1m .64k .16k .1k\n"
-    "      Writes incompressible values of that size. Baseline: synced writes of\n"
-    "      the same size and queue depth as kho's commits, to a prewritten file.\n"
-    "  append.new.1m .64k .16k .1k\n"
-    "      The same, but the baseline writes to a new file.\n"
-    "  overwrite.1m .64k\n"
-    "      Like append, but with existing keys, so the log reuses its segment files.\n"
-    "  append.300.qd1\n"
-    "      Median time until one citizen is durable. Baseline: a synced 4 KiB write.\n"
-    "  append.300.qd64\n"
-    "      Citizens written per second with 64 in flight. Baseline: synced writes\n"
-    "      of the same size and queue depth as kho's commits.\n"
-    "  append.300.qd4096, append.300.core\n"
-    "      Citizens written per second, and per CPU second, with 4,096 in flight.\n"
-    "      Baseline: a loop that only hashes, copies and compresses them.\n"
-    "  memory.per_record\n"
-    "      Resident memory per stored record, excluding that of an empty node.\n"
-    "  disk.over_lz4\n"
-    "      Log bytes per record, with headers and padding but without footers.\n"
-    "      Baseline: the same records in plain 16 KiB LZ4 blocks.\n"
-    "  disk.footers\n"
-    "      Bytes per record in footers, which list the records of each segment.\n"
-    "  restart.10m\n"
-    "      Recovery time after a crash. The suffix is the value of --records.\n"
-    "  read.cold.qd32\n"
-    "      Random uncached reads, 32 in flight. Baseline: direct 4 KiB reads.\n"
-    "  read.cached\n"
-    "      Random cached reads per CPU second.\n"
-    "\n"
-    "  The next rows show uncompressed MB/s. Baseline: sequential 1 MiB reads.\n"
-    "  multiget.neighbours\n"
-    "      Requests for 256 consecutively written records, 8 in flight.\n"
-    "  scan, scan.reclustered\n"
-    "      Lists the collection with its values, before and after compaction has\n"
-    "      sorted the records by partition (a node does that when it is idle).\n"
-    "  scan.sweep\n"
-    "      Streams, verifies and decompresses blocks in disk order, as kho_scan\n"
-    "      does for a collection in which nothing was overwritten.\n"
-    "  scan.log\n"
-    "      Streams blocks in disk order as a repair does: the node decompresses\n"
-    "      them, looks up their records and sends them in their stored form.\n"
-    "\n"
-    "  The next rows randomly overwrite up to 2,000,000 records while half of the\n"
-    "  log consists of obsolete versions. Baseline: a node that never compacts.\n"
-    "  compact.overwrite\n"
-    "      Block and footer bytes written per record (baseline: blocks only).\n"
-    "  compact.foreground\n"
-    "      Records written per second while compaction runs.\n"
-    "\n"
-    "Examples\n"
-    "  kho-bench engine --rows append.300 --rounds 3\n"
-    "  kho-bench engine --records 1000000 --json engine.json\n"
-    "\n"
-    "Exit codes: 0 success; 1 failure; 2 usage error.\n";
-
-const struct args_command engine_command = {
-    .name = "engine",
-    .summary =
+const struct command engine_command = {
+    .words = "engine",
+    .arguments = "[OPTION...]",
+    .summary = "Measure one shard against the raw speed of its disk and CPU.",
+    .details =
         "Measures the storage engine of one shard (one thread of a node) on a real disk, without "
         "the network. Each round also measures a baseline, which shows what the hardware can do: "
         "raw io_uring requests with the same size, queue depth and sync mode on the same disk, or "
         "the same computation in a plain loop. Prints one row per measurement, with the medians of "
-        "kho and of the baseline over all rounds, and their ratio.",
+        "kho and of the baseline over all rounds, and their ratio."
+        "\n\n"
+        "A citizen is a JSON record of about 300 bytes. A commit is one durable write of a group "
+        "of records to the log. 'qd' is the queue depth.\n\n"
+        "Rows:\n"
+        "append.1m .64k .16k .1k\tWrites incompressible values of that size. Baseline: synced "
+        "writes of the same size and queue depth as kho's commits, to a prewritten file.\n"
+        "append.new.1m .64k .16k .1k\tThe same, but the baseline writes to a new file.\n"
+        "overwrite.1m .64k\tLike append, but with existing keys, so the log reuses its segment "
+        "files.\n"
+        "append.300.qd1\tMedian time until one citizen is durable. Baseline: a synced 4 KiB "
+        "write.\n"
+        "append.300.qd64\tCitizens written per second with 64 in flight. Baseline: synced writes "
+        "of the same size and queue depth as kho's commits.\n"
+        "append.300.qd4096, append.300.core\tCitizens written per second, and per CPU second, with "
+        "4,096 in flight. Baseline: a loop that only hashes, copies and compresses them.\n"
+        "memory.per_record\tResident memory per stored record, excluding that of an empty node.\n"
+        "disk.over_lz4\tLog bytes per record, with headers and padding but without footers. "
+        "Baseline: the same records in plain 16 KiB LZ4 blocks.\n"
+        "disk.footers\tBytes per record in footers, which list the records of each segment.\n"
+        "restart.10m\tRecovery time after a crash. The suffix is the value of --records.\n"
+        "read.cold.qd32\tRandom uncached reads, 32 in flight. Baseline: direct 4 KiB reads.\n"
+        "read.cached\tRandom cached reads per CPU second.\n\n"
+        "The next rows show uncompressed MB/s. Baseline: sequential 1 MiB reads.\n"
+        "multiget.neighbours\tRequests for 256 consecutively written records, 8 in flight.\n"
+        "scan, scan.reclustered\tLists the collection with its values, before and after compaction "
+        "has sorted the records by partition (a node does that when it is idle).\n"
+        "scan.sweep\tStreams, verifies and decompresses blocks in disk order, as kho_scan does for "
+        "a collection in which nothing was overwritten.\n"
+        "scan.log\tStreams blocks in disk order as a repair does: the node decompresses them, "
+        "looks up their records and sends them in their stored form.\n\n"
+        "The next rows randomly overwrite up to 2,000,000 records while half of the log consists "
+        "of obsolete versions. Baseline: a node that never compacts.\n"
+        "compact.overwrite\tBlock and footer bytes written per record (baseline: blocks only).\n"
+        "compact.foreground\tRecords written per second while compaction runs.",
+    .examples = "kho-bench engine --rows append.300 --rounds 3\n"
+                "kho-bench engine --records 1000000 --json engine.json\n",
     .options = option_table,
-    .notes = notes};
+};
 
 static const char *const known_rows[] = {
     "append.1m",           "append.64k",
@@ -152,17 +122,23 @@ static const char *find_unknown_row(const char *rows, size_t *ret_len)
     }
 }
 
-int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error)
+bool engine_options_read(const struct args *args, struct engine_options *ret_options)
 {
-    struct engine_options options = {.rows = NULL};
+    struct engine_options options = {.dir = args_text(args, "dir"),
+                                     .rows = args_text(args, "rows"),
+                                     .json = args_text(args, "json"),
+                                     .rounds = 5,
+                                     .records = 10000000,
+                                     .seconds = 1};
     size_t len = 0;
-    if (args_parse(&engine_command, argc - 1, argv + 1, &options, error, ARGS_ERROR_MAX) != 0)
-        return -1;
+    if (!args_number(args, "rounds", 1, ROUNDS_MAX, &options.rounds) ||
+        !args_number(args, "records", 1000, 100000000, &options.records) ||
+        !options_seconds(args, "seconds", 0.01, 60, &options.seconds))
+        return false;
     const char *unknown = options.rows != NULL ? find_unknown_row(options.rows, &len) : NULL;
     if (unknown != NULL)
-        return args_fail(error, ARGS_ERROR_MAX,
-                         "--rows: there is no row '%.*s'; 'kho-bench help engine' lists them",
+        return args_fail(args, "--rows: there is no row '%.*s'; 'kho-bench help engine' lists them",
                          (int)kho_min(len, 100), unknown);
     *ret_options = options;
-    return 0;
+    return true;
 }

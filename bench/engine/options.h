@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "bench/util/args.h"
+#include "bench/driver/driver_options.h"
 
 struct engine_options {
     const char *dir;  /* parent of the temporary directory; NULL selects the default */
@@ -17,11 +17,10 @@ struct engine_options {
     double seconds;   /* length of each measurement in a round */
 };
 
-extern const struct args_command engine_command;
+extern const struct command engine_command;
 
-/* Parses the arguments after argv[0]. Returns 0, or -1 with a message in `error`, which has
- * ARGS_ERROR_MAX bytes. */
-int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error);
+/* Returns false after args_fail() if an option is invalid. */
+bool engine_options_read(const struct args *args, struct engine_options *ret_options);
 /* Returns true if the options select that row. */
 bool engine_row_selected(const struct engine_options *options, const char *row);
 

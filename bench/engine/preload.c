@@ -12,6 +12,7 @@
 #include "bench/rig/writer.h"
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
+#include "bench/util/message.h"
 #include "bench/util/proc_stats.h"
 
 enum { BATCH = 65536, PACKED_MAX = 1000000 };
@@ -57,10 +58,8 @@ static int batch_write(struct preload *preload)
 static int preload_run(struct preload *preload, const char *path, uint64_t memory,
                        struct stored_figures *ret_figures)
 {
-    if (record_set_init_citizens(&preload->record_set, 1, BATCH) != 0) {
-        fprintf(stderr, "kho-bench: cannot allocate memory for the records of the data set\n");
-        return -1;
-    }
+    if (record_set_init_citizens(&preload->record_set, 1, BATCH) != 0)
+        return fail("cannot allocate memory for the records of the data set");
     /* Touch the record set's memory now, so that it is not counted as the node's. */
     memset(preload->record_set.bytes, 1, (size_t)BATCH * CITIZEN_RECORD_MAX);
     memset(preload->record_set.records, 1, BATCH * sizeof *preload->record_set.records);
@@ -103,10 +102,8 @@ int stored_preload(struct engine *engine, const char *path, uint64_t records, ui
     static struct preload preload;
     struct stored_figures *shared =
         mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (shared == MAP_FAILED) {
-        fprintf(stderr, "kho-bench: cannot allocate shared memory: %s\n", strerror(errno));
-        return -1;
-    }
+    if (shared == MAP_FAILED)
+        return fail("cannot allocate shared memory: %s", strerror(errno));
     fflush(NULL);
     pid_t writer = fork();
     if (writer == 0) {
@@ -115,7 +112,7 @@ int stored_preload(struct engine *engine, const char *path, uint64_t records, ui
     }
     int error = writer > 0 ? writer_await(writer) : -1;
     if (error != 0)
-        fprintf(stderr, "kho-bench: the child process that writes the data set failed\n");
+        warnx("the child process that writes the data set failed");
     *ret_figures = *shared;
     munmap(shared, sizeof *shared);
     return error;

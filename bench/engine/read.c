@@ -7,6 +7,7 @@
 #include "bench/engine/stored.h"
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
+#include "bench/util/message.h"
 
 #include <kho/kho.h>
 
@@ -31,9 +32,8 @@ struct reads {
 
 static int report_error(const char *row, int status)
 {
-    fprintf(stderr, "kho-bench: %s: cannot read a record: %s\n", row,
-            status > 0 ? "not found" : kho_strerror(status));
-    return -1;
+    return fail("%s: cannot read a record: %s", row,
+                status > 0 ? "not found" : kho_strerror(status));
 }
 
 static void read_prepare(struct store_read *read, const uint8_t *bytes)

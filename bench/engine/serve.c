@@ -9,6 +9,7 @@
 #include "bench/rig/memory_conn.h"
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
+#include "bench/util/message.h"
 
 #include <lz4.h>
 
@@ -200,10 +201,8 @@ static int requests_run(struct requests *requests, const struct kind *kind)
     }
     if (requests->missing == 0)
         return interrupt_requested() ? -1 : 0;
-    fprintf(stderr, "kho-bench: %s: %llu of %llu records were missing from the responses\n",
-            kind->row.name, (unsigned long long)requests->missing,
-            (unsigned long long)requests->records);
-    return -1;
+    return fail("%s: %llu of %llu records were missing from the responses", kind->row.name,
+                (unsigned long long)requests->missing, (unsigned long long)requests->records);
 }
 
 static int round_run(struct requests *requests, struct kind *kind)
@@ -299,8 +298,7 @@ static int recluster(struct stored *stored)
     }
     double seconds = (double)(clock_ns() - began_ns) / 1e9;
     if (error == 0)
-        fprintf(stderr, "kho-bench: compaction sorted %.0f MB by partition in %.1f s\n",
-                (double)bytes / 1e6, seconds);
+        warnx("compaction sorted %.0f MB by partition in %.1f s", (double)bytes / 1e6, seconds);
     if (error == 0 && !interrupt_requested())
         return shard_rig_close(node);
     shard_rig_crash(node);

@@ -2,6 +2,7 @@
  * the rows that read it. */
 #include "bench/engine/stored.h"
 #include "bench/util/interrupt.h"
+#include "bench/util/message.h"
 
 #include <errno.h>
 
@@ -49,7 +50,7 @@ static int restart_rounds(struct stored *stored)
     if (!engine_row_selected(engine->options, row.name))
         return 0;
     if (stored->records < RESTART_STANDARD_RECORDS)
-        fprintf(stderr, "kho-bench: restart.10m is skipped because it needs --records 10000000\n");
+        warnx("restart.10m is skipped because it needs --records 10000000");
     for (uint64_t i = 0; i < engine->options->rounds && !interrupt_requested(); i++) {
         double seconds;
         engine_progress(engine, "%s: round %llu", row.name, (unsigned long long)i + 1);
@@ -60,8 +61,8 @@ static int restart_rounds(struct stored *stored)
         row_add(&row, seconds);
         if (found == stored->records)
             continue;
-        fprintf(stderr, "kho-bench: crash recovery found %llu records, but %llu were written\n",
-                (unsigned long long)found, (unsigned long long)stored->records);
+        warnx("crash recovery found %llu records, but %llu were written", (unsigned long long)found,
+              (unsigned long long)stored->records);
         return -1;
     }
     if (interrupt_requested())
@@ -77,10 +78,8 @@ static int read_requests_make(struct stored *stored)
     static struct census census;
     stored->request_count = kho_min(stored->records, REQUESTS_MAX);
     stored->read_requests = malloc(stored->request_count * STORED_REQUEST_SIZE);
-    if (stored->read_requests == NULL || census_init(&census, 1, RECORD_SET_SCALE) != 0) {
-        fprintf(stderr, "kho-bench: cannot allocate memory for the read requests\n");
-        return -1;
-    }
+    if (stored->read_requests == NULL || census_init(&census, 1, RECORD_SET_SCALE) != 0)
+        return fail("cannot allocate memory for the read requests");
     for (uint64_t i = 0; i < stored->request_count; i++) {
         uint8_t key[RECORD_SET_KEY];
         struct record record = {
@@ -113,7 +112,7 @@ static int reads_run(struct stored *stored, uint64_t bytes)
     if (error == 0)
         error = engine_serve(stored);
     baseline_close(stored->baseline);
-    engine_remove(path);
+    scratch_remove(path);
     free(stored->read_requests);
     return error;
 }
@@ -149,6 +148,6 @@ int engine_stored(struct engine *engine)
     }
     if (error == 0 && reads)
         error = reads_run(&stored, (uint64_t)(figures.block_bytes * (double)stored.records));
-    engine_remove(stored.path);
+    scratch_remove(stored.path);
     return error;
 }

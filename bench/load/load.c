@@ -8,7 +8,7 @@
 
 #include <internal/base/base.h>
 
-#include "bench/load/pipeline.h"
+#include "bench/driver/pipeline.h"
 
 enum { DEADLINE_MS = 60000 };
 

@@ -18,34 +18,48 @@
 
 #include <internal/base/base.h>
 
-#include "bench/cluster/collections.h"
-#include "bench/cluster/local_cluster.h"
+#include "bench/driver/driver.h"
+#include "bench/driver/workers.h"
 #include "bench/load/load_report.h"
 #include "bench/load/load_text.h"
 #include "bench/load/overhead.h"
 #include "bench/load/timeline.h"
-#include "bench/load/workers.h"
 #include "bench/util/interrupt.h"
-#include "bench/util/page.h"
+#include "bench/util/message.h"
+#include "bench/util/proc_stats.h"
 
 enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
 /* How long to wait for the nodes' statistics. A node of a running cluster may be down, and the
  * lines of progress must go on, so the wait within a window is shorter than that at its ends. */
-enum { LOCAL_STATS_MS = 30000, END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
+enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
 enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
 #define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
 #define RATE_MAX    1e9
 
+struct worker_result {
+    uint64_t preloaded; /* number of records preloaded */
+    double preload_seconds;
+    struct load_figures figures;
+    struct crowd_figures crowd;
+};
+
+struct worker_order {
+    struct load_window window;
+    double rate; /* records per second of all workers; 0 selects a closed loop */
+    size_t inflight;
+};
+
+/* The memory that the parent and the workers share. */
+struct shared {
+    struct worker_order order;
+    struct worker_result results[]; /* one per worker */
+};
+
 struct bench {
     const struct load_options *options;
     struct values values;
-    struct local_cluster local;
-    const char *seeds;
-    const char *admin_certs, *load_certs; /* NULL without security */
-    struct collections collection;
+    struct driver driver;
     struct workers workers;
-    struct connection connection; /* the parent's, which is opened after the workers are forked */
-    struct report report;
     struct timeline timeline;
     struct timeline_totals totals;
     struct load_round round;    /* the current or last round */
@@ -53,23 +67,11 @@ struct bench {
     double generator_seconds;   /* CPU time per record of the load generator itself */
     double steal_at_start;      /* the machine's steal time when the current window began */
     bool target_missed;         /* --find-rate has found no rate */
-    int failures;
 };
 
-static void report_error(struct bench *b, const char *what, int status)
+static struct shared *shared(const struct workers *workers)
 {
-    fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
-    b->failures++;
-}
-
-static bool is_stopped(const struct bench *b)
-{
-    return b->failures > 0 || interrupt_requested();
-}
-
-static bool reads_records(const struct load_options *o)
-{
-    return o->command == LOAD_GET || o->command == LOAD_MIXED;
+    return workers->shared;
 }
 
 /* --- A client process ------------------------------------------------------------------------- */
@@ -108,7 +110,7 @@ static int client_preload(struct client *c, struct worker_result *result)
 static int client_prepare(struct client *c, struct worker_result *result)
 {
     const struct load_options *o = c->options;
-    bool reads = reads_records(o);
+    bool reads = load_reads_records(o);
     int error = 0;
     if (reads && !o->loaded)
         error = client_preload(c, result);
@@ -122,7 +124,7 @@ static int client_prepare(struct client *c, struct worker_result *result)
 static int client_work(struct client *c, struct workers *workers)
 {
     const struct load_options *o = c->options;
-    const struct worker_order *order = workers->order;
+    const struct worker_order *order = &shared(workers)->order;
     int error = 0;
     workload_start_phase(&c->workload, PHASE_RUN);
     while (error == 0 && workers_await_order(workers)) {
@@ -141,20 +143,18 @@ static int client_work(struct client *c, struct workers *workers)
 
 static int crowd_main(struct bench *b, struct workers *workers, struct worker_result *result)
 {
-    struct crowd_plan plan = {.seeds = b->seeds,
-                              .certs = b->load_certs,
+    struct crowd_plan plan = {.seeds = b->driver.seeds,
+                              .certs = b->driver.load_certs,
                               .collection = b->options->collection,
                               .clients = b->options->connect};
     int error = 0;
     while (error == 0 && workers_await_order(workers)) {
-        plan.window = workers->order->window;
+        plan.window = shared(workers)->order.window;
         error = crowd_run(&plan, &result->crowd);
     }
     if (result->crowd.failed > 0)
-        fprintf(stderr, "kho-bench: a client of --connect failed: %s\n",
-                kho_strerror(result->crowd.first_error));
-    if (error != 0)
-        report_error(b, "cannot create the clients of --connect", error);
+        warnx("a client of --connect failed: %s", kho_strerror(result->crowd.first_error));
+    driver_check(&b->driver, error, "cannot create the clients of --connect");
     return error == 0 ? 0 : 1;
 }
 
@@ -162,11 +162,12 @@ static int crowd_main(struct bench *b, struct workers *workers, struct worker_re
 static int client_main(struct workers *workers, size_t index, void *arg)
 {
     struct bench *b = arg;
-    struct worker_result *result = &workers->results[index];
+    struct worker_result *result = &shared(workers)->results[index];
     if (index == b->options->clients)
         return crowd_main(b, workers, result);
     struct client c = {.options = b->options, .figures = &result->figures};
-    int error = connection_open(&c.connection, b->seeds, b->load_certs, b->options->no_compression);
+    int error = connection_open(&c.connection, b->driver.seeds, b->driver.load_certs,
+                                b->options->no_compression);
     if (error == 0) {
         error = workload_init(&c.workload, b->options, &b->values, index, b->options->clients);
         if (error == 0)
@@ -176,29 +177,11 @@ static int client_main(struct workers *workers, size_t index, void *arg)
         workload_fini(&c.workload);
         connection_close(&c.connection);
     }
-    if (error != 0)
-        report_error(b, "a client process failed", error);
+    driver_check(&b->driver, error, "a client process failed");
     return error == 0 ? 0 : 1;
 }
 
 /* --- A round ---------------------------------------------------------------------------------- */
-
-/* Reads the nodes' statistics. The run fails if a local node does not respond, or if it has used
- * too much of a running cluster's free capacity. */
-static void nodes_read(struct bench *b, uint32_t cluster_ms, struct node_stats *ret_stats)
-{
-    bool local = b->options->cluster == NULL;
-    int error = node_stats_read(&b->connection, local ? LOCAL_STATS_MS : cluster_ms, ret_stats);
-    if (is_stopped(b))
-        return;
-    if (local && node_stats_report_failed(ret_stats, NODE_STATS_LOCAL_REMEDY))
-        b->failures++;
-    else if (local && !ret_stats->complete)
-        report_error(b, "cannot read the status of every local node",
-                     error != 0 ? error : KHO_EUNAVAILABLE);
-    if (!local && collections_check_usage(&b->collection, ret_stats) != 0)
-        b->failures++;
-}
 
 /* Waits until `at_ns`, unless the run stops. Meanwhile it checks a running cluster's capacity, but
  * not so late that a check could run past `at_ns`. */
@@ -208,15 +191,15 @@ static void wait_until(struct bench *b, uint64_t at_ns)
     const uint64_t slice_ns = 100000000, check_ns = (uint64_t)COLLECTIONS_CHECK_MS * 1000000;
     const uint64_t margin_ns = (uint64_t)PROGRESS_STATS_MS * 1000000;
     uint64_t checked_ns = uv_hrtime();
-    for (uint64_t now_ns; !is_stopped(b) && (now_ns = uv_hrtime()) < at_ns;) {
-        if (b->options->cluster != NULL && now_ns >= checked_ns + check_ns &&
+    for (uint64_t now_ns; driver_running(&b->driver) && (now_ns = uv_hrtime()) < at_ns;) {
+        if (b->driver.options.cluster != NULL && now_ns >= checked_ns + check_ns &&
             now_ns + margin_ns < at_ns) {
-            nodes_read(b, PROGRESS_STATS_MS, &(struct node_stats){0});
+            driver_read_nodes(&b->driver, PROGRESS_STATS_MS, &(struct node_stats){0});
             checked_ns = now_ns;
             continue;
         }
         nanosleep(&(struct timespec){.tv_nsec = (long)kho_min(at_ns - now_ns, slice_ns)}, NULL);
-        uv_run(&b->connection.loop, UV_RUN_NOWAIT);
+        uv_run(&b->driver.admin.loop, UV_RUN_NOWAIT);
     }
 }
 
@@ -237,7 +220,7 @@ static void figures_collect(struct bench *b)
 {
     memset(&b->round.figures, 0, sizeof b->round.figures);
     for (size_t i = 0; i < b->options->clients; i++)
-        load_figures_merge(&b->round.figures, &b->workers.results[i].figures);
+        load_figures_merge(&b->round.figures, &shared(&b->workers)->results[i].figures);
 }
 
 /* Returns true if all clients have become ready, and false if they have not yet or the run stops.
@@ -245,10 +228,8 @@ static void figures_collect(struct bench *b)
 static bool clients_poll(struct bench *b)
 {
     int ready = workers_poll_ready(&b->workers);
-    if (ready < 0 && !interrupt_requested()) {
-        fprintf(stderr, "kho-bench: a client process exited early\n");
-        b->failures++;
-    }
+    if (ready < 0 && !interrupt_requested())
+        driver_fail(&b->driver, "a client process exited early");
     return ready > 0;
 }
 
@@ -278,10 +259,10 @@ static void intervals_watch(struct bench *b, struct load_window window)
             return;
         wait_until(b, at_ns);
         uint64_t now_ns = uv_hrtime();
-        if (is_stopped(b) || now_ns >= window.end_ns)
+        if (!driver_running(&b->driver) || now_ns >= window.end_ns)
             return;
         figures_collect(b);
-        nodes_read(b, PROGRESS_STATS_MS, &b->round.after);
+        driver_read_nodes(&b->driver, PROGRESS_STATS_MS, &b->round.after);
         point_add(b, (double)(now_ns - window.begin_ns) / 1e9);
     }
 }
@@ -293,29 +274,30 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
     struct load_round *round = &b->round;
     order.window.begin_ns = uv_hrtime() + START_DELAY_NS + (uint64_t)(b->options->warmup * 1e9);
     order.window.end_ns = order.window.begin_ns + (uint64_t)(seconds * 1e9);
-    memset(b->workers.results, 0, b->workers.count * sizeof *b->workers.results);
-    workers_give_order(&b->workers, order);
+    memset(shared(&b->workers)->results, 0, b->workers.count * sizeof(struct worker_result));
+    shared(&b->workers)->order = order;
+    workers_give_order(&b->workers);
     round->seconds = seconds;
     round->rate = order.rate;
     wait_until(b, order.window.begin_ns);
     round->client_seconds = -cpu_of_clients(b);
-    nodes_read(b, END_STATS_MS, &round->before);
+    driver_read_nodes(&b->driver, END_STATS_MS, &round->before);
     timeline_start(&b->timeline, &round->before);
     b->steal_at_start = machine_steal_seconds();
-    if (charted && !is_stopped(b))
+    if (charted && driver_running(&b->driver))
         intervals_watch(b, order.window);
     wait_until(b, order.window.end_ns);
     round->client_seconds += cpu_of_clients(b);
-    nodes_read(b, END_STATS_MS, &round->after);
-    while (!is_stopped(b) && !clients_poll(b))
+    driver_read_nodes(&b->driver, END_STATS_MS, &round->after);
+    while (driver_running(&b->driver) && !clients_poll(b))
         continue;
     /* The last point includes the calls that were due in the window, but completed after it. */
     figures_collect(b);
     if (b->options->connect > 0)
-        round->crowd = b->workers.results[b->options->clients].crowd;
-    if (charted && !is_stopped(b))
+        round->crowd = shared(&b->workers)->results[b->options->clients].crowd;
+    if (charted && driver_running(&b->driver))
         point_add(b, seconds);
-    return !is_stopped(b);
+    return driver_running(&b->driver);
 }
 
 /* --- The rounds of a run ---------------------------------------------------------------------- */
@@ -323,16 +305,14 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
 /* Says what went wrong with the records. The caller may tolerate those that only failed. */
 static void figures_check(struct bench *b, const struct load_figures *f, bool tolerate_failed)
 {
-    if (f->call_error != 0)
-        report_error(b, "the library rejected a call", f->call_error);
+    driver_check(&b->driver, f->call_error, "the library rejected a call");
     if (f->failed > 0 && !tolerate_failed)
-        report_error(b, "at least one read or write failed; the first error was", f->first_error);
-    if (f->missing + f->wrong > 0) {
-        fprintf(stderr,
-                "kho-bench: %llu records were not found, and %llu differed from what was written\n",
-                (unsigned long long)f->missing, (unsigned long long)f->wrong);
-        b->failures++;
-    }
+        driver_check(&b->driver, f->first_error,
+                     "at least one read or write failed; the first error was");
+    if (f->missing + f->wrong > 0)
+        driver_fail(&b->driver,
+                    "%llu records were not found, and %llu differed from what was written",
+                    (unsigned long long)f->missing, (unsigned long long)f->wrong);
 }
 
 /* Waits until the clients have written their records and read them once, and shows the progress. */
@@ -342,8 +322,8 @@ static void preload_await(struct bench *b)
     double preloaded = 0, seconds = 0, total = (double)o->records * (o->loaded ? 1 : 2);
     uint64_t shown_ns = uv_hrtime();
     char records[32];
-    while (!is_stopped(b) && !clients_poll(b)) {
-        if (!reads_records(o) || uv_hrtime() - shown_ns < PROGRESS_S * 1000000000ull)
+    while (driver_running(&b->driver) && !clients_poll(b)) {
+        if (!load_reads_records(o) || uv_hrtime() - shown_ns < PROGRESS_S * 1000000000ull)
             continue;
         figures_collect(b);
         printf("Preparing %s records: %.0f %%\n", format_thousands(records, (double)o->records),
@@ -353,11 +333,11 @@ static void preload_await(struct bench *b)
     figures_collect(b);
     figures_check(b, &b->round.figures, false);
     for (size_t i = 0; i < o->clients; i++) {
-        preloaded += (double)b->workers.results[i].preloaded;
-        seconds = fmax(seconds, b->workers.results[i].preload_seconds);
+        preloaded += (double)shared(&b->workers)->results[i].preloaded;
+        seconds = fmax(seconds, shared(&b->workers)->results[i].preload_seconds);
     }
     if (preloaded > 0)
-        report_row(&b->report, "preload.rate", preloaded / seconds, "records/s");
+        report_row(&b->driver.report, "preload.rate", preloaded / seconds, "records/s");
 }
 
 /* Returns the records per second of a closed loop that saturates the cluster, or 0 if the run has
@@ -374,14 +354,12 @@ static double capacity_measure(struct bench *b)
     round_run(b, (struct worker_order){.inflight = calls}, seconds, false);
     figures_check(b, &b->round.figures, false);
     double capacity = (double)load_figures_records(&b->round.figures) / seconds;
-    if (!is_stopped(b) && capacity == 0) {
-        fprintf(stderr, "kho-bench: no call completed in %g s; raise --seconds\n", seconds);
-        b->failures++;
-    }
-    if (is_stopped(b))
+    if (driver_running(&b->driver) && capacity == 0)
+        driver_fail(&b->driver, "no call completed in %g s; raise --seconds", seconds);
+    if (!driver_running(&b->driver))
         return 0;
     printf("The capacity is %s records/s.\n\n", format_thousands(text, capacity));
-    report_row(&b->report, "capacity", capacity, "records/s");
+    report_row(&b->driver.report, "capacity", capacity, "records/s");
     return capacity;
 }
 
@@ -389,7 +367,7 @@ static void load_measure(struct bench *b)
 {
     const struct load_options *o = b->options;
     double rate = o->percent > 0 ? capacity_measure(b) * o->percent / 100 : o->rate;
-    if (is_stopped(b))
+    if (!driver_running(&b->driver))
         return;
     load_text_point_titles();
     if (round_run(b, (struct worker_order){.rate = rate, .inflight = o->inflight}, o->seconds,
@@ -404,20 +382,20 @@ static void rate_find(struct bench *b)
     const struct load_options *o = b->options;
     double capacity = capacity_measure(b);
     struct rate_search search;
-    if (is_stopped(b))
+    if (!driver_running(&b->driver))
         return;
     json_t *trials = json_array();
-    if (json_object_set_new(b->report.root, "trials", trials) != 0) {
-        report_error(b, "cannot start the search", UV_ENOMEM);
+    if (json_object_set_new(b->driver.report.root, "trials", trials) != 0) {
+        driver_check(&b->driver, UV_ENOMEM, "cannot start the search");
         return;
     }
     rate_search_init(&search, capacity,
                      fmin(TRIAL_CALLS_MIN * (double)o->batch / o->seconds, capacity / 4), RATE_MAX);
     load_text_trial_titles(&o->target);
-    while (search.rate > 0 && !is_stopped(b) &&
+    while (search.rate > 0 && driver_running(&b->driver) &&
            round_run(b, (struct worker_order){.rate = search.rate, .inflight = o->inflight},
                      o->seconds, true)) {
-        bool met = load_report_trial(&b->report, &o->target, &b->round);
+        bool met = load_report_trial(&b->driver.report, &o->target, &b->round);
         load_text_trial(json_array_size(trials),
                         json_array_get(trials, json_array_size(trials) - 1));
         figures_check(b, &b->round.figures, true);
@@ -425,22 +403,22 @@ static void rate_find(struct bench *b)
         if (search.met == b->round.rate)
             b->reported = b->round;
     }
-    if (is_stopped(b)) {
+    if (!driver_running(&b->driver)) {
         b->reported.seconds = 0;
         return;
     }
     b->target_missed = search.met == 0;
     if (b->target_missed)
         b->reported = b->round;
-    report_row(&b->report, "rate.found", search.met, "records/s");
+    report_row(&b->driver.report, "rate.found", search.met, "records/s");
 }
 
 /* Lets the clients read back their last writes and exit. */
 static void clients_finish(struct bench *b)
 {
     for (size_t i = 0; i < b->options->clients; i++)
-        memset(&b->workers.results[i].figures, 0, sizeof(struct load_figures));
-    b->failures += (int)workers_finish(&b->workers);
+        memset(&shared(&b->workers)->results[i].figures, 0, sizeof(struct load_figures));
+    b->driver.failures += (int)workers_finish(&b->workers);
     figures_collect(b);
     figures_check(b, &b->round.figures, false);
     load_figures_merge(&b->reported.figures, &b->round.figures);
@@ -449,26 +427,21 @@ static void clients_finish(struct bench *b)
 static void clients_run(struct bench *b)
 {
     const struct load_options *o = b->options;
-    int error = workers_start(&b->workers, o->clients + (o->connect > 0), client_main, b);
-    if (error != 0) {
-        report_error(b, "cannot start the client processes", error);
+    size_t count = o->clients + (o->connect > 0);
+    size_t bytes = sizeof(struct shared) + count * sizeof(struct worker_result);
+    if (!driver_check(&b->driver, workers_start(&b->workers, count, bytes, client_main, b),
+                      "cannot start the client processes"))
         return;
-    }
     preload_await(b);
-    if (is_stopped(b))
+    if (!driver_running(&b->driver) || !driver_connect_admin(&b->driver))
         return;
-    error = connection_open(&b->connection, b->seeds, b->admin_certs, false);
-    if (error != 0) {
-        report_error(b, b->seeds, error);
-        return;
-    }
     /* This connects to every node before the load starts. */
-    nodes_read(b, END_STATS_MS, &b->round.before);
+    driver_read_nodes(&b->driver, END_STATS_MS, &b->round.before);
     if (o->target.name != NULL)
         rate_find(b);
     else
         load_measure(b);
-    if (!is_stopped(b))
+    if (driver_running(&b->driver))
         clients_finish(b);
 }
 
@@ -481,8 +454,7 @@ static void generator_measure(struct bench *b)
         error = b->generator_seconds < 0 ? UV_ENOMEM : 0;
         workload_fini(&w);
     }
-    if (error != 0)
-        report_error(b, "cannot measure the CPU cost of the load generator", error);
+    driver_check(&b->driver, error, "cannot measure the CPU cost of the load generator");
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */
@@ -492,131 +464,73 @@ static void generator_measure(struct bench *b)
 static void report_space(struct bench *b)
 {
     struct node_stats stats;
-    (void)node_stats_read(&b->connection, END_STATS_MS, &stats);
+    (void)node_stats_read(&b->driver.admin, END_STATS_MS, &stats);
     if (stats.records == 0)
         return;
-    report_row(&b->report, "disk.per_record", stats.segment_bytes / stats.records, "bytes");
-    report_row(&b->report, "memory.per_record", stats.index_bytes / stats.records, "bytes");
-    report_row(&b->report, "stored", stats.records / (double)stats.responded, "records");
+    report_row(&b->driver.report, "disk.per_record", stats.segment_bytes / stats.records, "bytes");
+    report_row(&b->driver.report, "memory.per_record", stats.index_bytes / stats.records, "bytes");
+    report_row(&b->driver.report, "stored", stats.records / (double)stats.responded, "records");
 }
 
 static void report_all(struct bench *b)
 {
     const struct load_options *o = b->options;
-    load_report_round(&b->report, o, &b->reported, b->generator_seconds);
+    load_report_round(&b->driver.report, o, &b->reported, b->generator_seconds);
     if (o->target.name == NULL)
-        timeline_report(&b->timeline, &b->report);
+        timeline_report(&b->timeline, &b->driver.report);
     report_space(b);
     if (o->rows) {
         putchar('\n');
-        report_print(&b->report);
+        report_print(&b->driver.report);
     }
-    load_text_summary(&b->report, o);
+    load_text_summary(&b->driver.report, o);
     if (o->histogram != NULL && load_report_histogram(o, &b->reported.figures) != 0)
-        b->failures++;
+        b->driver.failures++;
 }
 
 /* --- The run ---------------------------------------------------------------------------------- */
 
-static int nodes_start(struct bench *b)
-{
-    const struct load_options *o = b->options;
-    char memory[32];
-    if (o->cluster != NULL) {
-        b->seeds = o->cluster;
-        b->admin_certs = b->load_certs = o->security.certs;
-        return 0;
-    }
-    if (o->memory == NULL &&
-        local_cluster_memory_share(memory, (unsigned)o->local, (unsigned)o->shards,
-                                   o->command != LOAD_GET ? kho_max(NEW_RECORDS, o->records)
-                                                          : o->records,
-                                   o->records * (VALUE_KEY + o->value_max)) == NULL)
-        return -1;
-    if (local_cluster_up(&b->local, o->dir, (unsigned)o->local, (unsigned)o->shards,
-                         o->memory != NULL ? o->memory : memory, &o->security) != 0)
-        return -1;
-    b->seeds = b->local.cluster;
-    if (o->security.secure) {
-        b->admin_certs = b->local.admin_certs;
-        b->load_certs = b->local.service_certs;
-    }
-    return 0;
-}
-
-static int collection_prepare(struct bench *b)
-{
-    const struct load_options *o = b->options;
-    b->collection = (struct collections){.seeds = b->seeds,
-                                         .certs = b->admin_certs,
-                                         .service = o->security.secure ? LOCAL_SERVICE : NULL,
-                                         .names = &o->collection,
-                                         .count = 1,
-                                         .audit = o->security.audit,
-                                         .zstd = o->zstd,
-                                         .existing = o->loaded,
-                                         .needs_all_nodes = reads_records(o) && !o->loaded};
-    if (o->cluster != NULL) {
-        b->collection.records = o->records;
-        b->collection.bytes = o->records * (VALUE_KEY + o->value_max);
-    }
-    return collections_prepare(&b->collection);
-}
-
 static void run(struct bench *b)
 {
-    generator_measure(b);
-    if (b->failures > 0)
-        return;
-    if (nodes_start(b) != 0 || collection_prepare(b) != 0)
-        b->failures++;
-    else
-        clients_run(b);
-    if (interrupt_report())
-        b->failures++;
-    else if (b->reported.seconds > 0)
-        report_all(b);
-}
-
-static void run_and_report(struct bench *b)
-{
     const struct load_options *o = b->options;
-    report_init(&b->report, load_command_name(o->command));
-    report_reserve_stdout(&b->report, o->json);
-    load_text_heading(&b->report, o);
-    load_report_settings(&b->report, o);
-    b->timeline.points = json_array();
-    json_object_set(b->report.root, "series", b->timeline.points);
-    interrupt_catch();
-    run(b);
+    const struct collections collection = {.names = &o->collection,
+                                           .count = 1,
+                                           .zstd = o->zstd,
+                                           .existing = o->loaded,
+                                           .needs_all_nodes = load_reads_records(o) && !o->loaded,
+                                           .records = o->records,
+                                           .bytes = o->records * (VALUE_KEY + o->value_max)};
+    uint64_t records = o->command != LOAD_GET ? kho_max(NEW_RECORDS, o->records) : o->records;
+    generator_measure(b);
+    if (driver_running(&b->driver) &&
+        driver_start(&b->driver, collection, records, collection.bytes))
+        clients_run(b);
+    if (!interrupt_requested() && b->reported.seconds > 0)
+        report_all(b);
     workers_stop(&b->workers);
-    connection_close(&b->connection);
-    if (o->cluster != NULL && collections_cleanup(&b->collection, o->keep) != 0)
-        b->failures++;
-    if (o->html != NULL && page_write(&b->report, b->failures == 0, o->html) != 0)
-        b->failures++;
-    if (o->json != NULL && report_write(&b->report, b->failures == 0, o->json) != 0)
-        b->failures++;
-    local_cluster_down(&b->local, o->keep);
-    json_decref(b->timeline.points);
-    report_fini(&b->report);
 }
 
-int load_main(const struct load_options *options)
+int load_main(const struct args *args)
 {
+    static struct load_options o;
     static struct bench b; /* Its histograms are too large for the stack. */
-    b.options = options;
-    if (report_check_path("--json", options->json) != 0 ||
-        report_check_path("--html", options->html) != 0 ||
-        report_check_path("--histogram", options->histogram) != 0)
+    struct driver *driver = &b.driver;
+    if (!load_options_read(args, &o))
+        return 2;
+    b.options = &o;
+    driver->options = o.driver;
+    if (report_check_path("--histogram", o.histogram) != 0 ||
+        !driver_init(driver, args->command->words))
         return 1;
-    int error = values_init(&b.values, options->value_min, options->value_max,
-                            !options->incompressible, options->seed);
-    if (error != 0) {
-        report_error(&b, "cannot generate the test values", error);
-        return 1;
-    }
-    run_and_report(&b);
+    load_text_heading(&driver->report, &o);
+    driver_describe(driver);
+    load_report_settings(&driver->report, &o);
+    b.timeline.points = json_array();
+    json_object_set(driver->report.root, "series", b.timeline.points);
+    int error = values_init(&b.values, o.value_min, o.value_max, !o.incompressible, o.seed);
+    if (driver_check(driver, error, "cannot generate the test values"))
+        run(&b);
+    json_decref(b.timeline.points);
     values_fini(&b.values);
-    return b.failures == 0 && !b.target_missed ? 0 : 1;
+    return driver_finish(driver) != 0 || b.target_missed;
 }

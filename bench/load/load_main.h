@@ -4,7 +4,7 @@
 
 #include "bench/load/load_options.h"
 
-/* Runs the benchmark. Returns 0 if all records were correct, or 1 after a message on stderr. */
-int load_main(const struct load_options *options);
+/* Runs the benchmark. Returns the exit code. */
+int load_main(const struct args *args);
 
 #endif

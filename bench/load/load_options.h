@@ -9,9 +9,8 @@
 #include <kho/kho.h>
 
 #include "bench/data/ycsb.h"
-#include "bench/util/args.h"
+#include "bench/driver/driver_options.h"
 #include "bench/util/rate_search.h"
-#include "bench/util/security.h"
 
 /* The load generator measures itself with up to this many records chosen ahead, or one batch. */
 enum { LOAD_GROUP_RECORDS = 256 };
@@ -20,18 +19,13 @@ enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS }
 
 struct load_options {
     enum load_command command;
+    struct driver_options driver;
     double seconds, warmup; /* lengths of the measurement and the warm-up, in seconds */
     double interval;        /* seconds between two points of the time series */
-    uint64_t local;         /* number of local nodes to start, or 0 */
-    uint64_t shards;        /* shards per local node */
-    const char *cluster;    /* addresses of a running cluster, or NULL */
     const char *collection; /* the collection to use */
     bool zstd;              /* its compression */
-    const char *dir;        /* the parent of the local nodes' directory, or NULL */
-    const char *memory;     /* limit per local node; NULL derives it from the record count */
     uint64_t clients;       /* number of client processes */
     uint64_t connect;       /* new clients that connect at once during the measurement, or 0 */
-    struct security_options security;
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
     double rate;    /* total records per second in an open loop; 0 selects a closed loop */
@@ -51,26 +45,25 @@ struct load_options {
     uint64_t value_min, value_max;     /* range of value sizes, in bytes */
     bool incompressible;
     bool no_compression; /* the client does not compress values */
-    bool keep; /* The collection, or the data of local nodes, is not removed at the end. */
     uint64_t seed;
-    const char *json;      /* path of the JSON report, or NULL */
-    const char *html;      /* path of the page with the charts, or NULL */
     bool rows;             /* All rows are printed too. */
     const char *histogram; /* path of the latency distribution, or NULL */
 };
 
-extern const struct args_command load_commands[LOAD_COMMANDS];
+extern const struct program load_program; /* has the options that the four commands share */
+extern const struct command load_commands[LOAD_COMMANDS];
 
-/* Returns the command's name, such as "put". */
-const char *load_command_name(enum load_command command);
+static inline bool load_reads_records(const struct load_options *o)
+{
+    return o->command == LOAD_GET || o->command == LOAD_MIXED;
+}
 
 /* Returns the calls in flight per client that saturate a cluster: 16, or more to have 1,024
  * records. */
 uint64_t load_capacity_calls(uint64_t batch);
 
-/* Parses the options that follow the command. Returns 0, or -1 with a message in `why`. The strings
- * in the result are borrowed from `words` or from the environment. */
-int load_options_parse(enum load_command command, int count, char *const *words,
-                       struct load_options *ret_options, char *why, size_t why_size);
+/* Reads the options of one of `load_commands`. The strings in the result are borrowed from the
+ * command line or from the environment. Returns false after args_fail(). */
+bool load_options_read(const struct args *args, struct load_options *ret_options);
 
 #endif

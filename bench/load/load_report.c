@@ -6,20 +6,23 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "bench/util/message.h"
+
 void load_report_settings(struct report *report, const struct load_options *o)
 {
     char workload[2] = {o->mix->letter, '\0'};
-    json_t *settings = json_pack(
-        "{s:f, s:f, s:I, s:I, s:I, s:I, s:I, s:f, s:b, s:I, s:s, s:I, s:I, s:b, s:I}", "seconds",
-        o->seconds, "warmup", o->warmup, "local", (json_int_t)o->local, "shards",
-        (json_int_t)o->shards, "clients", (json_int_t)o->clients, "batch", (json_int_t)o->batch,
-        "inflight", (json_int_t)o->inflight, "rate", o->rate, "fixed", (int)o->fixed_intervals,
-        "records", (json_int_t)o->records, "distribution", key_choice_names[o->distribution],
-        "value_min", (json_int_t)o->value_min, "value_max", (json_int_t)o->value_max,
-        "incompressible", (int)o->incompressible, "seed", (json_int_t)o->seed);
+    json_t *settings =
+        json_pack("{s:f, s:f, s:I, s:I, s:I, s:I, s:I, s:f, s:b, s:I, s:s, s:I, s:I, s:b, s:I}",
+                  "seconds", o->seconds, "warmup", o->warmup, "local", (json_int_t)o->driver.local,
+                  "shards", (json_int_t)o->driver.shards, "clients", (json_int_t)o->clients,
+                  "batch", (json_int_t)o->batch, "inflight", (json_int_t)o->inflight, "rate",
+                  o->rate, "fixed", (int)o->fixed_intervals, "records", (json_int_t)o->records,
+                  "distribution", key_choice_names[o->distribution], "value_min",
+                  (json_int_t)o->value_min, "value_max", (json_int_t)o->value_max, "incompressible",
+                  (int)o->incompressible, "seed", (json_int_t)o->seed);
     json_object_set_new(settings, "interval", json_real(o->interval));
-    if (o->cluster != NULL)
-        json_object_set_new(settings, "cluster", json_string(o->cluster));
+    if (o->driver.cluster != NULL)
+        json_object_set_new(settings, "cluster", json_string(o->driver.cluster));
     if (o->percent > 0)
         json_object_set_new(settings, "percent", json_real(o->percent));
     if (o->target.name != NULL)
@@ -35,14 +38,6 @@ void load_report_settings(struct report *report, const struct load_options *o)
     json_object_set_new(report->root, "settings", settings);
 }
 
-static void report_prefixed_row(struct report *report, const char *prefix, const char *name,
-                                double value, const char *unit)
-{
-    char full[64];
-    snprintf(full, sizeof full, "%s%s", prefix, name);
-    report_row(report, full, value, unit);
-}
-
 static void report_latency(struct report *report, const char *prefix, const struct histogram *h)
 {
     static const struct {
@@ -50,23 +45,21 @@ static void report_latency(struct report *report, const char *prefix, const stru
         double percent;
     } points[] = {{"p50", 50}, {"p90", 90}, {"p99", 99}, {"p999", 99.9}, {"p9999", 99.99}};
     for (size_t i = 0; i < sizeof points / sizeof points[0]; i++)
-        report_prefixed_row(report, prefix, points[i].name,
-                            (double)histogram_percentile(h, points[i].percent) / 1e3, "us");
-    report_prefixed_row(report, prefix, "max", (double)h->max / 1e3, "us");
-    report_prefixed_row(report, prefix, "mean", h->count > 0 ? h->sum / (double)h->count / 1e3 : 0,
-                        "us");
+        report_subrow(report, prefix, points[i].name,
+                      (double)histogram_percentile(h, points[i].percent) / 1e3, "us");
+    report_subrow(report, prefix, "max", (double)h->max / 1e3, "us");
+    report_subrow(report, prefix, "mean", h->count > 0 ? h->sum / (double)h->count / 1e3 : 0, "us");
 }
 
 static void report_operations(struct report *report, const struct load_round *round)
 {
     const struct load_figures *f = &round->figures;
     for (size_t op = 0; op < OPS; op++) {
-        char prefix[16];
+        const char *prefix = work_op_names[op];
         if (f->ops[op].calls == 0)
             continue;
-        snprintf(prefix, sizeof prefix, "%s.", work_op_names[op]);
-        report_prefixed_row(report, prefix, "rate", (double)f->ops[op].records / round->seconds,
-                            "records/s");
+        report_subrow(report, prefix, "rate", (double)f->ops[op].records / round->seconds,
+                      "records/s");
         report_latency(report, prefix, &f->ops[op].latency);
     }
 }
@@ -163,6 +156,6 @@ int load_report_histogram(const struct load_options *o, const struct load_figure
         error |= fclose(file) != 0;
     }
     if (error)
-        fprintf(stderr, "kho-bench: cannot write %s: %s\n", o->histogram, strerror(errno));
+        warnx("cannot write %s: %s", o->histogram, strerror(errno));
     return error ? -1 : 0;
 }

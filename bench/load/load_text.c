@@ -125,15 +125,12 @@ void load_text_heading(struct report *report, const struct load_options *o)
                        operations(o).s, o->target.name, o->target.limit_us / 1e3);
     else
         report_heading(report, "Measuring the rate and the latency of %s", operations(o).s);
-    report_cluster(report, o->cluster, o->local);
     if (o->command == LOAD_MIXED)
         heading_mix(report, o->mix);
     heading_load(report, o);
     heading_records(report, o);
     report_line(report, "Length", "%s%s, after %s of warm-up", duration(o->seconds).s,
                 o->target.name != NULL ? " per trial" : "", duration(o->warmup).s);
-    security_report(report, &o->security);
-    putchar('\n');
 }
 
 /* --- Progress --------------------------------------------------------------------------------- */
@@ -239,12 +236,12 @@ static void summary_costs(struct report *r, const struct load_options *o)
     }
     report_line(r, "CPU", "%s µs per record in all nodes%s, %s µs in the clients",
                 figure(row(r, "cpu.nodes")).s,
-                o->cluster != NULL ? " (including any other load)" : "", client.s);
+                o->driver.cluster != NULL ? " (including any other load)" : "", client.s);
     report_line(r, "Memory", "%s MB resident in all nodes", count(row(r, "memory.rss")).s);
     if (row(r, "disk.per_record") > 0)
         report_line(r, "Disk", "%s bytes per stored copy%s; compaction freed %s",
                     count(row(r, "disk.per_record")).s,
-                    o->cluster != NULL ? " in all collections" : "",
+                    o->driver.cluster != NULL ? " in all collections" : "",
                     several((uint64_t)row(r, "compaction.segments"), "segment").s);
     if (!isnan(row(r, "cache.misses")))
         report_line(r, "Cache", "%.0f %% of the reads went to the disk", row(r, "cache.misses"));

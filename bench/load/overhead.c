@@ -4,9 +4,9 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <uv.h>
 
+#include "bench/util/clock.h"
 #include "bench/util/histogram.h"
 
 enum { GROUP_BYTES = 64 << 20, OVERHEAD_RECORDS = 100000 };
@@ -22,13 +22,6 @@ struct overhead {
     struct histogram *latency;
     double seconds;
 };
-
-static double cpu_now(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
-    return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
-}
 
 /* Builds the correct result for record `i` of a call, and returns the size of its value. */
 static size_t respond(const struct overhead *overhead, const struct work *work, size_t i,
@@ -71,17 +64,17 @@ static void check_call(struct overhead *overhead, size_t k)
 
 static void run_group(struct overhead *overhead)
 {
-    double began = cpu_now();
+    uint64_t began = clock_cpu_ns();
     for (size_t k = 0; k < overhead->group; k++) {
         workload_choose_call(overhead->w, overhead->batch, &overhead->works[k]);
         workload_build_items(overhead->w, &overhead->works[k], overhead->items, overhead->sent);
     }
-    double drawn = cpu_now();
+    uint64_t drawn = clock_cpu_ns();
     respond_to_group(overhead);
-    double responded = cpu_now();
+    uint64_t responded = clock_cpu_ns();
     for (size_t k = 0; k < overhead->group; k++)
         check_call(overhead, k);
-    overhead->seconds += cpu_now() - responded + drawn - began;
+    overhead->seconds += (double)(clock_cpu_ns() - responded + drawn - began) / 1e9;
 }
 
 static bool overhead_init(struct overhead *overhead)

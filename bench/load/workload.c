@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/base/base.h>
 #include <kho/error.h>
 
 #include "bench/data/ycsb.h"
@@ -15,11 +16,6 @@ const char *const work_op_names[OPS] = {
     [OP_READ] = "read",     [OP_UPDATE] = "update", [OP_INSERT] = "insert", [OP_SCAN] = "scan",
     [OP_MODIFY] = "modify", [OP_APPEND] = "append", [OP_READBACK] = "back",
 };
-
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 /* Returns how many of the initial records belong to this client. */
 static uint64_t own_record_count(const struct workload *w)
@@ -233,7 +229,7 @@ static uint64_t remaining_in_phase(const struct workload *w)
     case PHASE_LIST:
         return w->listed ? 0 : 1;
     case PHASE_READBACK:
-        return min_u64(w->kept_count, WORK_READBACK_MAX) - w->next;
+        return kho_min(w->kept_count, WORK_READBACK_MAX) - w->next;
     case PHASE_RUN:
         break;
     }
@@ -242,7 +238,7 @@ static uint64_t remaining_in_phase(const struct workload *w)
 
 bool workload_choose_call(struct workload *w, size_t batch, struct work *ret_work)
 {
-    size_t count = (size_t)min_u64(remaining_in_phase(w), batch);
+    size_t count = (size_t)kho_min(remaining_in_phase(w), batch);
     if (count == 0)
         return false;
     ret_work->op = op_next(w);

@@ -9,8 +9,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bench/util/args.h"
 #include "bench/util/clock.h"
+#include "bench/util/options.h"
 #include "bench/util/proc_stats.h"
 #include "bench/util/report.h"
 
@@ -30,11 +30,9 @@ void *peer_alloc(const struct peer *peer, size_t count, size_t size)
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-/* Parses a comma-separated list of process IDs. The option's offset is 0, so `ret_peer` points to
- * the whole struct instead of one member. */
-static bool parse_servers(const char *text, void *ret_peer)
+/* Parses a comma-separated list of process IDs. */
+static bool parse_servers(const char *text, struct peer *peer)
 {
-    struct peer *peer = ret_peer;
     for (; *text != '\0'; text += strcspn(text, ","), text += *text == ',') {
         if (peer->server_count == PEER_SERVERS_MAX)
             return false;
@@ -43,41 +41,42 @@ static bool parse_servers(const char *text, void *ret_peer)
     return true;
 }
 
-#define AT(member) offsetof(struct peer, member)
-
-static const struct arg option_table[] = {
-    {"at", "WHERE", ARG_TEXT, AT(at), .help = "HOST:PORT of the server."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1e-9, 1e9, .default_text = "3s",
-     .help = "Length of the measurement."},
-    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 1e9, .default_text = "1s",
-     .help = "Length of the warm-up."},
-    {"connections", "N", ARG_COUNT, AT(conns), 1, UINT32_MAX, .default_text = "1",
-     .help = "Connections."},
-    {"inflight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .default_text = "1",
-     .help = "Requests in flight per connection."},
-    {"batch", "N", ARG_COUNT, AT(batch), 1, UINT32_MAX, .default_text = "1",
-     .help = "Records per request."},
-    {"records", "N", ARG_COUNT, AT(records), 0, UINT32_MAX,
-     .help = "Records to load for a read benchmark; 0 selects a write benchmark."},
-    {"replicas", "N", ARG_COUNT, AT(replicas), 0, UINT32_MAX,
-     .help = "Redis replicas that must confirm a write."},
-    {"servers", "LIST", ARG_CUSTOM, 0, .parse = parse_servers,
-     .help =
-         "Comma-separated IDs of up to 8 server processes whose CPU time and memory are measured."},
-    {"json", "FILE", ARG_TEXT, AT(json),
-     .help = "Write the JSON report to FILE instead of standard output."},
-    {.name = NULL},
+static const struct option_spec option_table[] = {
+    {"at", "WHERE", "HOST:PORT of the server."},
+    {"seconds", "TIME", "Length of the measurement. Default: 3s."},
+    {"warmup", "TIME", "Length of the warm-up. Default: 1s."},
+    {"connections", "N", "Connections. Default: 1."},
+    {"inflight", "N", "Requests in flight per connection. Default: 1."},
+    {"batch", "N", "Records per request. Default: 1."},
+    {"records", "N", "Records to load for a read benchmark; 0 selects a write benchmark."},
+    {"replicas", "N", "Redis replicas that must confirm a write."},
+    {"servers", "LIST",
+     "Comma-separated IDs of up to 8 server processes whose CPU time and memory are measured."},
+    {"json", "FILE", "Write the JSON report to FILE instead of standard output."},
+    {0},
 };
 
 void peer_init(struct peer *peer, const char *name, int argc, char **argv)
 {
-    const struct args_command command = {.name = name, .options = option_table};
-    char error[ARGS_ERROR_MAX];
-    *peer = (struct peer){.name = name};
-    if (args_parse(&command, argc - 1, argv + 1, peer, error, sizeof error) != 0)
-        peer_die(peer, error);
-    if (peer->at == NULL)
-        peer_die(peer, "--at is required");
+    const struct program program = {.name = name};
+    const struct command command = {.words = name, .options = option_table};
+    struct args *args = &(struct args){.program = &program, .command = &command};
+    *peer =
+        (struct peer){.name = name, .seconds = 3, .warmup = 1, .conns = 1, .flight = 1, .batch = 1};
+    if (!options_parse(args, argc, argv) ||
+        !options_seconds(args, "seconds", 1e-9, 1e9, &peer->seconds) ||
+        !options_seconds(args, "warmup", 0, 1e9, &peer->warmup) ||
+        !args_number(args, "connections", 1, UINT32_MAX, &peer->conns) ||
+        !args_number(args, "inflight", 1, UINT32_MAX, &peer->flight) ||
+        !args_number(args, "batch", 1, UINT32_MAX, &peer->batch) ||
+        !args_number(args, "records", 0, UINT32_MAX, &peer->records) ||
+        !args_number(args, "replicas", 0, UINT32_MAX, &peer->replicas))
+        exit(2);
+    peer->at = args_text(args, "at");
+    peer->json = args_text(args, "json");
+    if (peer->at == NULL || !args_flag(args, "servers") ||
+        !parse_servers(args_text(args, "servers"), peer))
+        peer_die(peer, "--at and --servers, with up to 8 processes, are required");
     if (values_init(&peer->values, PEER_VALUE_BYTES, PEER_VALUE_BYTES, true, 1) != 0)
         peer_die(peer, "out of memory");
     peer->rng = rng_from_seed(1);

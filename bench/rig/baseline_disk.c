@@ -17,6 +17,7 @@
 
 #include "bench/util/clock.h"
 #include "bench/util/histogram.h"
+#include "bench/util/message.h"
 
 enum { DEPTH_MAX = 256, MIB = 1 << 20 };
 
@@ -45,8 +46,7 @@ struct run {
 
 static int report_error(const char *what, int error)
 {
-    fprintf(stderr, "kho-bench: %s: %s\n", what, strerror(error));
-    return -1;
+    return fail("%s: %s", what, strerror(error));
 }
 
 /* --- Files ------------------------------------------------------------------------------------ */

@@ -8,12 +8,13 @@
 
 #include <kho/kho.h>
 
+#include "bench/util/message.h"
+
 enum { OUT_BYTES = 4 << 20, IN_BYTES = 1 << 20, RECEIVE_MAX = 256 << 10, CHECKED_ONE_IN = 16 };
 
 static int report_error(const char *why)
 {
-    fprintf(stderr, "kho-bench: in-memory connection: %s\n", why);
-    return -1;
+    return fail("in-memory connection: %s", why);
 }
 
 /* --- Responses from the shard ----------------------------------------------------------------- */

@@ -13,6 +13,7 @@
 #include <kho/kho.h>
 
 #include "bench/util/clock.h"
+#include "bench/util/message.h"
 
 enum { TASKS = 4096, BUSY_POLL_NS = 50000 /* the default of kho-node's --busy-poll-us */ };
 static_assert((int)IO_ENGINE_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
@@ -20,12 +21,6 @@ static_assert((int)IO_ENGINE_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
 
 static const struct kho_id CLUSTER = {{'b', 'e', 'n', 'c', 'h'}};
 static const struct kho_id INCARNATION = {{'e', 'n', 'g', 'i', 'n', 'e'}};
-
-static int report_error(const char *what, const char *why)
-{
-    fprintf(stderr, "kho-bench: %s: %s\n", what, why);
-    return -1;
-}
 
 static struct kho_now time_read(void)
 {
@@ -105,14 +100,14 @@ static int node_check_failure(const struct shard_rig *node)
 {
     if (node->shard != NULL) {
         if (shard_phase(node->shard) == SHARD_FAILED)
-            return report_error("the node under test failed", "its shard cannot start");
+            return fail("the node under test failed: its shard cannot start");
         return 0;
     }
     if (store_phase(node->store) == STORE_FAILED)
-        return report_error("the node under test failed", "its store cannot start");
+        return fail("the node under test failed: its store cannot start");
     return store_failed(node->store) == 0
                ? 0
-               : report_error("the node under test failed", "a disk write returned an error");
+               : fail("the node under test failed: a disk write returned an error");
 }
 
 static uint64_t wait_ns(const struct shard_rig *node)
@@ -132,7 +127,7 @@ int shard_rig_step_end(struct shard_rig *node, bool wait)
     outputs_perform(node);
     bool idle = node->in_flight > 0 && queue_empty(&node->done) && queue_empty(&node->sockets);
     int code = io_engine_wait(node->engine, wait && idle ? wait_ns(node) : 0);
-    return code != 0 ? report_error("cannot wait for io_uring completions", strerror(-code))
+    return code != 0 ? fail("cannot wait for io_uring completions: %s", strerror(-code))
                      : node_check_failure(node);
 }
 
@@ -164,10 +159,8 @@ int shard_rig_init(const char *path, uint32_t segment_mib)
                                 .shard_count = 1,
                                 .segment_bytes = (uint64_t)segment_mib << 20,
                                 .created_ms = time_read().wall_ms};
-    if (datadir_init(path, &identity, error) != 0) {
-        fprintf(stderr, "kho-bench: %s\n", error);
-        return -1;
-    }
+    if (datadir_init(path, &identity, error) != 0)
+        return fail("%s", error);
     return 0;
 }
 
@@ -221,7 +214,7 @@ static int map_install_own(struct shard_rig *node)
         if (shard_rig_step_end(node, !done) != 0)
             return -1;
     }
-    return status == 0 ? 0 : report_error("cannot install the cluster map", kho_strerror(status));
+    return status == 0 ? 0 : fail("cannot install the cluster map: %s", kho_strerror(status));
 }
 
 static bool is_starting(const struct shard_rig *node)
@@ -244,7 +237,7 @@ static int start_await(struct shard_rig *node, const char *path, double *ret_sec
     while (is_starting(node)) {
         shard_rig_step_begin(node);
         if (shard_rig_step_end(node, true) != 0)
-            return report_error(path, "cannot start a node on this data directory");
+            return fail("cannot start a node in %s", path);
     }
     if (ret_seconds != NULL)
         *ret_seconds = (double)(clock_ns() - began_ns) / 1e9;
@@ -262,18 +255,16 @@ static int driver_open(struct shard_rig *node, const char *path)
     *node = (struct shard_rig){.dir = {.fd = -1, .lock_fd = -1}};
     queue_init(&node->done);
     queue_init(&node->sockets);
-    if (datadir_open(path, &node->dir, error) != 0) {
-        fprintf(stderr, "kho-bench: %s\n", error);
-        return -1;
-    }
+    if (datadir_open(path, &node->dir, error) != 0)
+        return fail("%s", error);
     if (io_engine_create(&io, &node->engine, error) != 0) {
         datadir_close(&node->dir);
-        return report_error("this benchmark needs io_uring", error);
+        return fail("this benchmark needs io_uring: %s", error);
     }
     node->disk = disk_create(node->engine, &node->dir.shards[0], &node->done);
     if (node->disk == NULL) {
         shard_rig_crash(node);
-        return report_error("cannot create the disk driver", strerror(ENOMEM));
+        return fail("cannot create the disk driver: %s", strerror(ENOMEM));
     }
     return 0;
 }
@@ -315,7 +306,7 @@ static int core_open(struct shard_rig *node, const char *path, uint64_t memory, 
         areas_register(node);
     if (code != 0 || start_await(node, path, ret_seconds) != 0) {
         shard_rig_crash(node);
-        return code != 0 ? report_error("cannot create the shard", strerror(-code)) : -1;
+        return code != 0 ? fail("cannot create the shard: %s", strerror(-code)) : -1;
     }
     return 0;
 }

@@ -10,6 +10,7 @@
 
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
+#include "bench/util/message.h"
 
 enum { GROUP = STORE_LOOKUP_BATCH, GROUP_BYTES = 16 << 10, STEP_BYTES = 256 << 10 };
 
@@ -115,11 +116,8 @@ static int steps_run(struct writer *writer, uint64_t end_ns)
                     writer->node->now.mono_ns < end_ns && !interrupt_requested();
         if (accepting)
             more = step_write(writer);
-        if (writer->error != 0) {
-            fprintf(stderr, "kho-bench: the store rejected a record: %s\n",
-                    kho_strerror(writer->error));
-            return -1;
-        }
+        if (writer->error != 0)
+            return fail("the store rejected a record: %s", kho_strerror(writer->error));
         if (shard_rig_step_end(writer->node, !more) != 0)
             return -1;
     }

@@ -3,26 +3,20 @@
 #include "bench/scenarios/churn_load.h"
 
 #include <errno.h>
-#include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include <internal/base/base.h>
 
-#include "bench/cluster/connection.h"
-#include "bench/load/pipeline.h"
+#include "bench/driver/pipeline.h"
+#include "bench/scenarios/phase.h"
+#include "bench/util/message.h"
 #include "bench/util/rng.h"
 
-enum { SLOTS = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000, POLL_MS = 50 };
+enum { SLOTS = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000 };
 
 struct churn_op {
     struct pipeline_call slot;
-    uint64_t own_index; /* index among the client's records; for a batch, the first index */
+    uint64_t own_index; /* index among the client's records */
     uint32_t phase, revision;
     bool write;
 };
@@ -38,10 +32,6 @@ struct churn_client {
     struct churn_op ops[SLOTS];
     struct rng rng;
     char *value;
-    /* State of the preload. */
-    uint64_t next;
-    struct kho_item items[BATCH];
-    char *bytes;
 };
 
 static uint64_t record_number(const struct churn_client *c, uint64_t own_index)
@@ -58,62 +48,28 @@ static void failed(struct churn_client *c, int error)
 
 /* --- Preload ---------------------------------------------------------------------------------- */
 
-static void on_preloaded(struct kho *client, const struct kho_result *results, size_t count,
-                         void *arg)
+static void generate_record(void *owner, uint64_t own_index, struct kho_item *item, char **at)
 {
-    struct pipeline_call *slot = arg;
-    (void)client;
-    for (size_t i = 0; i < count; i++)
-        if (results[i].status != 0)
-            failed(slot->pipeline->owner, results[i].status);
-    pipeline_complete(slot, uv_hrtime());
-}
-
-static bool preload_prepare(struct pipeline_call *slot)
-{
-    struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
-    struct churn_client *c = slot->pipeline->owner;
-    op->own_index = c->next;
-    c->next += BATCH;
-    return op->own_index < c->count;
-}
-
-static int preload_submit(struct pipeline_call *slot)
-{
-    const struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
-    struct churn_client *c = slot->pipeline->owner;
-    size_t count = kho_min(BATCH, c->count - op->own_index);
-    for (size_t i = 0; i < count; i++) {
-        char *at = c->bytes + i * (c->load->values->max + VALUE_KEY);
-        uint64_t number = record_number(c, op->own_index + i);
-        value_key(number, at);
-        c->items[i] = (struct kho_item){
-            .key = at,
-            .key_len = VALUE_KEY,
-            .value = at + VALUE_KEY,
-            .value_len = value_generate(c->load->values, number, 0, at + VALUE_KEY)};
-    }
-    return kho_put(c->connection.client, CHURN_COLLECTION, c->items, count, 60000, on_preloaded,
-                   slot, NULL);
-}
-
-static int run(struct churn_client *c, struct pipeline pipeline, size_t slots)
-{
-    pipeline.client = c->connection.client;
-    pipeline.owner = c;
-    for (size_t i = 0; i < slots; i++)
-        pipeline_add(&pipeline, &c->ops[i].slot);
-    int error = pipeline_run(&pipeline, &c->connection.loop);
-    if (pipeline.call_error != 0)
-        failed(c, pipeline.call_error);
-    return error;
+    const struct churn_client *c = owner;
+    phase_numbered_record(c->load->values, record_number(c, own_index), 0, item, at);
 }
 
 static int preload(struct churn_client *c)
 {
+    static struct phase_figures figures;
+    const struct phase_plan plan = {.name = "load",
+                                    .collection = CHURN_COLLECTION,
+                                    .call = kho_put,
+                                    .total = c->count,
+                                    .generate = generate_record,
+                                    .owner = c,
+                                    .record_max = VALUE_KEY + c->load->values->max,
+                                    .batch = BATCH,
+                                    .inflight = BATCHES};
     uint64_t began_ns = uv_hrtime();
-    int error =
-        run(c, (struct pipeline){.prepare = preload_prepare, .submit = preload_submit}, BATCHES);
+    int error = phase_run(c->connection.client, &c->connection.loop, &plan, &figures);
+    if (error == 0 && figures.failed > 0)
+        error = -EIO;
     if (error == 0)
         error = connection_flush(&c->connection);
     c->shared->clients[c->index].preload_ns = uv_hrtime() - began_ns;
@@ -137,7 +93,6 @@ static void op_record(struct churn_op *op, const struct kho_result *result, uint
         c->written_in[op->own_index] = (uint8_t)(op->phase + 1);
     } else {
         uint32_t revision = 0;
-        figures->reads++;
         if (!value_check(c->load->values, record_number(c, op->own_index), result->value,
                          result->value_len, &revision) ||
             revision < op->revision || revision > c->sent[op->own_index])
@@ -194,89 +149,63 @@ static int op_submit(struct pipeline_call *slot)
 
 static int run_operations(struct churn_client *c)
 {
-    const struct pipeline pipeline = {.prepare = op_prepare,
-                                      .submit = op_submit,
-                                      .calls_per_second = c->load->rate / (double)c->load->clients,
-                                      .seed = c->load->seed + c->index};
-    return run(c, pipeline, SLOTS);
+    struct pipeline pipeline = {.client = c->connection.client,
+                                .owner = c,
+                                .prepare = op_prepare,
+                                .submit = op_submit,
+                                .calls_per_second = c->load->rate / (double)c->load->clients,
+                                .seed = c->load->seed + c->index};
+    for (size_t i = 0; i < SLOTS; i++)
+        pipeline_add(&pipeline, &c->ops[i].slot);
+    return pipeline_run(&pipeline, &c->connection.loop);
 }
 
 /* --- Processes -------------------------------------------------------------------------------- */
 
-static int client_run(const struct churn_load *load, size_t index)
+static int client_run(struct workers *workers, size_t index, void *arg)
 {
+    const struct churn_load *load = arg;
     struct churn_client *c = calloc(1, sizeof *c);
     if (c == NULL)
         return 1;
     c->load = load;
-    c->shared = load->shared;
+    c->shared = workers->shared;
     c->index = index;
     c->count = load->records / load->clients;
     c->acked = calloc(c->count, sizeof *c->acked);
     c->sent = calloc(c->count, sizeof *c->sent);
     c->written_in = calloc(c->count, sizeof *c->written_in);
     c->value = malloc(load->values->max);
-    c->bytes = malloc(BATCH * (load->values->max + VALUE_KEY));
     c->rng = rng_from_seed(load->seed * 1000 + index);
     int error = UV_ENOMEM;
-    if (c->acked != NULL && c->sent != NULL && c->written_in != NULL && c->value != NULL &&
-        c->bytes != NULL)
-        error = connection_open(&c->connection, load->seeds, load->certs, false);
+    if (c->acked != NULL && c->sent != NULL && c->written_in != NULL && c->value != NULL)
+        error =
+            connection_open(&c->connection, load->driver->seeds, load->driver->load_certs, false);
     if (error == 0)
         error = preload(c);
-    if (error == 0) {
-        __atomic_store_n(&c->shared->clients[index].ready, 1, __ATOMIC_RELEASE);
+    if (error == 0 && workers_await_order(workers)) {
         error = run_operations(c);
         connection_close(&c->connection);
     }
     if (error != 0)
-        fprintf(stderr, "kho-bench: a client process failed: %s\n", kho_strerror(error));
+        warnx("a client process failed: %s", kho_strerror(error));
     return error != 0;
 }
 
-static bool any_client_exited(const struct churn_load *load)
+bool churn_load_start(struct churn_load *load)
 {
-    for (size_t i = 0; i < load->clients; i++) {
-        siginfo_t info = {.si_pid = 0};
-        if (waitid(P_PID, (id_t)load->pids[i], &info, WEXITED | WNOHANG | WNOWAIT) != 0 ||
-            info.si_pid != 0)
-            return true;
-    }
-    return false;
-}
-
-int churn_load_start(struct churn_load *load)
-{
-    pid_t parent = getpid();
-    load->shared =
-        mmap(NULL, sizeof *load->shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (load->shared == MAP_FAILED) {
-        load->shared = NULL;
-        fprintf(stderr, "kho-bench: cannot allocate shared memory: %s\n", strerror(errno));
-        return -1;
-    }
-    for (size_t i = 0; i < load->clients; i++) {
-        load->pids[i] = fork();
-        if (load->pids[i] == 0) {
-            prctl(PR_SET_PDEATHSIG, SIGKILL);
-            _exit(getppid() == parent ? client_run(load, i) : 1);
-        }
-        if (load->pids[i] < 0) {
-            fprintf(stderr, "kho-bench: cannot start the client processes: %s\n", strerror(errno));
-            return -1;
-        }
-    }
-    for (size_t ready = 0; ready < load->clients;) {
-        ready = 0;
-        for (size_t i = 0; i < load->clients; i++)
-            ready += __atomic_load_n(&load->shared->clients[i].ready, __ATOMIC_ACQUIRE);
-        if (ready < load->clients && any_client_exited(load)) {
-            fprintf(stderr, "kho-bench: a client process exited before it was ready\n");
-            return -1;
-        }
-        usleep(POLL_MS * 1000);
-    }
-    return 0;
+    int error =
+        workers_start(&load->workers, load->clients, sizeof *load->shared, client_run, load);
+    if (!driver_check(load->driver, error, "cannot start the client processes"))
+        return false;
+    load->shared = load->workers.shared;
+    int ready = 0;
+    while (ready == 0 && driver_running(load->driver))
+        ready = workers_poll_ready(&load->workers);
+    if (ready <= 0)
+        return driver_fail(load->driver, "the clients did not load all records");
+    workers_give_order(&load->workers);
+    return true;
 }
 
 void churn_load_set_phase(struct churn_load *load, uint32_t phase)
@@ -284,33 +213,21 @@ void churn_load_set_phase(struct churn_load *load, uint32_t phase)
     __atomic_store_n(&load->shared->phase, phase, __ATOMIC_RELEASE);
 }
 
-size_t churn_load_stop(struct churn_load *load)
+void churn_load_stop(struct churn_load *load)
 {
-    size_t failures = 0;
-    if (load->shared == NULL)
-        return 0;
     __atomic_store_n(&load->shared->stopping, 1, __ATOMIC_RELEASE);
-    for (size_t i = 0; i < load->clients; i++) {
-        int status = -1;
-        if (load->pids[i] <= 0)
-            continue;
-        while (waitpid(load->pids[i], &status, 0) < 0 && errno == EINTR)
-            continue;
-        failures += !WIFEXITED(status) || WEXITSTATUS(status) != 0;
-        load->pids[i] = 0;
-    }
-    return failures;
+    if (workers_finish(&load->workers) > 0)
+        driver_fail(load->driver, "a client process did not end normally");
 }
 
 void churn_load_figures(const struct churn_load *load, uint32_t phase,
                         struct churn_figures *ret_figures)
 {
     histogram_clear(&ret_figures->latency);
-    ret_figures->reads = ret_figures->writes = ret_figures->touched = 0;
+    ret_figures->writes = ret_figures->touched = 0;
     for (size_t i = 0; i < load->clients; i++) {
         const struct churn_figures *f = &load->shared->clients[i].phases[phase];
         histogram_merge(&ret_figures->latency, &f->latency);
-        ret_figures->reads += f->reads;
         ret_figures->writes += f->writes;
         ret_figures->touched += f->touched;
     }

@@ -9,9 +9,10 @@
 
 #include <stdbool.h>
 #include <stdint.h>
-#include <sys/types.h>
 
 #include "bench/data/value.h"
+#include "bench/driver/driver.h"
+#include "bench/driver/workers.h"
 #include "bench/util/histogram.h"
 
 enum { CHURN_CLIENTS_MAX = 8, CHURN_PHASES_MAX = 16 };
@@ -20,19 +21,19 @@ enum { CHURN_CLIENTS_MAX = 8, CHURN_PHASES_MAX = 16 };
 /* One client's measurements of the operations that started in one phase. */
 struct churn_figures {
     struct histogram latency; /* in nanoseconds */
-    uint64_t reads, writes;
+    uint64_t writes;
     uint64_t touched; /* distinct records written */
 };
 
 struct churn_load {
-    const char *seeds, *certs; /* as for connection_open() */
+    struct driver *driver;
     const struct values *values;
     uint64_t records; /* total over all clients */
     double rate;      /* operations per second, over all clients */
     double reads;     /* fraction of the operations that are reads */
     uint64_t seed;
     size_t clients;
-    pid_t pids[CHURN_CLIENTS_MAX];
+    struct workers workers; /* The caller frees these, and so `shared`, with workers_stop(). */
     struct churn_shared *shared;
 };
 
@@ -41,7 +42,6 @@ struct churn_shared {
     uint32_t phase;    /* atomic; the current phase */
     uint32_t stopping; /* atomic; if set, no more operations start */
     struct {
-        uint32_t ready; /* atomic; set when the preload is complete */
         uint64_t preload_ns;
         uint64_t failed, wrong; /* numbers of records */
         int first_error;
@@ -50,13 +50,12 @@ struct churn_shared {
 };
 
 /* Starts the clients and waits until they have written each record once. The parent must not have
- * an open client. Returns 0, or -1 after a message on stderr. */
-int churn_load_start(struct churn_load *load);
+ * an open client. Returns false after a failure. */
+bool churn_load_start(struct churn_load *load);
 /* Counts the operations that start from now on under `phase`. */
 void churn_load_set_phase(struct churn_load *load, uint32_t phase);
-/* Stops the clients and waits for them to exit. Returns how many failed. The load need not have
- * started. */
-size_t churn_load_stop(struct churn_load *load);
+/* Stops the clients and waits for them to exit. */
+void churn_load_stop(struct churn_load *load);
 /* Sums the measurements of all clients for one phase. */
 void churn_load_figures(const struct churn_load *load, uint32_t phase,
                         struct churn_figures *ret_figures);

@@ -5,7 +5,7 @@
  * in a thread of its own. Each side notes its times per record, and they are compared at the end.
  *
  * The benchmark fails if a call fails, or if the feed omits a record or delivers a wrong one. */
-#include "bench/scenarios/feed.h"
+#include "bench/scenarios/scenarios.h"
 
 #include <errno.h>
 #include <stdatomic.h>
@@ -13,60 +13,46 @@
 
 #include <kho/feed.h>
 
-#include "bench/cluster/connection.h"
-#include "bench/cluster/local_cluster.h"
 #include "bench/data/value.h"
-#include "bench/load/pipeline.h"
+#include "bench/driver/driver.h"
+#include "bench/driver/pipeline.h"
 #include "bench/scenarios/phase.h"
 #include "bench/util/interrupt.h"
 
 #define COLLECTION "bench.feed"
-enum { NODES = 3, BATCH = 256, BATCHES = 8, WRITES_IN_FLIGHT = 4096 };
+enum { BATCH = 256, BATCHES = 8, WRITES_IN_FLIGHT = 4096 };
 
 struct options {
     uint64_t records, value, rate;
     double seconds;
-    struct security_options security;
-    const char *dir, *json;
 };
 
-#define AT(member) offsetof(struct options, member)
-
-static const struct arg option_table[] = {
-    {"records", "N", ARG_COUNT, AT(records), 1, 1e8, .default_text = "500000",
-     .help = "Records to load, with which the feed catches up."},
-    {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .default_text = "300",
-     .help = "Size of each value."},
-    {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .default_text = "10000",
-     .help = "Single puts per second while the delivery time is measured."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.1, 600, .default_text = "5s",
-     .help = "Length of that measurement."},
-    SECURE_OPTION(AT(security)),
-    INSECURE_OPTION(AT(security)),
-    {"dir", "DIR", ARG_TEXT, AT(dir),
-     .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
-    {"json", "FILE", ARG_TEXT, AT(json),
-     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
-    {.name = NULL},
+static const struct option_spec option_table[] = {
+    {"records", "N", "Records to load, with which the feed catches up. Default: 500000."},
+    {"value", "SIZE", "Size of each value. Default: 300."},
+    {"rate", "R", "Single puts per second while the delivery time is measured. Default: 10000."},
+    {"seconds", "TIME", "Length of that measurement. Default: 5s."},
+    DRIVER_LOCAL_OPTIONS,
+    {0},
 };
 
-const struct args_command feed_command = {
-    .name = "feed",
-    .summary = "Measures the change feed of a collection on three local nodes. It compares the "
+const struct command feed_command = {
+    .words = "feed",
+    .arguments = "[OPTION...]",
+    .summary = "Measure how fast the change feed catches up and delivers.",
+    .details = "Measures the change feed of a collection on three local nodes. It compares the "
                "rate at which a new consumer catches up with that of batched gets of the same "
                "records. Then it writes at a steady rate, and reports the time from the "
                "acknowledgement of a write to its delivery.",
+    .examples = "kho-bench feed --records 1000000 --rate 20000\n",
     .options = option_table,
-    .notes = "Example\n"
-             "  kho-bench feed --records 1000000 --rate 20000\n\n"
-             "Exit codes: 0 success; 1 failed operation or incorrect data; 2 usage error.\n"};
+};
 
 /* Records are numbered. The loaded ones come first, and the writer's follow. */
 struct bench {
     const struct options *options;
     struct values values;
-    struct local_cluster local;
-    struct report report;
+    struct driver driver;
     uint64_t total; /* records of both kinds */
 
     struct writer {
@@ -97,27 +83,10 @@ static bool has_correct_value(const struct bench *b, uint64_t number,
 
 /* --- Batched puts and gets -------------------------------------------------------------------- */
 
-static void generate_key(void *owner, uint64_t number, struct kho_item *item, char **at)
-{
-    (void)owner;
-    value_key(number, *at);
-    *item = (struct kho_item){.key = *at, .key_len = VALUE_KEY};
-    *at += VALUE_KEY;
-}
-
 static void generate_record(void *owner, uint64_t number, struct kho_item *item, char **at)
 {
     const struct bench *b = owner;
-    generate_key(owner, number, item, at);
-    item->value = *at;
-    item->value_len = value_generate(&b->values, number, 0, *at);
-    *at += item->value_len;
-}
-
-static bool check_put(void *owner, uint64_t number, const struct kho_result *result)
-{
-    (void)owner, (void)number;
-    return result->status == 0;
+    phase_numbered_record(&b->values, number, 0, item, at);
 }
 
 static bool check_get(void *owner, uint64_t number, const struct kho_result *result)
@@ -134,16 +103,16 @@ static int run_batches(struct bench *b, records_call call, double *ret_rate)
                                     .collection = COLLECTION,
                                     .call = call,
                                     .total = b->options->records,
-                                    .generate = puts ? generate_record : generate_key,
-                                    .check = puts ? check_put : check_get,
+                                    .generate = puts ? generate_record : phase_numbered_key,
+                                    .check = puts ? NULL : check_get,
                                     .owner = b,
                                     .record_max = VALUE_KEY + b->options->value,
                                     .batch = BATCH,
                                     .inflight = BATCHES};
     struct connection *connection = &b->writer.connection;
     int error = phase_run(connection->client, &connection->loop, &plan, &figures);
-    if (error != 0 || figures.call_error != 0)
-        return error != 0 ? error : figures.call_error;
+    if (error != 0)
+        return error;
     if (figures.failed > 0 || interrupt_requested())
         return interrupt_requested() ? -EINTR : -EIO;
     *ret_rate = (double)figures.records / figures.seconds;
@@ -263,10 +232,7 @@ static double rate_since(uint64_t records, uint64_t began_ns)
 static int load(struct bench *b)
 {
     double rate;
-    int error =
-        connection_open(&b->writer.connection, b->local.cluster, b->local.service_certs, false);
-    if (error == 0)
-        error = run_batches(b, kho_put, &rate);
+    int error = run_batches(b, kho_put, &rate);
     /* These gets fill the nodes' caches for both measurements. */
     return error == 0 ? run_batches(b, kho_get, &rate) : error;
 }
@@ -278,7 +244,7 @@ static int measure_catch_up(struct bench *b)
     int error = run_batches(b, kho_get, &get_rate);
     if (error == 0)
         error =
-            connection_open(&consumer->connection, b->local.cluster, b->local.service_certs, false);
+            connection_open(&consumer->connection, b->driver.seeds, b->driver.load_certs, false);
     if (error == 0)
         error = kho_feed_open(consumer->connection.client, COLLECTION, NULL, &consumer->feed);
     uint64_t began_ns = uv_hrtime();
@@ -286,9 +252,9 @@ static int measure_catch_up(struct bench *b)
         error = consume_round(b);
     if (error != 0)
         return error;
-    report_row(&b->report, "get.rate", get_rate, "records/s");
-    report_row_baseline(&b->report, "catch_up.rate", rate_since(b->options->records, began_ns),
-                        "records/s", get_rate);
+    report_row(&b->driver.report, "get.rate", get_rate, "records/s");
+    report_row_baseline(&b->driver.report, "catch_up.rate",
+                        rate_since(b->options->records, began_ns), "records/s", get_rate);
     return check_delivered(b, b->options->records);
 }
 
@@ -301,9 +267,11 @@ static void report_delivery(struct bench *b)
         /* The consumer may receive a record before the writer receives the acknowledgement. */
         histogram_add(&delays, to_ns > from_ns ? to_ns - from_ns : 0, 1);
     }
-    report_row(&b->report, "delivery.p50", (double)histogram_percentile(&delays, 50) / 1e6, "ms");
-    report_row(&b->report, "delivery.p99", (double)histogram_percentile(&delays, 99) / 1e6, "ms");
-    report_row(&b->report, "delivery.max", (double)delays.max / 1e6, "ms");
+    report_row(&b->driver.report, "delivery.p50", (double)histogram_percentile(&delays, 50) / 1e6,
+               "ms");
+    report_row(&b->driver.report, "delivery.p99", (double)histogram_percentile(&delays, 99) / 1e6,
+               "ms");
+    report_row(&b->driver.report, "delivery.max", (double)delays.max / 1e6, "ms");
 }
 
 static int measure_delivery(struct bench *b)
@@ -314,8 +282,8 @@ static int measure_delivery(struct bench *b)
         return error;
     uint64_t began_ns = uv_hrtime();
     error = write_on_schedule(b);
-    report_row(&b->report, "write.rate", rate_since(b->total - b->options->records, began_ns),
-               "records/s");
+    report_row(&b->driver.report, "write.rate",
+               rate_since(b->total - b->options->records, began_ns), "records/s");
     atomic_store(&b->writer.finished, true);
     uv_thread_join(&thread);
     if (error != 0 || b->consumer.error != 0)
@@ -337,57 +305,40 @@ static int allocate(struct bench *b)
     return values_init(&b->values, o->value, o->value, true, 1);
 }
 
-static bool succeeds(int error, const char *what)
-{
-    if (error != 0)
-        fprintf(stderr, "kho-bench: cannot %s: %s\n", what, kho_strerror(error));
-    return error == 0;
-}
-
 static bool run(struct bench *b)
 {
-    char memory[32];
-    if (!succeeds(allocate(b), "generate the test values"))
-        return false;
-    local_cluster_memory(memory, b->total, b->total * (VALUE_KEY + b->options->value));
-    if (local_cluster_up(&b->local, b->options->dir, NODES, 1, memory, &b->options->security) != 0)
-        return false;
-    const char *name = COLLECTION;
-    struct collections collection = local_cluster_collection(&b->local, &name);
-    return collections_prepare(&collection) == 0 && succeeds(load(b), "load the records") &&
-           succeeds(measure_catch_up(b), "catch up with the loaded records") &&
-           succeeds(measure_delivery(b), "follow the new records");
+    static const char *const name = COLLECTION;
+    struct driver *driver = &b->driver;
+    return driver_check(driver, allocate(b), "cannot generate the test values") &&
+           driver_start(driver, (struct collections){.names = &name, .count = 1}, b->total,
+                        b->total * (VALUE_KEY + b->options->value)) &&
+           driver_connect(driver, &b->writer.connection) &&
+           driver_check(driver, load(b), "cannot load the records") &&
+           driver_check(driver, measure_catch_up(b), "cannot catch up with the loaded records") &&
+           driver_check(driver, measure_delivery(b), "cannot follow the new records");
 }
 
-int feed_main(int argc, char **argv)
+int feed_main(const struct args *args)
 {
-    char message[ARGS_ERROR_MAX];
-    struct options options = {.dir = NULL};
-    struct bench b = {.options = &options};
-    if (args_parse(&feed_command, argc - 1, argv + 1, &options, message, sizeof message) != 0 ||
-        security_check(&options.security, NULL, message, sizeof message) != 0)
-        return args_usage_error(&feed_command, message);
-    if (report_check_path("--json", options.json) != 0)
+    struct options o = {.records = 500000, .value = 300, .rate = 10000, .seconds = 5};
+    struct bench b = {.options = &o};
+    if (!driver_options_read(args, &b.driver.options) ||
+        !args_number(args, "records", 1, 100000000, &o.records) ||
+        !args_size_within(args, "value", VALUE_MIN, 65536, &o.value) ||
+        !args_number(args, "rate", 10, 1000000, &o.rate) ||
+        !options_seconds(args, "seconds", 0.1, 600, &o.seconds))
+        return 2;
+    if (!driver_init(&b.driver, "feed"))
         return 1;
-    report_init(&b.report, "feed");
-    report_reserve_stdout(&b.report, options.json);
-    report_heading(&b.report, "Measuring how fast the change feed catches up and delivers");
-    report_cluster(&b.report, NULL, NODES);
-    security_report(&b.report, &options.security);
-    putchar('\n');
-    interrupt_catch();
-    bool ok = run(&b);
-    if (ok)
-        report_print(&b.report);
-    if (options.json != NULL && report_write(&b.report, ok, options.json) != 0)
-        ok = false;
+    report_heading(&b.driver.report, "Measuring how fast the change feed catches up and delivers");
+    driver_describe(&b.driver);
+    if (run(&b))
+        report_print(&b.driver.report);
     connection_close(&b.consumer.connection);
     connection_close(&b.writer.connection);
-    local_cluster_down(&b.local, false);
-    report_fini(&b.report);
     values_fini(&b.values);
     free(b.writer.bytes);
     free(b.writer.acknowledged_ns);
     free(b.consumer.delivered_ns);
-    return ok ? 0 : 1;
+    return driver_finish(&b.driver);
 }

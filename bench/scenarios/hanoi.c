@@ -5,7 +5,7 @@
  * with a regenerated copy, and the citizens are also read by a scan. Finally it flushes the writes,
  * verifies all replicas and measures disk and memory use. The run fails if a record fails or
  * differs, or if replicas differ. */
-#include "bench/scenarios/hanoi.h"
+#include "bench/scenarios/scenarios.h"
 
 #include <errno.h>
 #include <math.h>
@@ -19,7 +19,7 @@
 
 #include "bench/scenarios/population.h"
 #include "bench/util/interrupt.h"
-#include "bench/util/security.h"
+#include "bench/util/message.h"
 
 #define EID        COLLECTIONS_PREFIX "eid"
 #define ACTIVATION COLLECTIONS_PREFIX "activation"
@@ -28,65 +28,31 @@ enum {
     EVENT_KEY = 16,
     PHASES = 7,
     LOAD_PHASES = 3, /* the first three phases load records */
-    LOCAL_NODES = 3,
     COLLECTIONS = 3,
     RECORD_BYTES = 400 /* slightly above the mean uncompressed size, including the key */
 };
 
-struct hanoi_options {
-    double scale; /* 1 means 6,018,769 citizens and their related records */
-    struct security_options security;
-    uint64_t seed;
-    uint64_t batch, inflight;
-    uint64_t local;      /* number of local nodes */
-    const char *dir;     /* the parent of the local nodes' directory, or NULL */
-    const char *cluster; /* the addresses of a running cluster to use instead, or NULL */
-    bool keep;        /* The collections, or the data of local nodes, are not removed at the end. */
-    const char *json; /* path of the JSON report, or NULL */
+static const struct option_spec option_table[] = {
+    {"scale", "F",
+     "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and 543,906 "
+     "activation events. Default: 0.01."},
+    POPULATION_OPTIONS,
+    DRIVER_CLUSTER_OPTIONS,
+    {0},
 };
 
-#define AT(member) offsetof(struct hanoi_options, member)
-
-static const struct arg option_table[] = {
-    {"scale", "F", ARG_REAL, AT(scale), 1e-9, 20, .default_text = "0.01",
-     .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
-             "543,906 activation events."},
-    SECURE_OPTION(AT(security)),
-    INSECURE_OPTION(AT(security)),
-    AUDIT_OPTION(AT(security)),
-    CERTS_OPTION(AT(security)),
-    {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
-     .help = "Seed of the generated records."},
-    {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .default_text = "256",
-     .help = "Records per call."},
-    {"inflight", "N", ARG_COUNT, AT(inflight), 1, 1024, .default_text = "8",
-     .help = "Calls in flight."},
-    {"local", "N", ARG_COUNT, AT(local), 1, LOCAL_NODES_MAX,
-     .help = "Number of local nodes to start (3 by default), even if KHO_CLUSTER is set."},
-    {"dir", "DIR", ARG_TEXT, AT(dir),
-     .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
-    {"cluster", "LIST", ARG_TEXT, AT(cluster),
-     .help =
-         "Load the running cluster at HOST:PORT,… instead of local nodes. Default: $KHO_CLUSTER, "
-         "unless --local or another option for local nodes is given."},
-    {"keep", NULL, ARG_FLAG, AT(keep),
-     .help = "Do not delete the collections (with --cluster) or the local nodes' data at the end."},
-    {"json", "FILE", ARG_TEXT, AT(json),
-     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
-    {.name = NULL},
-};
-
-const struct args_command hanoi_command = {
-    .name = "hanoi",
-    .summary = "Loads synthetic records modelled on the population of Hà Nội: citizens (collection "
+const struct command hanoi_command = {
+    .words = "hanoi",
+    .arguments = "[OPTION...]",
+    .summary = "Load synthetic records of Hà Nội's citizens and check them all.",
+    .details = "Loads synthetic records modelled on the population of Hà Nội: citizens (collection "
                "bench.population), their electronic identity files (bench.eid) and the events that "
                "activate those identities (bench.activation). Then it updates one citizen in a "
                "hundred, reads every record back and verifies that all replicas agree.",
+    .examples = "kho-bench hanoi --scale 0.1\n"
+                "kho-bench hanoi --scale 1 --json hanoi.json\n",
     .options = option_table,
-    .notes = "Examples\n"
-             "  kho-bench hanoi --scale 0.1\n"
-             "  kho-bench hanoi --scale 1 --json hanoi.json\n\n"
-             "Exit codes: 0 success; 1 failed operation or incorrect data; 2 usage error.\n"};
+};
 
 static const char *const collection_names[COLLECTIONS] = {POPULATION, EID, ACTIVATION};
 
@@ -96,7 +62,6 @@ struct tally {
 };
 
 struct hanoi {
-    const struct hanoi_options *options;
     struct population population;
     char *event_keys; /* the keys that kho_append() generated */
     uint64_t event_count;
@@ -153,7 +118,7 @@ static void generate_key_activation(void *owner, uint64_t i, struct kho_item *it
 static bool check_appended(void *owner, uint64_t i, const struct kho_result *result)
 {
     struct hanoi *h = hanoi_of(owner);
-    if (!population_check_applied(owner, i, result) || result->key_len != EVENT_KEY)
+    if (result->status != 0 || result->outcome != KHO_APPLIED || result->key_len != EVENT_KEY)
         return false;
     memcpy(h->event_keys + i * EVENT_KEY, result->key, EVENT_KEY);
     return true;
@@ -201,14 +166,12 @@ static void phases_run(struct hanoi *h)
                                               .collection = POPULATION,
                                               .call = kho_put,
                                               .total = c->citizens,
-                                              .generate = population_generate_citizen,
-                                              .check = population_check_applied},
+                                              .generate = population_generate_citizen},
                                              {.name = "load.eid",
                                               .collection = EID,
                                               .call = kho_put,
                                               .total = c->eids,
-                                              .generate = generate_eid,
-                                              .check = population_check_applied},
+                                              .generate = generate_eid},
                                              {.name = "load.activation",
                                               .collection = ACTIVATION,
                                               .call = kho_append,
@@ -219,8 +182,7 @@ static void phases_run(struct hanoi *h)
                                               .collection = POPULATION,
                                               .call = kho_put,
                                               .total = c->updates,
-                                              .generate = generate_move,
-                                              .check = population_check_applied},
+                                              .generate = generate_move},
                                              {.name = "readback.population",
                                               .collection = POPULATION,
                                               .call = kho_get,
@@ -240,8 +202,8 @@ static void phases_run(struct hanoi *h)
                                               .generate = generate_key_activation,
                                               .check = check_activation}};
     for (size_t i = 0; i < PHASES && !interrupt_requested(); i++) {
-        if (i == LOAD_PHASES + 1 && h->population.failures > 0)
-            fprintf(stderr, "kho-bench: a write phase failed; reading the records back anyway\n");
+        if (i == LOAD_PHASES + 1 && h->population.driver.failures > 0)
+            warnx("a step has failed; reading the records back anyway");
         population_measure(&h->population, plans[i]);
     }
 }
@@ -269,19 +231,17 @@ static void scan_citizens(struct hanoi *h)
                                 kho_scan_next(p->connection.client, scan, 0, on_scanned, h, NULL));
     kho_scan_close(p->connection.client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
-    if (error != 0)
-        population_fail(p, "cannot scan " POPULATION, error);
+    driver_check(&p->driver, error, "cannot scan " POPULATION);
     if (!h->scan_done)
         return;
-    report_row(&p->report, "scan.rate", (double)h->scanned.records / seconds, "records/s");
-    report_row(&p->report, "scan.bandwidth", (double)h->scanned.bytes / 1e6 / seconds, "MB/s");
-    if (h->scanned.records != h->read.records || h->scanned.sum != h->read.sum) {
-        fprintf(stderr,
-                "kho-bench: the %llu records that the scan returned differ from the %llu records "
-                "read by key\n",
-                (unsigned long long)h->scanned.records, (unsigned long long)h->read.records);
-        p->failures++;
-    }
+    report_row(&p->driver.report, "scan.rate", (double)h->scanned.records / seconds, "records/s");
+    report_row(&p->driver.report, "scan.bandwidth", (double)h->scanned.bytes / 1e6 / seconds,
+               "MB/s");
+    if (h->scanned.records != h->read.records || h->scanned.sum != h->read.sum)
+        driver_fail(
+            &p->driver,
+            "the %llu records that the scan returned differ from the %llu records read by key",
+            (unsigned long long)h->scanned.records, (unsigned long long)h->read.records);
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */
@@ -304,146 +264,64 @@ static void report_phases(struct hanoi *h)
     struct population *p = &h->population;
     struct phase_figures load = sum_phases(h, 0, LOAD_PHASES),
                          readback = sum_phases(h, LOAD_PHASES + 1, PHASES);
-    population_report_phases(p);
-    report_row(&p->report, "load.seconds", load.seconds, "s");
-    report_row(&p->report, "load.rate",
-               phase_per_record((double)load.records, 1) / (load.seconds + 1e-9), "records/s");
-    report_row(&p->report, "readback.rate", (double)readback.records / (readback.seconds + 1e-9),
+    report_row(&p->driver.report, "load.seconds", load.seconds, "s");
+    report_row(&p->driver.report, "load.rate", (double)load.records / (load.seconds + 1e-9),
                "records/s");
-    report_row(&p->report, "readback.wrong", (double)p->wrong, "records");
-    report_row(&p->report, "readback.missing", (double)p->missing, "records");
+    report_row(&p->driver.report, "readback.rate",
+               (double)readback.records / (readback.seconds + 1e-9), "records/s");
+    report_row(&p->driver.report, "readback.wrong", (double)p->wrong, "records");
+    report_row(&p->driver.report, "readback.missing", (double)p->missing, "records");
     /* The CPU time per record covers only the load phases. */
     if (!isnan(load.cpu_nodes))
-        report_row(&p->report, "cpu.nodes", phase_per_record(load.cpu_nodes * 1e6, load.records),
-                   "us/record");
-    report_row(&p->report, "cpu.client", phase_per_record(load.cpu_client * 1e6, load.records),
-               "us/record");
+        report_row(&p->driver.report, "cpu.nodes",
+                   phase_per_record(load.cpu_nodes * 1e6, load.records), "us/record");
+    report_row(&p->driver.report, "cpu.client",
+               phase_per_record(load.cpu_client * 1e6, load.records), "us/record");
 }
 
 /* --- The run --------------------------------------------------------------------------------- */
 
-static void run_scenario(struct hanoi *h)
+static void run(struct hanoi *h)
 {
     struct population *p = &h->population;
-    const struct security_options *security = &h->options->security;
-    p->collections =
-        (struct collections){.seeds = p->local.cluster,
-                             .certs = security->secure ? p->local.admin_certs : security->certs,
-                             .service = security->secure ? LOCAL_SERVICE : NULL,
-                             .names = collection_names,
-                             .count = COLLECTIONS,
-                             .audit = security->audit,
-                             .needs_all_nodes = true};
-    if (h->options->cluster != NULL) {
-        p->collections.seeds = h->options->cluster;
-        p->collections.records = record_count(h);
-        p->collections.bytes = record_count(h) * RECORD_BYTES;
-    }
-    if (collections_prepare(&p->collections) != 0) {
-        p->failures++;
+    char records[32];
+    h->event_count = p->census.activations_1 + p->census.activations_2;
+    h->event_keys = calloc(h->event_count, EVENT_KEY);
+    report_heading(&p->driver.report,
+                   "Measuring how fast %s records of Hà Nội's citizens are loaded and checked",
+                   format_thousands(records, (double)record_count(h)));
+    driver_describe(&p->driver);
+    const struct collections collections = {.names = collection_names,
+                                            .count = COLLECTIONS,
+                                            .needs_all_nodes = true,
+                                            .records = record_count(h),
+                                            .bytes = record_count(h) * RECORD_BYTES};
+    if (!driver_check(&p->driver, h->event_keys != NULL ? 0 : -ENOMEM, "cannot store the keys") ||
+        !driver_start(&p->driver, collections, record_count(h), 0) ||
+        !driver_connect(&p->driver, &p->connection))
         return;
-    }
-    int error = connection_open(&p->connection, p->collections.seeds,
-                                security->secure ? p->local.service_certs : security->certs, false);
-    if (error != 0) {
-        population_fail(p, p->collections.seeds, error);
-        return;
-    }
     phases_run(h);
     scan_citizens(h);
-    if (interrupt_report()) {
-        p->failures++;
+    if (interrupt_requested())
         return;
-    }
     report_phases(h);
     population_flush(p);
     population_verify(p, "verify", record_count(h));
     population_measure_space(p);
 }
 
-static int prepare(struct hanoi *h)
+int hanoi_main(const struct args *args)
 {
-    struct population *p = &h->population;
-    const struct hanoi_options *o = h->options;
-    int error = census_init(&p->census, o->seed, o->scale);
-    if (error == 0) {
-        h->event_count = p->census.activations_1 + p->census.activations_2;
-        h->event_keys = calloc(h->event_count, EVENT_KEY);
-        p->phases = calloc(PHASES, sizeof *p->phases);
-        error = h->event_keys == NULL || p->phases == NULL ? -ENOMEM : 0;
-    }
-    if (error != 0)
-        population_fail(p, "cannot prepare the synthetic population", error);
-    return error;
-}
-
-static int hanoi_run(const struct hanoi_options *options)
-{
-    struct hanoi h = {.options = options,
-                      .population = {.batch = options->batch, .inflight = options->inflight}};
+    static struct hanoi h; /* Its histograms are too large for the stack. */
     struct population *p = &h.population;
-    char memory[32], records[32];
-    if (prepare(&h) != 0)
-        goto out;
-    report_init(&p->report, "hanoi");
-    report_reserve_stdout(&p->report, options->json);
-    report_heading(&p->report,
-                   "Measuring how fast %s records of Hà Nội's citizens are loaded and checked",
-                   format_thousands(records, (double)record_count(&h)));
-    report_cluster(&p->report, options->cluster, options->local);
-    security_report(&p->report, &options->security);
-    putchar('\n');
-    report_row(&p->report, "scale", options->scale, "");
-    interrupt_catch();
-    if (options->cluster == NULL &&
-        (local_cluster_memory_share(memory, (unsigned)options->local, 1, record_count(&h), 0) ==
-             NULL ||
-         local_cluster_up(&p->local, options->dir, (unsigned)options->local, 1, memory,
-                          &options->security) != 0))
-        p->failures++;
-    else
-        run_scenario(&h);
-    connection_close(&p->connection);
-    if (options->cluster != NULL && collections_cleanup(&p->collections, options->keep) != 0)
-        p->failures++;
-    local_cluster_down(&p->local, options->keep);
-    population_print(p);
-    if (options->json != NULL && report_write(&p->report, p->failures == 0, options->json) != 0)
-        p->failures++;
-    printf("%s\n", p->failures == 0
-                       ? "ok: every record was read back correctly, and all replicas agree"
-                       : "failed: see the messages above");
-    report_fini(&p->report);
-out:
-    census_fini(&p->census);
-    free(h.event_keys);
-    free(p->phases);
-    return p->failures == 0 ? 0 : 1;
-}
-
-/* Chooses between local nodes and a running cluster. Returns 0, or -1 with a message in `error`. */
-static int cluster_choose(struct hanoi_options *o, char *error, size_t error_size)
-{
-    if (o->cluster != NULL && o->local != 0)
-        return args_fail(
-            error, error_size,
-            "--cluster uses a running cluster and --local starts a new one; use only one of them");
-    if (o->cluster == NULL && o->local == 0 && o->dir == NULL && !o->security.secure &&
-        !o->security.insecure)
-        o->cluster = args_environment("KHO_CLUSTER");
-    if (o->local == 0)
-        o->local = LOCAL_NODES;
-    return security_check(&o->security, o->cluster, error, error_size);
-}
-
-int hanoi_main(int argc, char **argv)
-{
-    char error[ARGS_ERROR_MAX];
-    struct hanoi_options options = {.dir = NULL};
-    if (args_parse(&hanoi_command, argc - 1, argv + 1, &options, error, sizeof error) != 0 ||
-        cluster_choose(&options, error, sizeof error) != 0)
-        return args_usage_error(&hanoi_command, error);
-    if (report_check_path("--json", options.json) != 0)
+    double scale = 0.01;
+    if (!population_options_read(p, args) || !options_real(args, "scale", 1e-9, 20, &scale))
+        return 2;
+    if (!driver_init(&p->driver, "hanoi"))
         return 1;
-    return hanoi_run(&options);
+    report_row(&p->driver.report, "scale", scale, "");
+    if (population_create(p, scale))
+        run(&h);
+    free(h.event_keys);
+    return population_finish(p, "ok: every record was read back correctly, and all replicas agree");
 }

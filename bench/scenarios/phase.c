@@ -11,7 +11,7 @@
 
 #include <internal/base/base.h>
 
-#include "bench/load/pipeline.h"
+#include "bench/driver/pipeline.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/report.h"
 
@@ -38,6 +38,23 @@ struct run {
     struct batch *batches;
     bool terminal;
 };
+
+void phase_numbered_key(void *unused, uint64_t number, struct kho_item *item, char **at)
+{
+    (void)unused;
+    value_key(number, *at);
+    *item = (struct kho_item){.key = *at, .key_len = VALUE_KEY};
+    *at += VALUE_KEY;
+}
+
+void phase_numbered_record(const struct values *values, uint64_t number, uint32_t revision,
+                           struct kho_item *item, char **at)
+{
+    phase_numbered_key(NULL, number, item, at);
+    item->value = *at;
+    item->value_len = value_generate(values, number, revision, *at);
+    *at += item->value_len;
+}
 
 static void progress(struct run *run, uint64_t now_ns)
 {
@@ -77,7 +94,10 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
         const struct kho_item *item = &batch->items[i];
         f->bytes += item->value != NULL ? item->key_len + item->value_len
                                         : results[i].key_len + results[i].value_len;
-        if (!run->plan->check(run->plan->owner, batch->first + i, &results[i]))
+        bool correct = run->plan->check != NULL
+                           ? run->plan->check(run->plan->owner, batch->first + i, &results[i])
+                           : results[i].status == 0 && results[i].outcome == KHO_APPLIED;
+        if (!correct)
             record_failed(run, batch->first + i, &results[i]);
     }
     f->records += count;
@@ -155,11 +175,10 @@ int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan
     if (error == 0) {
         run.began_ns = run.shown_ns = uv_hrtime();
         error = pipeline_run(&run.pipeline, loop);
-        ret_figures->call_error = run.pipeline.call_error;
         ret_figures->seconds = (double)(uv_hrtime() - run.began_ns) / 1e9;
         if (run.terminal)
             fprintf(stderr, "\r\033[K");
     }
     batches_free(&run);
-    return error;
+    return error != 0 ? error : run.pipeline.call_error;
 }

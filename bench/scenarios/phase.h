@@ -8,6 +8,7 @@
 #include <kho/kho.h>
 #include <uv.h>
 
+#include "bench/data/value.h"
 #include "bench/util/histogram.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,
@@ -21,7 +22,8 @@ struct phase_plan {
     /* Generates record `i`. It writes at most `record_max` bytes of key and value at `*at`, and
      * advances `*at` past them. */
     void (*generate)(void *owner, uint64_t i, struct kho_item *item, char **at);
-    /* Checks the result of record `i`. Returns true if it is correct. */
+    /* Checks the result of record `i`. Returns true if it is correct. NULL requires a write that
+     * was applied. */
     bool (*check)(void *owner, uint64_t i, const struct kho_result *result);
     void *owner;
     size_t record_max;
@@ -32,7 +34,6 @@ struct phase_plan {
 struct phase_figures {
     const char *name;
     uint64_t records, failed, bytes;
-    int call_error; /* the error that stopped further calls, or 0 */
     /* In seconds. The caller sets the CPU times, and `cpu_nodes` to NAN if it is unknown. */
     double seconds, cpu_nodes, cpu_client;
     struct histogram latency; /* call latencies in ns, counted once per record */
@@ -43,8 +44,14 @@ static inline double phase_per_record(double sum, uint64_t records)
     return records > 0 ? sum / (double)records : 0;
 }
 
+/* These functions help `generate` with the numbered records of value.h. The first sets only the
+ * key. */
+void phase_numbered_key(void *unused, uint64_t number, struct kho_item *item, char **at);
+void phase_numbered_record(const struct values *values, uint64_t number, uint32_t revision,
+                           struct kho_item *item, char **at);
+
 /* Runs `plan` on the client's loop until all calls have completed. It stops early after a signal
- * (see interrupt.h). Returns 0 or -ENOMEM. */
+ * (see interrupt.h). Returns 0, -ENOMEM, or the error of a call that the library has rejected. */
 int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
               struct phase_figures *ret_figures);
 

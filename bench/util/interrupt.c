@@ -1,35 +1,31 @@
-/* interrupt.c: the signal handler only stores the signal's number. */
+/* interrupt.c: chooses the signals that stop a benchmark. */
 #include "bench/util/interrupt.h"
 
-#include <signal.h>
-#include <stdio.h>
+#include <internal/program/signals.h>
 
-static volatile sig_atomic_t received;
-
-static void on_signal(int number)
-{
-    received = number;
-}
+#include "bench/util/message.h"
 
 void interrupt_catch(void)
 {
-    struct sigaction action = {.sa_handler = on_signal}, hangup;
-    sigaction(SIGINT, &action, NULL);
-    sigaction(SIGTERM, &action, NULL);
+    struct sigaction hangup;
+    signals_catch(SIGINT, 0);
+    signals_catch(SIGTERM, 0);
     if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN)
-        sigaction(SIGHUP, &action, NULL);
+        signals_catch(SIGHUP, 0);
     signal(SIGPIPE, SIG_IGN);
 }
 
 bool interrupt_requested(void)
 {
-    return received != 0;
+    return signals_stop_requested() || signals_arrived(SIGHUP);
 }
 
 bool interrupt_report(void)
 {
-    int number = received;
-    if (number != 0)
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", number);
-    return number != 0;
+    if (!interrupt_requested())
+        return false;
+    warnx("stopped by signal %d", signals_arrived(SIGINT)    ? SIGINT
+                                  : signals_arrived(SIGTERM) ? SIGTERM
+                                                             : SIGHUP);
+    return true;
 }

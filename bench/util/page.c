@@ -8,6 +8,8 @@
 #include <math.h>
 #include <string.h>
 
+#include "bench/util/message.h"
+
 /* The size of a chart, and the edges of its plot. */
 enum { WIDTH = 900, HEIGHT = 250, LEFT = 72, RIGHT = 868, TOP = 10, BOTTOM = 208 };
 enum { LINES_MAX = 3, MARKED_POINTS_MAX = 120, TICKS = 5 };
@@ -307,6 +309,6 @@ int page_write(const struct report *report, bool ok, const char *path)
         failed |= fclose(out) != 0;
     }
     if (failed)
-        fprintf(stderr, "kho-bench: cannot write %s: %s\n", path, strerror(errno));
+        warnx("cannot write %s: %s", path, strerror(errno));
     return failed ? -1 : 0;
 }

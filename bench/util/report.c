@@ -15,6 +15,8 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "bench/util/message.h"
+
 /* Returns the rest of the first line that starts with `prefix`, without quotes and leading
  * separators. Returns NULL if there is none. */
 static json_t *line_after(const char *path, const char *prefix)
@@ -73,9 +75,7 @@ int report_check_path(const char *option, const char *path)
     int error = path == NULL || strcmp(path, "-") == 0 ? 0 : path_error(path);
     if (error == 0)
         return 0;
-    fprintf(stderr, "kho-bench: cannot write %s: %s; choose another file for %s\n", path,
-            strerror(error), option);
-    return -1;
+    return fail("cannot write %s: %s; choose another file for %s", path, strerror(error), option);
 }
 
 void report_init(struct report *report, const char *bench)
@@ -147,21 +147,6 @@ void report_line(struct report *report, const char *label, const char *format, .
     va_end(arguments);
 }
 
-void report_cluster(struct report *report, const char *cluster, uint64_t local_nodes)
-{
-    const char *variable = getenv("KHO_CLUSTER");
-    if (cluster == NULL) {
-        report_line(report, "Cluster", "%llu new node%s on this machine",
-                    (unsigned long long)local_nodes, local_nodes == 1 ? "" : "s");
-        if (variable != NULL && *variable != '\0')
-            report_line(report, "", "This run does not use KHO_CLUSTER.");
-        return;
-    }
-    report_line(report, "Cluster", "the RUNNING CLUSTER at %s", cluster);
-    if (variable != NULL && strcmp(variable, cluster) == 0)
-        report_line(report, "", "KHO_CLUSTER names it. To load new nodes instead, pass --local 3.");
-}
-
 static json_t *number(double value)
 {
     bool whole = value == floor(value) && fabs(value) < 1e15;
@@ -179,6 +164,14 @@ static void row_append(struct report *report, const char *name, double value, co
 void report_row(struct report *report, const char *name, double value, const char *unit)
 {
     row_append(report, name, value, unit, json_null(), json_null());
+}
+
+void report_subrow(struct report *report, const char *group, const char *name, double value,
+                   const char *unit)
+{
+    char full[128];
+    snprintf(full, sizeof full, "%s%s%s", group, *group != '\0' ? "." : "", name);
+    report_row(report, full, value, unit);
 }
 
 void report_row_baseline(struct report *report, const char *name, double value, const char *unit,
@@ -211,7 +204,7 @@ void report_print(const struct report *report)
             format_thousands(text, value);
         else
             snprintf(text, sizeof text, "%.3f", value);
-        printf("%-22s %14s %s\n", json_string_value(json_object_get(row, "name")), text,
+        printf("%-26s %12s %s\n", json_string_value(json_object_get(row, "name")), text,
                json_string_value(json_object_get(row, "unit")));
     }
 }
@@ -226,9 +219,7 @@ int report_write(struct report *report, bool ok, const char *path)
                         fputc('\n', report->out) != EOF && fflush(report->out) == 0
                   : json_dump_file(report->root, path, flags) == 0)
         return 0;
-    fprintf(stderr, "kho-bench: cannot write %s: %s\n", to_stdout ? "to standard output" : path,
-            strerror(errno));
-    return -1;
+    return fail("cannot write %s: %s", to_stdout ? "to standard output" : path, strerror(errno));
 }
 
 double member_number(const json_t *object, const char *name)

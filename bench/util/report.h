@@ -37,10 +37,10 @@ void report_heading(struct report *report, const char *format, ...)
 /* Prints a line of the current section. An empty `label` continues the previous line. */
 void report_line(struct report *report, const char *label, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Prints the line that says what is loaded: the running `cluster` or, if that is NULL, new nodes.
- */
-void report_cluster(struct report *report, const char *cluster, uint64_t local_nodes);
 void report_row(struct report *report, const char *name, double value, const char *unit);
+/* Adds the row GROUP.NAME, or NAME if `group` is empty. */
+void report_subrow(struct report *report, const char *group, const char *name, double value,
+                   const char *unit);
 void report_row_baseline(struct report *report, const char *name, double value, const char *unit,
                          double baseline);
 /* Returns a row's ratio, or its value if it has no baseline. Returns NAN if there is no such

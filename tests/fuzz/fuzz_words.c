@@ -67,12 +67,13 @@ static void check_cli(int argc, char **argv)
 
 static void check_load(enum load_command command, int argc, char **argv)
 {
-    char why[320] = "";
+    char why[ARGS_ERROR_MAX] = "";
     struct load_options options;
-    int status = load_options_parse(command, argc - 1, argv + 1, &options, why, sizeof why);
+    struct args args = {.program = &load_program, .command = &load_commands[command], .error = why};
+    bool good = options_parse(&args, argc, argv) && load_options_read(&args, &options);
     KHO_ASSERT(memchr(why, 0, sizeof why) != NULL);
-    KHO_ASSERT((status == 0) == (why[0] == '\0'));
-    if (status != 0)
+    KHO_ASSERT(good == (why[0] == '\0'));
+    if (!good)
         return;
     KHO_ASSERT(options.seconds > 0 && options.warmup >= 0 && options.rate >= 0);
     KHO_ASSERT(options.value_min <= options.value_max && options.value_max <= 16u << 20);
@@ -81,7 +82,7 @@ static void check_load(enum load_command command, int argc, char **argv)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    char *argv[WORDS_MAX + 2] = {(char[]){"command"}}, error[1024] = "";
+    char *argv[WORDS_MAX + 2] = {(char[]){"command"}}, error[ARGS_ERROR_MAX] = "";
     int argc = 1;
     if (len == 0)
         return 0;
@@ -101,9 +102,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         check_load((enum load_command)(bytes[0] % 7), argc, argv);
     } else if (bytes[0] % 7 == LOAD_COMMANDS) {
         struct engine_options options;
-        int status = engine_options_read(argc, argv, &options, error);
-        KHO_ASSERT((status == 0) == (error[0] == '\0'));
-        if (status == 0)
+        const struct program program = {.name = "kho-bench"};
+        struct args args = {.program = &program, .command = &engine_command, .error = error};
+        bool good = options_parse(&args, argc, argv) && engine_options_read(&args, &options);
+        KHO_ASSERT(good == (error[0] == '\0'));
+        if (good)
             g_sink += engine_row_selected(&options, "append.small");
     } else {
         check_cli(argc, argv);

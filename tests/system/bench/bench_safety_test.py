@@ -144,7 +144,7 @@ def test_every_command_has_help(option):
     for command in ("hanoi", "national", "put", "append", "get", "mixed", "churn", "feed", "engine"):
         for args in ([command, option], [command, "--json", "-", option], ["help", command]):
             result = run(BENCH, *args)
-            assert re.match(r"(usage: )?kho-bench %s " % command, result.out.decode()), str(result)
+            assert re.match(r"Usage: kho-bench %s " % command, result.out.decode()), str(result)
     for command in ("init", "run"):
         assert b"kho-node " + command.encode() in run(NODE, command, option).out, command
     assert b"kho get" in run(KHO, "get", option).out, "kho get " + option

@@ -180,7 +180,7 @@ def test_run_on_an_existing_cluster_checks_the_records_of_an_earlier_run(cluster
 
 def test_invalid_options_are_refused_before_the_run():
     run(BENCH, "put", "--batch", "0", expect=2)
-    run(BENCH, "put", "--conditional", expect=2)
+    run(BENCH, "put", "--conditional", "--records", "10", expect=2)
     result = run(BENCH, "put", "--html", path("missing", "page.html"), expect=1)
     assert "cannot write" in result.text and not result.out, "the run does not start: %s" % result
     run(BENCH, "help", "get")

@@ -77,7 +77,9 @@ static int options_of(const char *const *words, struct engine_options *ret, char
     int argc = 1;
     for (; words[argc - 1] != NULL; argc++)
         argv[argc] = (char *)words[argc - 1];
-    return engine_options_read(argc, argv, ret, error);
+    const struct program program = {.name = "kho-bench"};
+    struct args args = {.program = &program, .command = &engine_command, .error = error};
+    return options_parse(&args, argc, argv) && engine_options_read(&args, ret) ? 0 : -1;
 }
 
 /* Options have the documented defaults, and --rows selects rows by prefix. */
@@ -116,17 +118,17 @@ static void refusals(void **state)
     } cases[] = {
         {{"--rounds", "0"}, "--rounds takes a number from 1 to 99, not '0'"},
         {{"--rounds", "100"}, "--rounds takes a number from 1 to 99, not '100'"},
-        {{"--records", "x"}, "--records takes a number from 1,000 to 100,000,000, not 'x'"},
-        {{"--records", "-1"}, "--records takes a number from 1,000 to 100,000,000, not '-1'"},
+        {{"--records", "x"}, "--records takes a number from 1000 to 100000000, not 'x'"},
+        {{"--records", "-1"}, "--records takes a number from 1000 to 100000000, not '-1'"},
         {{"--seconds", "nan"}, "--seconds takes a duration from 0.01 to 60 s, not 'nan'"},
         {{"--seconds", "2m"}, "--seconds takes a duration from 0.01 to 60 s, not '2m'"},
         {{"--rows", "append.2m"},
          "--rows: there is no row 'append.2m'; 'kho-bench help engine' "
          "lists them"},
         {{"--rows", "append,"}, "--rows: there is no row ''; 'kho-bench help engine' lists them"},
-        {{"--rows"}, "--rows needs a value"},
+        {{"--rows"}, "--rows needs a value: --rows LIST"},
         {{"--json", "--rows"}, "--json needs a value"},
-        {{"--speed", "1"}, "engine has no option '--speed'"},
+        {{"--speed", "1"}, "unknown option '--speed'; see 'kho-bench help engine'"},
         {{"fast"}, "engine takes no argument 'fast'"},
     };
     (void)state;

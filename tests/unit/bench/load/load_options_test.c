@@ -12,17 +12,18 @@
 #include "bench/load/load_options.h"
 
 static struct load_options options;
-static char why[256];
+static char why[ARGS_ERROR_MAX];
 
 static int parse(enum load_command command, const char *line)
 {
     static char words[512];
-    char *list[32];
-    int count = 0;
+    char *list[32] = {NULL};
+    int count = 1; /* The first word is the name of the command. */
     strcpy(words, line);
     for (char *word = strtok(words, " "); word != NULL; word = strtok(NULL, " "))
         list[count++] = word;
-    return load_options_parse(command, count, list, &options, why, sizeof why);
+    struct args args = {.program = &load_program, .command = &load_commands[command], .error = why};
+    return options_parse(&args, count, list) && load_options_read(&args, &options) ? 0 : -1;
 }
 
 /* An empty command line gives the documented defaults. */
@@ -31,7 +32,7 @@ static void defaults(void **state)
     (void)state;
     assert_int_equal(parse(LOAD_PUT, ""), 0);
     assert_int_equal(options.command, LOAD_PUT);
-    assert_int_equal(options.local, 3);
+    assert_int_equal(options.driver.local, 3);
     assert_int_equal(options.batch, 256);
     assert_int_equal(options.inflight, 8);
     assert_int_equal(options.value_min, 300);
@@ -56,7 +57,7 @@ static void both_spellings(void **state)
     assert_true(options.incompressible);
     assert_int_equal(options.records, 5);
     assert_int_equal(options.seed, 9);
-    assert_string_equal(options.json, "-");
+    assert_string_equal(options.driver.json, "-");
     assert_int_equal(parse(LOAD_PUT, "--batch 3 --batch 4"), 0);
     assert_int_equal(options.batch, 4);
     assert_int_equal(parse(LOAD_PUT, "--seconds 2m --warmup 500ms --value 1K..1.5KiB"), 0);
@@ -70,8 +71,8 @@ static void running_cluster(void **state)
 {
     (void)state;
     assert_int_equal(parse(LOAD_GET, "--cluster 10.0.0.1:7700"), 0);
-    assert_int_equal(options.local, 0);
-    assert_string_equal(options.cluster, "10.0.0.1:7700");
+    assert_int_equal(options.driver.local, 0);
+    assert_string_equal(options.driver.cluster, "10.0.0.1:7700");
     assert_int_equal(parse(LOAD_GET, "--cluster 10.0.0.1:7700 --local 3"), -1);
 }
 
@@ -83,17 +84,17 @@ static void environment(void **state)
     (void)state;
     setenv("KHO_CLUSTER", "a:1", 1);
     assert_int_equal(parse(LOAD_GET, "--loaded"), 0);
-    assert_string_equal(options.cluster, "a:1");
+    assert_string_equal(options.driver.cluster, "a:1");
     assert_int_equal(parse(LOAD_GET, "--cluster b:2"), 0);
-    assert_string_equal(options.cluster, "b:2");
+    assert_string_equal(options.driver.cluster, "b:2");
     for (size_t i = 0; i < sizeof local / sizeof local[0]; i++) {
         assert_int_equal(parse(LOAD_GET, local[i]), 0);
-        assert_true(options.cluster == NULL && options.local == 3);
-        assert_int_equal(options.security.secure, strcmp(local[i], "--insecure") != 0);
+        assert_true(options.driver.cluster == NULL && options.driver.local == 3);
+        assert_int_equal(options.driver.secure, strcmp(local[i], "--insecure") != 0);
     }
     setenv("KHO_CLUSTER", "", 1);
     assert_int_equal(parse(LOAD_GET, ""), 0);
-    assert_null(options.cluster);
+    assert_null(options.driver.cluster);
 }
 
 /* Some defaults depend on the command and on other options. */

@@ -1,6 +1,6 @@
 /* workers.c: forks the workers without exec. A worker is killed if its parent dies. While the
  * parent waits on the pipe for workers to become ready, it also checks whether one has exited. */
-#include "bench/load/workers.h"
+#include "bench/driver/workers.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -12,19 +12,13 @@
 
 enum { POLL_MS = 100 };
 
-static size_t shared_bytes(const struct workers *workers)
-{
-    return sizeof *workers->order + workers->count * sizeof *workers->results;
-}
-
 static int shared_state_create(struct workers *workers)
 {
-    void *memory = mmap(NULL, shared_bytes(workers), PROT_READ | PROT_WRITE,
+    void *memory = mmap(NULL, workers->shared_bytes, PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED)
         return -errno;
-    workers->order = memory;
-    workers->results = (void *)(workers->order + 1);
+    workers->shared = memory;
     if (pipe(workers->ready) != 0 || pipe(workers->go) != 0)
         return -errno;
     return 0;
@@ -37,11 +31,11 @@ static void pipe_end_close(int *end)
     *end = 0;
 }
 
-int workers_start(struct workers *workers, size_t count,
+int workers_start(struct workers *workers, size_t count, size_t shared_bytes,
                   int (*work)(struct workers *workers, size_t index, void *arg), void *arg)
 {
     pid_t parent = getpid();
-    *workers = (struct workers){.count = count};
+    *workers = (struct workers){.count = count, .shared_bytes = shared_bytes};
     int error = shared_state_create(workers);
     for (size_t i = 0; error == 0 && i < count; i++) {
         pid_t pid = fork();
@@ -93,10 +87,9 @@ int workers_poll_ready(struct workers *workers)
     return workers->ready_count == workers->count;
 }
 
-void workers_give_order(struct workers *workers, struct worker_order order)
+void workers_give_order(struct workers *workers)
 {
     char byte = 1;
-    *workers->order = order;
     workers->ready_count = 0;
     for (size_t i = 0; i < workers->count; i++)
         if (write(workers->go[1], &byte, 1) != 1)
@@ -129,7 +122,7 @@ void workers_stop(struct workers *workers)
         pipe_end_close(&workers->ready[i]);
         pipe_end_close(&workers->go[i]);
     }
-    if (workers->order != NULL)
-        munmap(workers->order, shared_bytes(workers));
+    if (workers->shared != NULL)
+        munmap(workers->shared, workers->shared_bytes);
     *workers = (struct workers){.count = 0};
 }

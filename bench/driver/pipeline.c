@@ -6,7 +6,7 @@
  * slow response cannot hide the delay of later calls.
  *
  * If the client's buffer is full, calls wait in the order in which they were prepared. */
-#include "bench/load/pipeline.h"
+#include "bench/driver/pipeline.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,42 +1,26 @@
 /* workers.h: client processes that start each round of their work at the same time. A worker
  * reports that it is ready, waits for the parent's order, carries it out and reports again. The
  * results are in shared memory, where the parent can watch them grow. */
-#ifndef KHO_BENCH_LOAD_WORKERS_H
-#define KHO_BENCH_LOAD_WORKERS_H
+#ifndef KHO_BENCH_DRIVER_WORKERS_H
+#define KHO_BENCH_DRIVER_WORKERS_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 
-#include "bench/load/crowd.h"
-#include "bench/load/load.h"
-
 enum { WORKERS_MAX = 64 + 1 }; /* the clients, and the crowd */
-
-struct worker_result {
-    uint64_t preloaded; /* number of records preloaded */
-    double preload_seconds;
-    struct load_figures figures;
-    struct crowd_figures crowd;
-};
-
-struct worker_order {
-    struct load_window window;
-    double rate; /* records per second of all workers; 0 selects a closed loop */
-    size_t inflight;
-};
 
 struct workers {
     size_t count, ready_count;
     pid_t pids[WORKERS_MAX];
     int ready[2], go[2]; /* pipes that carry one byte per worker */
-    struct worker_order *order;
-    struct worker_result *results; /* one per worker */
+    void *shared;        /* memory for the orders and the results, which starts zeroed */
+    size_t shared_bytes;
 };
 
 /* Starts `count` processes. Each calls `work` with its index and exits with the result. The parent
  * must not have other threads or an open client. Returns 0 or -errno. */
-int workers_start(struct workers *workers, size_t count,
+int workers_start(struct workers *workers, size_t count, size_t shared_bytes,
                   int (*work)(struct workers *workers, size_t index, void *arg), void *arg);
 /* A worker calls this when it is ready. Returns true when there is a new order, or false if no more
  * will come. */
@@ -44,8 +28,8 @@ bool workers_await_order(struct workers *workers);
 /* The parent calls this to wait for a moment. Returns 1 if all workers are ready, 0 if some are not
  * yet, or -1 if one has exited. */
 int workers_poll_ready(struct workers *workers);
-/* Gives an order to the workers, which must all be ready. */
-void workers_give_order(struct workers *workers, struct worker_order order);
+/* Tells the workers, which must all be ready, that `shared` holds a new order. */
+void workers_give_order(struct workers *workers);
 /* Tells the workers that no more orders will come, and waits for them to exit. Returns the number
  * that failed. */
 size_t workers_finish(struct workers *workers);

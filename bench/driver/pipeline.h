@@ -3,8 +3,8 @@
  * In a closed loop, each call that completes starts the next one. In an open loop, calls start on a
  * schedule, however long earlier calls take. The owner decides what a call does and records its
  * outcome. It measures latency from `began_ns`. */
-#ifndef KHO_BENCH_LOAD_PIPELINE_H
-#define KHO_BENCH_LOAD_PIPELINE_H
+#ifndef KHO_BENCH_DRIVER_PIPELINE_H
+#define KHO_BENCH_DRIVER_PIPELINE_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,0 +1,139 @@
+/* driver.c: owns the cluster, the collections and the report of one run (see driver.h). */
+#include "bench/driver/driver.h"
+
+#include <string.h>
+
+#include "bench/util/interrupt.h"
+#include "bench/util/message.h"
+#include "bench/util/page.h"
+
+enum { LOCAL_STATS_MS = 30000 };
+
+bool driver_fail(struct driver *d, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    vwarnx(format, arguments);
+    va_end(arguments);
+    d->failures++;
+    return false;
+}
+
+bool driver_check(struct driver *d, int status, const char *what)
+{
+    return status == 0 || driver_fail(d, "%s: %s", what, kho_strerror(status));
+}
+
+bool driver_running(const struct driver *d)
+{
+    return d->failures == 0 && !interrupt_requested();
+}
+
+bool driver_init(struct driver *d, const char *name)
+{
+    if (report_check_path("--json", d->options.json) != 0 ||
+        report_check_path("--html", d->options.html) != 0)
+        return false;
+    report_init(&d->report, name);
+    report_reserve_stdout(&d->report, d->options.json);
+    interrupt_catch();
+    return true;
+}
+
+void driver_describe(struct driver *d)
+{
+    const struct driver_options *o = &d->options;
+    struct report *report = &d->report;
+    const char *variable = args_environment("KHO_CLUSTER");
+    if (o->cluster == NULL) {
+        report_line(report, "Cluster", "%u new node%s on this machine", (unsigned)o->local,
+                    o->local == 1 ? "" : "s");
+        if (variable != NULL)
+            report_line(report, "", "This run does not use KHO_CLUSTER.");
+    } else {
+        report_line(report, "Cluster", "the RUNNING CLUSTER at %s", o->cluster);
+        if (variable != NULL && strcmp(variable, o->cluster) == 0)
+            report_line(report, "",
+                        "KHO_CLUSTER names it. To load new nodes instead, pass --local 3.");
+    }
+    const char *role = o->secure ? "service" : o->certs != NULL ? "admin" : NULL;
+    json_object_set_new(report->root, "security", json_string(role != NULL ? role : "off"));
+    json_object_set_new(report->root, "audit", json_boolean(o->audit));
+    if (role != NULL)
+        report_line(report, "Security", "TLS and encryption, with the role %s%s", role,
+                    o->audit ? "; each access is audited" : "");
+    putchar('\n');
+}
+
+static int nodes_start(struct driver *d, uint64_t records, uint64_t cached_bytes)
+{
+    const struct driver_options *o = &d->options;
+    d->local = (struct local_cluster){.node_count = o->local,
+                                      .shards = o->shards,
+                                      .memory_bytes = o->memory_bytes,
+                                      .secure = o->secure};
+    if (o->memory_bytes == 0 && local_cluster_size_memory(&d->local, records, cached_bytes) != 0)
+        return -1;
+    return local_cluster_up(&d->local, o->dir);
+}
+
+bool driver_start(struct driver *d, struct collections collections, uint64_t records,
+                  uint64_t cached_bytes)
+{
+    const struct driver_options *o = &d->options;
+    const bool local = o->cluster == NULL;
+    d->seeds = collections.seeds = local ? d->local.cluster : o->cluster;
+    d->load_certs = o->secure ? d->local.service_certs : o->certs;
+    collections.certs = o->secure ? d->local.admin_certs : o->certs;
+    collections.service = o->secure ? LOCAL_SERVICE : NULL;
+    collections.audit = o->audit;
+    if (local) /* A run may fill its own nodes. */
+        collections.records = collections.bytes = 0;
+    d->collections = collections;
+    if ((local && nodes_start(d, records, cached_bytes) != 0) ||
+        collections_prepare(&d->collections) != 0)
+        d->failures++;
+    return driver_running(d);
+}
+
+bool driver_connect(struct driver *d, struct connection *connection)
+{
+    return driver_check(d, connection_open(connection, d->seeds, d->load_certs, false), d->seeds);
+}
+
+bool driver_connect_admin(struct driver *d)
+{
+    connection_close(&d->admin);
+    return driver_check(d, connection_open(&d->admin, d->seeds, d->collections.certs, false),
+                        d->seeds);
+}
+
+void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats *ret_stats)
+{
+    int error = node_stats_read(&d->admin, d->local.up ? LOCAL_STATS_MS : cluster_ms, ret_stats);
+    if (!driver_running(d))
+        return;
+    if (!d->local.up)
+        d->failures += collections_check_usage(&d->collections, ret_stats) != 0;
+    else if (node_stats_report_failed(ret_stats, "to read its log, repeat the run with --keep"))
+        d->failures++;
+    else if (!ret_stats->complete)
+        driver_check(d, error != 0 ? error : KHO_EUNAVAILABLE,
+                     "cannot read the status of every local node");
+}
+
+int driver_finish(struct driver *d)
+{
+    const struct driver_options *o = &d->options;
+    d->failures += interrupt_report();
+    connection_close(&d->admin);
+    if (o->cluster != NULL && collections_cleanup(&d->collections, o->keep) != 0)
+        d->failures++;
+    if (o->html != NULL && page_write(&d->report, d->failures == 0, o->html) != 0)
+        d->failures++;
+    if (o->json != NULL && report_write(&d->report, d->failures == 0, o->json) != 0)
+        d->failures++;
+    local_cluster_down(&d->local, o->keep);
+    report_fini(&d->report);
+    return d->failures == 0 ? 0 : 1;
+}

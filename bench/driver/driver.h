@@ -1,0 +1,57 @@
+/* driver.h: what every benchmark on a cluster does around its measurements.
+ *
+ * A benchmark calls driver_init(), prints its heading with driver_describe(), gets its nodes and
+ * collections from driver_start(), measures, and ends with driver_finish(). A step that fails
+ * prints the reason and is counted in `failures`. The functions that return a bool then return
+ * false. */
+#ifndef KHO_BENCH_DRIVER_DRIVER_H
+#define KHO_BENCH_DRIVER_DRIVER_H
+
+#include "bench/cluster/collections.h"
+#include "bench/cluster/local_cluster.h"
+#include "bench/driver/driver_options.h"
+#include "bench/util/report.h"
+
+struct driver {
+    struct driver_options options; /* The caller sets these, and zeroes the other members. */
+    struct report report;
+    struct local_cluster local;
+    struct collections collections;
+    const char *seeds;
+    const char *load_certs;  /* the certificates of the measured clients, or NULL */
+    struct connection admin; /* It is open after driver_connect_admin(). */
+    int failures;
+};
+
+/* Checks that the report can be written, starts it, and catches signals. After a failure, do not
+ * call driver_finish(). */
+bool driver_init(struct driver *driver, const char *name);
+/* States in the report which cluster is loaded, and with which role. */
+void driver_describe(struct driver *driver);
+/* Starts local nodes, unless the options name a running cluster, and creates the collections. It
+ * fills in the cluster and the security of `collections`. The last two parameters are those of
+ * local_cluster_size_memory(). */
+bool driver_start(struct driver *driver, struct collections collections, uint64_t records,
+                  uint64_t cached_bytes);
+/* These functions open a client for the load, and the admin's client. Start all workers first.
+ * The second replaces an earlier client, whose connections may have timed out while its loop did
+ * not run. */
+bool driver_connect(struct driver *driver, struct connection *connection);
+bool driver_connect_admin(struct driver *driver);
+/* Reads the nodes' statistics as the admin, and waits up to `cluster_ms` for a running cluster. The
+ * run fails if a local node does not respond, or if it has used too much of a running cluster's
+ * free capacity. */
+void driver_read_nodes(struct driver *driver, uint32_t cluster_ms, struct node_stats *ret_stats);
+
+/* Counts a failure with this message. */
+bool driver_fail(struct driver *driver, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Counts a failure unless `status` is 0. The message is `what` and the description of the status.
+ */
+bool driver_check(struct driver *driver, int status, const char *what);
+/* Returns true until a step has failed or a signal has arrived. */
+bool driver_running(const struct driver *driver);
+/* Removes the collections or the local nodes, and writes the report. Returns the exit code. */
+int driver_finish(struct driver *driver);
+
+#endif

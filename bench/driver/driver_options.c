@@ -1,0 +1,75 @@
+/* driver_options.c: chooses between local nodes and a running cluster, and how either is secured.
+ */
+#include "bench/driver/driver_options.h"
+
+#include <string.h>
+
+#include <internal/base/base.h>
+
+#include "bench/cluster/local_cluster.h"
+
+/* An option that only local nodes can follow must never lead to load on a real cluster. */
+static bool wants_local_nodes(const struct args *args)
+{
+    static const char *const names[] = {"local", "shards", "dir", "memory", "secure", "insecure"};
+    const char *similar;
+    for (size_t i = 0; i < KHO_COUNT_OF(names); i++)
+        if (args_flag(args, names[i]))
+            return true;
+    return args_spec_find(args, "cluster", &similar) == NULL;
+}
+
+static bool cluster_choose(const struct args *args, struct driver_options *o)
+{
+    if (o->local != 0)
+        return args_fail(
+            args,
+            "--cluster uses a running cluster and --local starts a new one; use only one of them");
+    if (o->shards > 1)
+        return args_fail(args, "--shards applies only to local nodes, and not to --cluster");
+    if (args_flag(args, "secure") || args_flag(args, "insecure"))
+        return args_fail(
+            args,
+            "--secure and --insecure apply only to local nodes; a secured --cluster needs --certs");
+    if (o->certs == NULL)
+        o->certs = args_environment("KHO_CERTS");
+    return true;
+}
+
+static bool local_choose(const struct args *args, struct driver_options *o)
+{
+    if (args_flag(args, "secure") && args_flag(args, "insecure"))
+        return args_fail(args, "give only one of --secure and --insecure");
+    if (o->certs != NULL)
+        return args_fail(args, "--certs needs --cluster");
+    if (o->local == 0)
+        o->local = 3;
+    o->secure = !args_flag(args, "insecure");
+    o->audit |= o->secure;
+    return true;
+}
+
+bool driver_options_read(const struct args *args, struct driver_options *ret_options)
+{
+    struct driver_options o = {.cluster = args_text(args, "cluster"),
+                               .certs = args_text(args, "certs"),
+                               .shards = 1,
+                               .dir = args_text(args, "dir"),
+                               .audit = args_flag(args, "audit"),
+                               .keep = args_flag(args, "keep"),
+                               .json = args_text(args, "json"),
+                               .html = args_text(args, "html")};
+    if (o.cluster == NULL && !wants_local_nodes(args))
+        o.cluster = args_environment("KHO_CLUSTER");
+    if (!args_number(args, "local", 1, LOCAL_NODES_MAX, &o.local) ||
+        !args_number(args, "shards", 1, 16, &o.shards) ||
+        !args_size_within(args, "memory", 1, 1ull << 50, &o.memory_bytes) ||
+        !(o.cluster != NULL ? cluster_choose(args, &o) : local_choose(args, &o)))
+        return false;
+    if (o.audit && !o.secure && o.certs == NULL)
+        return args_fail(args, "--audit needs a secured cluster");
+    if (o.html != NULL && strcmp(o.html, "-") == 0)
+        return args_fail(args, "--html needs the name of a file, not '-'");
+    *ret_options = o;
+    return true;
+}

@@ -1,0 +1,45 @@
+/* driver_options.h: the options that say where a benchmark runs, and where its report goes. */
+#ifndef KHO_BENCH_DRIVER_DRIVER_OPTIONS_H
+#define KHO_BENCH_DRIVER_DRIVER_OPTIONS_H
+
+#include "bench/util/options.h"
+
+struct driver_options {
+    const char *cluster;     /* the addresses of a running cluster, or NULL for local nodes */
+    const char *certs;       /* an admin's certificate directory for that cluster, or NULL */
+    uint64_t local;          /* the number of local nodes, or 0 */
+    uint64_t shards;         /* per local node */
+    uint64_t memory_bytes;   /* per local node; 0 derives it from the number of records */
+    const char *dir;         /* the parent of the local nodes' directory, or NULL */
+    bool secure;             /* The local nodes use TLS, grants, audit and encryption. */
+    bool audit;              /* The benchmark's collections are audited. */
+    bool keep;               /* The collections, or the data of local nodes, are not removed. */
+    const char *json, *html; /* the paths of the report and of its page, or NULL */
+};
+
+/* Rows for the option tables: of all benchmarks, of those that start local nodes, and of those that
+ * can use a running cluster instead. */
+/* clang-format off */
+#define DRIVER_OPTIONS                                                                             \
+    {"dir", "DIR", "Parent of the temporary directory. Default: $TMPDIR or /var/tmp."},            \
+    {"json", "FILE", "Write the report as JSON to FILE, or to standard output if FILE is '-'."}
+#define DRIVER_LOCAL_OPTIONS                                                                       \
+    {"secure", NULL, "Use local nodes with TLS, audit and encryption, and run the load as a "      \
+                     "service with a grant. This is the default for local nodes."},                \
+    {"insecure", NULL, "Use local nodes without TLS, grants, audit and encryption."},              \
+    {"keep", NULL, "Do not delete the benchmark's data at the end."},                              \
+    DRIVER_OPTIONS
+#define DRIVER_CLUSTER_OPTIONS                                                                     \
+    {"local", "N", "Number of local nodes to start (3 by default), even if KHO_CLUSTER is set."},  \
+    {"cluster", "LIST", "Load the running cluster at HOST:PORT,... instead of local nodes. "       \
+                        "Default: $KHO_CLUSTER, unless an option for local nodes is given."},      \
+    {"certs", "DIR", "With --cluster, use this admin's certificate. Default: $KHO_CERTS."},        \
+    {"audit", NULL, "With --certs, log each access in the nodes' audit logs."},                    \
+    DRIVER_LOCAL_OPTIONS
+/* clang-format on */
+
+/* Reads and checks the options. KHO_CLUSTER applies only if the command has the option --cluster.
+ * The strings are borrowed. Returns false after args_fail(). */
+bool driver_options_read(const struct args *args, struct driver_options *ret_options);
+
+#endif

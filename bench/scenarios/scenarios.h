@@ -1,0 +1,15 @@
+/* scenarios.h: the commands that each follow one story on a cluster. Their functions return the
+ * exit code. */
+#ifndef KHO_BENCH_SCENARIOS_SCENARIOS_H
+#define KHO_BENCH_SCENARIOS_SCENARIOS_H
+
+#include <internal/program/args.h>
+
+extern const struct command hanoi_command, national_command, churn_command, feed_command;
+
+int hanoi_main(const struct args *args);
+int national_main(const struct args *args);
+int churn_main(const struct args *args);
+int feed_main(const struct args *args);
+
+#endif

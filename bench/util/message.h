@@ -1,0 +1,19 @@
+/* message.h: prints a line on stderr, after the program's name. A line that does not end a
+ * function is printed with warnx(). */
+#ifndef KHO_BENCH_UTIL_MESSAGE_H
+#define KHO_BENCH_UTIL_MESSAGE_H
+
+#include <err.h>
+#include <stdarg.h>
+
+/* Prints why the caller fails, and returns -1. */
+__attribute__((format(printf, 1, 2))) static inline int fail(const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    vwarnx(format, arguments);
+    va_end(arguments);
+    return -1;
+}
+
+#endif

@@ -1,0 +1,53 @@
+/* options.c: parses a command line without arguments, and converts fractional values. */
+#include "bench/util/options.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/units.h>
+
+bool options_parse(struct args *args, int argc, char **argv)
+{
+    for (int at = 1; at < argc;) {
+        if (argv[at][0] != '-')
+            return args_fail(args, "%s takes no argument '%.100s'", args->command->words, argv[at]);
+        if (!args_parse_option(args, argc, argv, &at))
+            return false;
+        const struct option_spec *spec = args->given[args->given_count - 1].spec;
+        const char *text = args_text(args, spec->name);
+        if (spec->value != NULL && (*text == '\0' || strncmp(text, "--", 2) == 0))
+            return args_fail(args, "--%s needs a value", spec->name);
+    }
+    return true;
+}
+
+static bool convert(const struct args *args, const char *name, bool duration, double min,
+                    double max, double *ret_number)
+{
+    const char *text = args_text(args, name);
+    if (text == NULL)
+        return true;
+    char *end;
+    uint64_t ms;
+    double number = strtod(text, &end);
+    bool has_unit = duration && units_parse_duration(text, &ms);
+    if (has_unit)
+        number = (double)ms / 1000;
+    if (!((has_unit || *end == '\0') && number >= min && number <= max))
+        return args_fail(args, "--%s takes a %s from %g to %g%s, not '%.100s'", name,
+                         duration ? "duration" : "number", min, max, duration ? " s" : "", text);
+    *ret_number = number;
+    return true;
+}
+
+bool options_real(const struct args *args, const char *name, double min, double max,
+                  double *ret_number)
+{
+    return convert(args, name, false, min, max, ret_number);
+}
+
+bool options_seconds(const struct args *args, const char *name, double min, double max,
+                     double *ret_seconds)
+{
+    return convert(args, name, true, min, max, ret_seconds);
+}

@@ -1,0 +1,16 @@
+/* options.h: what the benchmarks add to the option parser of all programs. Each function
+ * reports an error with args_fail() and returns false. */
+#ifndef KHO_BENCH_UTIL_OPTIONS_H
+#define KHO_BENCH_UTIL_OPTIONS_H
+
+#include <internal/program/args.h>
+
+/* Parses the words after argv[0], which must all be options. `args` needs no args_fini(). */
+bool options_parse(struct args *args, int argc, char **argv);
+/* These work like args_number(). The second accepts seconds, or a duration such as "500ms". */
+bool options_real(const struct args *args, const char *name, double min, double max,
+                  double *ret_number);
+bool options_seconds(const struct args *args, const char *name, double min, double max,
+                     double *ret_seconds);
+
+#endif
