@@ -17,3 +17,7 @@ kho_peer_load(redis_load "" conn.c)
 if(NGHTTP2_FOUND)
   kho_peer_load(etcd_load PkgConfig::NGHTTP2 conn.c)
 endif()
+
+# The report needs this program even if nothing is measured.
+add_executable(bar_chart bar_chart.c)
+target_link_libraries(bar_chart PRIVATE kho_flags kho_bench_lib)

@@ -1,11 +1,13 @@
 """Renders the report as one HTML page without scripts or images, for a reader who does not know kho.
-A chart is a grid of bars, whose widths are linear in their values and whose colour is the system's."""
+The program bar_chart, which must be in PATH, draws the charts."""
 
+import json
 import statistics
 from html import escape
 from pathlib import Path
 
 from results import NOISE_FACTOR, capitalise, factor, number
+from script import run
 from systems import CASES, COPIES, READ_RECORDS, SATURATED, SYSTEMS
 
 TITLE = "kho compared with other durable stores"
@@ -31,10 +33,8 @@ def _scaled(value, divisor):
 
 def _chart(title, unit, bars):
     """A bar is (system, label, value)."""
-    longest = max(value for _, _, value in bars) or 1
-    return f"<figure><figcaption>{escape(title)}{_tag('small', unit)}</figcaption>\n" + "\n".join(
-        f'{_tag("span", label)}<div><i class="{system.name}" style="width:{value / longest:.1%}"></i>'
-        f"{number(value)}</div>" for system, label, value in bars) + "</figure>"
+    svg = run("bar_chart", json.dumps([[label, system.colour, value, number(value)] for system, label, value in bars]))
+    return f"<figure><figcaption>{escape(title)}{_tag('small', unit)}</figcaption>\n{svg.decode()}</figure>"
 
 
 def _bars(results, case, row, divisor=1):
@@ -187,7 +187,6 @@ def _reproduction(results):
 
 def render(results):
     style = Path(__file__).with_name("page.css").read_text(encoding="utf-8")
-    style += "".join(f".{system.name} {{ background: {system.colour} }}\n" for system in results.systems)
     sections = (_result, _rates, _wins, _costs, _limits, _method, _figures, _reproduction)
     return "\n".join([
         '<!DOCTYPE html>\n<html lang="en">\n<meta charset="utf-8">',

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, path, run
+from harness import BIN, ROOT, path, run
 
 
 def rounds(*rates, disk=100):
@@ -30,7 +30,8 @@ def report():
         "date": "2026-01-01", "commit": "c0ffee", "machine": "<abacus>", "rounds": 3, "seconds": 2,
         "saturated_seconds": 8, "warmup": 1, "skipped": {},
         "systems": {name: {"version": "1", "cases": cases} for name, cases in SYSTEMS.items()}}))
-    text = run(ROOT + "/bench/compare", "--from", path("saved.json"), "--out", path("report")).text
+    text = run(ROOT + "/bench/compare", "--no-install", "--build", str(Path(BIN).parent),
+               "--from", path("saved.json"), "--out", path("report")).text
     return " ".join(text.split()), Path(path("report"))
 
 
@@ -53,8 +54,8 @@ def test_page_opens_with_the_result_and_names_its_origin(page):
 
 
 def test_bars_are_linear_and_carry_their_values(page):
-    bars = re.findall(r'<i class="(\w+)" style="width:([\d.]+)%"></i>(\d+)', page)[:3]
-    assert bars == [("kho", "80.0", "400"), ("kafka", "100.0", "500"), ("etcd", "20.0", "100")], \
+    bars = re.findall(r">(\w+)</text><rect x='\d+' width='([\d.]+)'.*>(\d+)</text>", page)[:3]
+    assert bars == [("kho", "160.0", "400"), ("Kafka", "200.0", "500"), ("etcd", "40.0", "100")], \
         "bars: %s" % bars
 
 

@@ -1,0 +1,15 @@
+/* bar_chart.c: prints the chart for the bars in its argument (see chart_put_bars()), for page.py.
+ */
+#include <err.h>
+
+#include "bench/util/chart.h"
+
+int main(int argc, char **argv)
+{
+    json_t *bars = argc == 2 ? json_loads(argv[1], 0, NULL) : NULL;
+    if (!json_is_array(bars))
+        errx(2, "the only argument must be a JSON array of bars");
+    chart_put_bars(stdout, bars);
+    json_decref(bars);
+    return 0;
+}

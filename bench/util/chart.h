@@ -1,0 +1,31 @@
+/* chart.h: draws the charts of all reports as SVG, which needs no script and no other file. */
+#ifndef KHO_BENCH_UTIL_CHART_H
+#define KHO_BENCH_UTIL_CHART_H
+
+#include "bench/util/report.h"
+
+enum { CHART_LINES_MAX = 3 };
+
+struct chart {
+    const char *title;
+    const char *array, *x, *x_title; /* the member of the report, and that of its elements */
+    bool latency;                    /* the values are in µs, and are shown in ms */
+    struct line {
+        const char *member, *colour; /* NULL ends the lines */
+    } lines[CHART_LINES_MAX + 1];
+};
+
+/* The CSS that a page needs for chart_put_lines(). */
+extern const char chart_style[];
+
+/* Writes a heading and a line chart of one array in `report`, unless it has no positive value. If
+ * `target` is not NAN, the points are trials, and are drawn as marks beside that latency in ms. */
+void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report, double target);
+/* Writes a chart with a bar per element of `bars`. An element is [LABEL, COLOUR, VALUE,
+ * TEXT], where TEXT is the value as it is shown. */
+void chart_put_bars(FILE *out, const json_t *bars);
+/* These functions write escaped text, for which NULL is allowed, and a rounded number. */
+void chart_put_text(FILE *out, const char *text);
+void chart_put_number(FILE *out, double value);
+
+#endif
