@@ -27,7 +27,7 @@
  * within one epoch, or they come from an authority that was replaced by force.
  *
  * The implementation is in client/lib/map/relay.c (evidence that a map is committed, and finishing
- * a forced change), client/lib/map/map_push.c and client/lib/map/map_update.c (the new authority
+ * a forced change), client/lib/map/map_push.c and client/lib/map/map_force.c (the new authority
  * gets a forced map last, and seals it), and node/server/admin/handle_admin.c (the check of a
  * relayed map). */
 #include "tests/model/models.h"

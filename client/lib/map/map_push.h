@@ -56,7 +56,7 @@ struct map_push {
  * - `new_authority` gets the map from the caller afterwards. Setting it turns off the rule below.
  *
  * A forced map is one that is distributed before it is committed, because no authority was left to
- * commit it (map_update.c). The authority that it names starts to commit further changes as soon as
+ * commit it (map_force.c). The authority that it names starts to commit further changes as soon as
  * it has the map (R5). If the current map is forced, the push therefore withholds it from that node
  * until the holders and that node together are a majority. This does not apply if `committed` or
  * `relay_to` is set. */

@@ -14,44 +14,19 @@
  * until the deadline. If the authority had already accepted it, the retry finds that proposal or a
  * newer map there.
  *
- * The rest of this comment applies only if the authority is a node. If that node has an older map
- * than ours, it is sent our map first.
- *
- * If the authority has lost its map because its data directory was reinitialised, no
- * compare-and-swap is possible. `lost_authority` then names that node, and the edit chooses a new
- * authority. The map is then forced: it is sent to the nodes before it is committed, and becomes
- * committed by reaching a majority of them. The phases are:
- *
- * - GATHER requests the maps of all other nodes.
- * - SPREAD pushes the proposal to all nodes except the new authority. It succeeds if the nodes that
- *   stored it (the holders) and the new authority together are a majority.
- * - HAND_OVER gives the map to the new authority, which can commit further maps only from then on.
- * - The new authority commits one more epoch, which is called sealing the forced map. Unlike the
- *   forced map, this next map is marked as committed (map.h). It also replaces any other map with
- *   the forced map's epoch that the old authority or another admin left behind.
- *
- * Two admins who force a map at the same time may each reach some nodes, and a node refuses a
- * second map of the same epoch. At most one of the maps reaches a majority, so at most one is
- * committed, and possibly neither. Reinitialised nodes are not counted, because they hold no map.
- * Nor are nodes that an admin declares lost (`lost_names`).
- *
- * The update also goes to GATHER if the authority holds a different map with our epoch (KHO_EMAP).
- * Either map may already be committed if its holders and the nodes that did not respond together
- * are a majority. The next action depends on which maps meet that condition:
- *
- * - Only the other map: the client adopts it.
- * - Only ours, or neither: the client spreads a map with a higher epoch.
- * - Both: the update waits for the nodes that did not respond. */
+ * If the authority is a node with an older map than ours, it is sent our map first. If that node
+ * cannot commit at all, the map is forced (map_force.c). */
 #include "client/lib/map/map_update.h"
 
 #include "client/lib/map/map_draft.h"
+#include "client/lib/map/map_force.h"
+#include "client/lib/map/map_update_internal.h"
 #include "client/lib/map/relay.h"
 
 #define MAP_UPDATE_TRIES 16u
 /* The most attempts if the node at the authority's address has an unexpected incarnation. */
 #define MAP_UPDATE_INCARNATION_TRIES 5u
 #define MAP_UPDATE_PAUSE_NS          (200 * CLIENT_MS_NS)
-#define MAP_UPDATE_REQUEST_NS        (3000 * CLIENT_MS_NS)
 /* The pause after KHO_EBUSY. A node stores one map at a time, which takes a few disk writes. */
 #define MAP_UPDATE_BUSY_NS (20 * CLIENT_MS_NS)
 /* How often to check whether enough nodes have connected for the map to be signed. */
@@ -76,7 +51,7 @@ static const uint8_t map_update_transitions[] = {
         1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_IDLE | 1u << MAP_UPDATE_DISTRIBUTE,
 };
 
-static void map_update_set_phase(struct map_update *update, enum map_update_phase to)
+void map_update_set_phase(struct map_update *update, enum map_update_phase to)
 {
     KHO_ASSERT((map_update_transitions[update->phase] & (1u << to)) != 0);
     update->phase = to;
@@ -88,18 +63,6 @@ static void map_update_wake_at(struct client *client, struct map_update *update,
     update->wake(client, update);
 }
 
-static void map_update_nodes_free(struct client *client, struct map_update *update)
-{
-    for (uint32_t i = 0; update->nodes != NULL && i < update->node_count; i++) {
-        if (update->nodes[i].in_flight)
-            request_drop(client, &update->nodes[i].request);
-        client_release(client, update->nodes[i].bytes);
-    }
-    client_release(client, update->nodes);
-    update->nodes = NULL;
-    update->node_count = update->waiting = 0;
-}
-
 void map_update_stop(struct client *client, struct map_update *update)
 {
     if (update->in_flight)
@@ -107,15 +70,15 @@ void map_update_stop(struct client *client, struct map_update *update)
     update->in_flight = false;
     etcd_cas_stop(&update->cas);
     map_push_stop(client, &update->push);
-    map_update_nodes_free(client, update);
+    map_force_nodes_free(client, update);
     client_release(client, update->body);
     update->body = NULL;
     update->phase = MAP_UPDATE_IDLE;
     update->wake_ns = CLIENT_NEVER;
 }
 
-static void map_update_end(struct client *client, struct map_update *update, int status,
-                           struct kho_now now)
+void map_update_end(struct client *client, struct map_update *update, int status,
+                    struct kho_now now)
 {
     map_update_stop(client, update);
     update->end(client, update, status, now);
@@ -146,8 +109,6 @@ int map_update_preview(struct client *client, struct map_update *update, struct 
     return rc;
 }
 
-static bool map_update_needs_force(const struct client *client, const struct map_update *update);
-
 /* Builds the proposal from the current map. */
 static int map_update_propose(struct client *client, struct map_update *update, struct kho_now now)
 {
@@ -157,7 +118,7 @@ static int map_update_propose(struct client *client, struct map_update *update, 
     int rc = map_draft_create(client, update, &parts, now);
     if (rc != 0)
         return rc;
-    if (map_update_needs_force(client, update))
+    if (map_force_needed(client, update))
         parts->parts.term = (uint32_t)parts->parts.epoch;
     rc = map_draft_encode(client, update, parts, now);
     if (rc == 0) {
@@ -170,9 +131,7 @@ static int map_update_propose(struct client *client, struct map_update *update, 
     return rc;
 }
 
-/* Makes a proposal that changes nothing but the epoch. */
-static int map_update_propose_raise(struct client *client, struct map_update *update,
-                                    struct kho_now now)
+int map_update_propose_raise(struct client *client, struct map_update *update, struct kho_now now)
 {
     map_update_edit_fn edit = update->edit;
     update->edit = map_update_raise_epoch;
@@ -181,18 +140,23 @@ static int map_update_propose_raise(struct client *client, struct map_update *up
     return rc;
 }
 
-/* Returns true if the latest proposal is the current map. */
-static bool map_update_is_current(const struct client *client, const struct map_update *update)
+struct map map_update_proposal(const struct map_update *update)
+{
+    KHO_ASSERT(update->body != NULL);
+    struct map map;
+    int rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER,
+                        update->body_len - WIRE_MAP_PUSH_HEADER, &map);
+    KHO_ASSERT(rc == 0);
+    return map;
+}
+
+bool map_update_is_current(const struct client *client, const struct map_update *update)
 {
     return update->body != NULL && client->map.hash == update->hash &&
            client->map.epoch == update->proposed_epoch;
 }
 
 /* --- Distributing ----------------------------------------------------------------------------- */
-
-static void map_update_retry(struct client *client, struct map_update *update, int cause,
-                             struct kho_now now);
-static int map_update_commit(struct client *client, struct map_update *update, struct kho_now now);
 
 /* Returns true if a data directory without a map now responds at the node's address. Whatever map
  * the node held is gone. */
@@ -217,11 +181,8 @@ static bool name_list_contains(const char *names, const char *name)
     return false;
 }
 
-/* Returns true if a node whose request ended with `status` is left out when a majority is counted.
- * That is the case if it was reinitialised, or if an admin has declared it permanently lost and it
- * is indeed unreachable or replaced by another node. */
-static bool map_update_node_lost(struct client *client, const struct map_update *update,
-                                 uint32_t index, int status, struct kho_now now)
+bool map_update_node_lost(struct client *client, const struct map_update *update, uint32_t index,
+                          int status, struct kho_now now)
 {
     struct map_node node;
     if (status == 0 || index >= client->map.node_count)
@@ -299,9 +260,7 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
         map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_GRACE_NS);
 }
 
-/* Pushes the current map, which contains the committed change, to all nodes. */
-static void map_update_distribute(struct client *client, struct map_update *update,
-                                  struct kho_now now)
+void map_update_distribute(struct client *client, struct map_update *update, struct kho_now now)
 {
     map_update_set_phase(update, MAP_UPDATE_DISTRIBUTE);
     update->has_majority = update->busy = update->authority_unreachable = false;
@@ -318,8 +277,7 @@ static void map_update_distribute(struct client *client, struct map_update *upda
         map_update_end(client, update, -ENOMEM, now);
 }
 
-static void map_update_committed(struct client *client, struct map_update *update,
-                                 struct kho_now now)
+void map_update_committed(struct client *client, struct map_update *update, struct kho_now now)
 {
     if (!map_update_is_current(client, update)) {
         int rc = routing_map_install(client, update->body + WIRE_MAP_PUSH_HEADER,
@@ -330,276 +288,6 @@ static void map_update_committed(struct client *client, struct map_update *updat
         }
     }
     map_update_distribute(client, update, now);
-}
-
-/* --- Forcing a map without an authority ------------------------------------------------------- */
-
-/* Returns true if no authority can commit the update, so that it must be forced. See the top of
- * this file. */
-static bool map_update_needs_force(const struct client *client, const struct map_update *update)
-{
-    return !map_in_etcd(&client->map) &&
-           ((update->lost_authority >= 0 && !update->sealing) || update->map_conflict);
-}
-
-/* Returns the decoded view of the proposed map. */
-static struct map map_update_proposal(const struct map_update *update)
-{
-    KHO_ASSERT(update->body != NULL);
-    struct map map;
-    int rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER,
-                        update->body_len - WIRE_MAP_PUSH_HEADER, &map);
-    KHO_ASSERT(rc == 0);
-    return map;
-}
-
-/* Returns the index in the current map of the proposed map's authority. */
-static int map_update_new_authority(const struct client *client, const struct map_update *update)
-{
-    struct map map = map_update_proposal(update);
-    struct map_node node;
-    map_node(&map, map.authority, &node);
-    return map_node_by_name(&client->map, node.name);
-}
-
-/* Installs the committed forced map, and has its authority commit the next epoch. */
-static void map_update_seal(struct client *client, struct map_update *update, struct kho_now now)
-{
-    int rc = routing_map_install(client, update->body + WIRE_MAP_PUSH_HEADER,
-                                 update->body_len - WIRE_MAP_PUSH_HEADER, now);
-    if (rc >= 0 && !map_update_is_current(client, update)) {
-        map_update_distribute(client, update, now); /* a newer map has arrived */
-        return;
-    }
-    update->sealing = true;
-    if (rc >= 0)
-        rc = map_update_propose_raise(client, update, now);
-    if (rc == 0)
-        rc = map_update_commit(client, update, now);
-    if (rc != 0)
-        map_update_end(client, update, rc, now);
-}
-
-static void map_update_handed_over(struct client *client, struct request *request, int status,
-                                   struct kho_now now)
-{
-    struct map_update *update = request->owner;
-    update->in_flight = false;
-    if (status != 0)
-        map_update_retry(client, update, status, now);
-    /* The update was forced because of two conflicting maps of one epoch. The new map is newer than
-     * both, so it need not be sealed with a further epoch. */
-    else if (update->map_conflict)
-        map_update_committed(client, update, now);
-    else
-        map_update_seal(client, update, now);
-}
-
-static void map_update_hand_over(struct client *client, struct map_update *update,
-                                 struct kho_now now)
-{
-    map_update_set_phase(update, MAP_UPDATE_HAND_OVER);
-    map_push_stop(client, &update->push);
-    update->body[16] = 0; /* push it as a committed map, without compare-and-swap */
-    update->request = (struct request){
-        .type = WIRE_MAP_PUSH,
-        .count = 1,
-        .body = update->body,
-        .body_len = update->body_len,
-        .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
-        .end = map_update_handed_over,
-        .owner = update,
-    };
-    int rc = request_send(client, &update->request,
-                          (uint32_t)map_update_new_authority(client, update), 0, now);
-    update->in_flight = rc == 0;
-    if (rc != 0)
-        map_update_end(client, update, rc, now);
-}
-
-/* After the last response of the SPREAD phase, moves on to HAND_OVER if the holders and the new
- * authority together are a majority, and retries otherwise. Lost nodes are not counted. A
- * reinitialised node is one of them, because it holds no map and accepts none until a map names its
- * new incarnation. */
-static void map_update_spread_responded(struct client *client, struct map_push *push,
-                                        struct kho_now now)
-{
-    struct map_update *update = push->owner;
-    uint32_t voters = push->target_count + 1;
-    if (push->waiting > 0)
-        return;
-    for (uint32_t i = 0; i < push->node_count; i++)
-        voters -= push->nodes[i].sent &&
-                  map_update_node_lost(client, update, i, push->nodes[i].status, now);
-    if (2 * (push->holders + 1) > voters)
-        map_update_hand_over(client, update, now);
-    else
-        map_update_retry(client, update, push->error, now);
-}
-
-static void map_update_spread(struct client *client, struct map_update *update, struct kho_now now)
-{
-    struct map map = map_update_proposal(update);
-    int new_authority = map_update_new_authority(client, update);
-    map_update_nodes_free(client, update);
-    map_update_set_phase(update, MAP_UPDATE_SPREAD);
-    if (new_authority < 0) {
-        map_update_end(client, update, KHO_EMAP, now);
-        return;
-    }
-    update->push.deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS);
-    update->push.callback = map_update_spread_responded;
-    update->push.owner = update;
-    update->in_doubt = true;
-    if (map_push_start(client, &update->push, &map, update->lost_authority, new_authority, now) !=
-        0)
-        map_update_end(client, update, -ENOMEM, now);
-    else if (update->push.waiting == 0)
-        /* The new authority is the only node left, so no response will arrive. */
-        map_update_spread_responded(client, &update->push, now);
-}
-
-/* Finds the most widely held map that has our epoch but differs from ours. Returns one of its
- * holders, or NULL, and stores their number in *ret_holders. */
-static const struct map_update_node *map_update_rival(const struct map_update *update,
-                                                      uint32_t *ret_holders)
-{
-    const struct map_update_node *rival = NULL;
-    *ret_holders = 0;
-    for (uint32_t i = 0; i < update->node_count; i++) {
-        uint32_t holders = 0;
-        if (update->nodes[i].bytes == NULL)
-            continue;
-        for (uint32_t k = 0; k < update->node_count; k++)
-            holders +=
-                update->nodes[k].bytes != NULL && update->nodes[k].hash == update->nodes[i].hash;
-        if (holders > *ret_holders) {
-            *ret_holders = holders;
-            rival = &update->nodes[i];
-        }
-    }
-    return rival;
-}
-
-/* Chooses the next action once GATHER has ended, by the rules at the top of this file. */
-static void map_update_gathered(struct client *client, struct map_update *update,
-                                struct kho_now now)
-{
-    uint32_t voters_total = 0, silent = 0, ours = 0, rival_holders;
-    if (client->map.epoch != update->gathering.epoch ||
-        client->map.hash != update->gathering.hash) {
-        map_update_retry(client, update, 0, now); /* the current map has changed */
-        return;
-    }
-    for (uint32_t i = 0; i < update->node_count; i++) {
-        const struct map_update_node *node = &update->nodes[i];
-        if (node->update == NULL || node->lost)
-            continue;
-        voters_total++;
-        silent += !node->responded;
-        ours +=
-            node->responded && node->hash == client->map.hash && node->epoch == client->map.epoch;
-    }
-    const struct map_update_node *rival = map_update_rival(update, &rival_holders);
-    bool rival_may_be_committed = rival != NULL && 2 * (rival_holders + silent) > voters_total;
-    /* The nodes are split between our map and another of the same epoch, and neither can be
-     * committed. Propose a successor of ours, which is newer than both. */
-    if (!rival_may_be_committed && rival != NULL && 2 * (ours + silent) <= voters_total &&
-        map_update_is_current(client, update)) {
-        int rc = map_update_propose_raise(client, update, now);
-        if (rc != 0) {
-            map_update_end(client, update, rc, now);
-            return;
-        }
-    }
-    if (!rival_may_be_committed) {
-        map_update_spread(client, update, now);
-    } else if (2 * (ours + silent) > voters_total) {
-        map_update_retry(client, update, KHO_EUNAVAILABLE, now);
-    } else {
-        int rc = routing_map_adopt(client, rival->bytes, rival->len, now);
-        map_update_retry(client, update, rc < 0 ? rc : 0, now);
-    }
-}
-
-static void map_update_map_frame(struct client *client, struct request *request,
-                                 const struct wire_header *header, const uint8_t *body, size_t len,
-                                 struct kho_now now)
-{
-    struct map_update_node *node = request->owner;
-    struct map_update *update = node->update;
-    struct map map;
-    if (header->count == 0) {
-        node->responded = true;
-        return;
-    }
-    if (map_decode(body, len, &map) != 0 || !kho_id_equal(&map.cluster, &client->map.cluster) ||
-        (map.epoch >= client->map.epoch && routing_map_verify(client, &map) != 0))
-        return;
-    node->responded = true;
-    node->epoch = map.epoch;
-    node->hash = map.hash;
-    bool proposed = map.epoch == update->proposed_epoch && map.hash == update->hash;
-    if (map.epoch > client->map.epoch && !proposed) {
-        /* map_update_gathered() notices the new map. */
-        (void)routing_map_install(client, body, len, now);
-    } else if (map.epoch == client->map.epoch && map.hash != client->map.hash &&
-               node->bytes == NULL) {
-        node->bytes = client_allocate(client, len);
-        node->len = (uint32_t)len;
-        if (node->bytes != NULL)
-            memcpy(node->bytes, body, len);
-        node->responded = node->bytes != NULL;
-    }
-}
-
-static void map_update_map_ended(struct client *client, struct request *request, int status,
-                                 struct kho_now now)
-{
-    struct map_update_node *node = request->owner;
-    struct map_update *update = node->update;
-    node->in_flight = false;
-    node->responded &= status == 0;
-    node->lost =
-        map_update_node_lost(client, update, (uint32_t)(node - update->nodes), status, now);
-    if (--update->waiting == 0)
-        map_update_gathered(client, update, now);
-}
-
-static int map_update_gather(struct client *client, struct map_update *update, struct kho_now now)
-{
-    const struct map *map = &client->map;
-    map_update_nodes_free(client, update);
-    map_update_set_phase(update, MAP_UPDATE_GATHER);
-    update->nodes = client_allocate_zeroed(client, map->node_count * sizeof *update->nodes);
-    if (update->nodes == NULL)
-        return -ENOMEM;
-    update->node_count = map->node_count;
-    update->gathering.epoch = map->epoch;
-    update->gathering.hash = map->hash;
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        struct map_node node;
-        struct map_update_node *to = &update->nodes[i];
-        map_node(map, i, &node);
-        if ((int)i == update->lost_authority || node.state == MAP_NODE_OUT)
-            continue;
-        to->update = update;
-        to->request = (struct request){
-            .type = WIRE_MAP,
-            .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
-            .frame = map_update_map_frame,
-            .end = map_update_map_ended,
-            .owner = to,
-        };
-        int rc = request_send(client, &to->request, i, 0, now);
-        if (rc != 0)
-            return rc;
-        to->in_flight = true;
-        update->waiting++;
-    }
-    if (update->waiting == 0)
-        map_update_gathered(client, update, now);
-    return 0;
 }
 
 /* --- Committing ------------------------------------------------------------------------------- */
@@ -677,7 +365,7 @@ static int map_update_send_to_authority(struct client *client, struct map_update
     return 0;
 }
 
-static int map_update_commit(struct client *client, struct map_update *update, struct kho_now now)
+int map_update_commit(struct client *client, struct map_update *update, struct kho_now now)
 {
     map_update_set_phase(update, MAP_UPDATE_COMMIT);
     if (map_in_etcd(&client->map))
@@ -696,9 +384,8 @@ static int map_update_commit(struct client *client, struct map_update *update, s
     return rc;
 }
 
-/* Handles a failed attempt: schedules another one, or ends the update. */
-static void map_update_retry(struct client *client, struct map_update *update, int cause,
-                             struct kho_now now)
+void map_update_retry(struct client *client, struct map_update *update, int cause,
+                      struct kho_now now)
 {
     bool pause = false;
     update->cause = cause;
@@ -753,7 +440,7 @@ static void map_update_retry(struct client *client, struct map_update *update, i
     case KHO_EMAP:
         /* The authority, or the node that was to become it, holds another map of this epoch. */
         if (!update->discards_records &&
-            (update->phase == MAP_UPDATE_COMMIT || map_update_needs_force(client, update))) {
+            (update->phase == MAP_UPDATE_COMMIT || map_force_needed(client, update))) {
             update->map_conflict = true;
             pause = true;
             break;
@@ -775,11 +462,11 @@ static void map_update_retry(struct client *client, struct map_update *update, i
         pause = true;
     }
     map_push_stop(client, &update->push);
-    map_update_nodes_free(client, update);
+    map_force_nodes_free(client, update);
     map_update_set_phase(update, MAP_UPDATE_PAUSE);
     uint64_t wait_ns = pause ? MAP_UPDATE_PAUSE_NS : CLIENT_MS_NS;
     /* Add jitter, so that two admins who force maps do not collide again. */
-    if (map_update_needs_force(client, update))
+    if (map_force_needed(client, update))
         wait_ns += kho_random_below(&client->random, MAP_UPDATE_PAUSE_NS);
     map_update_wake_at(client, update, now.mono_ns + wait_ns);
 }
@@ -804,14 +491,14 @@ static int map_update_prepare(struct client *client, const struct map_update *up
  * started. */
 static int map_update_try(struct client *client, struct map_update *update, struct kho_now now)
 {
-    if (map_update_is_current(client, update) && !map_update_needs_force(client, update)) {
+    if (map_update_is_current(client, update) && !map_force_needed(client, update)) {
         map_update_distribute(client, update, now);
         return 0;
     }
     /* The forced proposal has become our current map because the client received it from some node.
      * That does not prove that it is committed, so count its holders again. */
     if (map_update_is_current(client, update))
-        return map_update_gather(client, update, now);
+        return map_force_gather(client, update, now);
     /* If the proposal was derived from the map that is still current, the same bytes are sent
      * again, so that an authority that has already accepted them recognises them. */
     bool same = update->body != NULL && kho_load64(update->body) == client->map.epoch &&
@@ -821,7 +508,7 @@ static int map_update_try(struct client *client, struct map_update *update, stru
      * commit. It must therefore never be sent to the other nodes as a forced map. */
     if (same) {
         struct map proposal = map_update_proposal(update);
-        same = map_is_forced(&proposal) == map_update_needs_force(client, update);
+        same = map_is_forced(&proposal) == map_force_needed(client, update);
     }
     update->sealing &= same;
     int rc = same ? 0 : map_update_prepare(client, update, now);
@@ -842,8 +529,8 @@ static int map_update_try(struct client *client, struct map_update *update, stru
     if (rc != 0)
         return rc;
     map_update_wake_at(client, update, update->deadline_ns);
-    return map_update_needs_force(client, update) ? map_update_gather(client, update, now)
-                                                  : map_update_commit(client, update, now);
+    return map_force_needed(client, update) ? map_force_gather(client, update, now)
+                                            : map_update_commit(client, update, now);
 }
 
 int map_update_start(struct client *client, struct map_update *update, struct kho_now now)

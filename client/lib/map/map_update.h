@@ -61,7 +61,7 @@ struct map_update {
     void (*wake)(struct client *client, struct map_update *update);
     void *owner;
     uint64_t deadline_ns;
-    int lost_authority; /* index of the authority if it has lost its map, or -1 (map_update.c) */
+    int lost_authority;     /* index of the authority if it has lost its map, or -1 (map_force.c) */
     const char *lost_names; /* names of other permanently lost nodes, such as "b,d", or NULL */
     /* If set, the update commits in the configured etcd even if the current map names another etcd
      * cluster, or etcd has lost data (etcd_cas.h). */
@@ -71,7 +71,7 @@ struct map_update {
     struct endpoint *adhoc;
     /* Set if the new map makes nodes discard records. No node may see such a map before it is
      * committed. If the update finds two different maps of one epoch, it is therefore not forced
-     * (map_update.c), and ends with KHO_EMAP instead. */
+     * (map_force.c), and ends with KHO_EMAP instead. */
     bool discards_records;
     /* A data directory that may leave a signed map without being listed as lost, or zero. */
     struct kho_id erased;
@@ -85,7 +85,7 @@ struct map_update {
     bool in_doubt;                  /* a proposal was sent and its outcome is unknown */
     uint64_t already_applied_epoch; /* epoch at which the edit returned -EALREADY, or 0 */
 
-    /* Private to map_update.c. */
+    /* Private to map_update.c and map_force.c. */
     enum map_update_phase phase;
     struct request request;
     bool in_flight;
@@ -100,7 +100,7 @@ struct map_update {
     bool busy;         /* nodes were storing another client's push, so ours is repeated */
     bool sealing; /* the proposal only raises the epoch, to confirm a forced map as committed */
     /* The authority holds a different map with our epoch, so it cannot commit the update. The
-     * update must be forced (map_update.c). */
+     * update must be forced (map_force.c). */
     bool map_conflict;
     /* In the GATHER phase: one entry per node of the current map. */
     struct map_update_node *nodes;

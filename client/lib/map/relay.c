@@ -4,7 +4,7 @@
  * the client knows and that may be relayed, and pushes it to the nodes that have recently reported
  * an older epoch. Nodes that have not reported recently are probed for their epoch instead.
  *
- * A forced update (map_update.c) that was interrupted leaves a map on some nodes with no evidence
+ * A forced update (map_force.c) that was interrupted leaves a map on some nodes with no evidence
  * that it is committed. That map is not relayed as long as the nodes on the older map form a quorum
  * for every partition. Otherwise the client finishes the update by the rule that its admin had to
  * follow: the new authority gets the map only when it and the holders together are a majority.

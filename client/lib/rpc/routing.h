@@ -39,7 +39,7 @@ int routing_map_install(struct client *client, const uint8_t *bytes, size_t len,
                         struct kho_now now);
 /* Like routing_map_install(), but for a map that is not newer than ours. That is either an older
  * map that most nodes still serve (epoch.c), or a different map with our epoch that the caller has
- * found to take precedence (map_update.c, etcd_cas.c). */
+ * found to take precedence (map_force.c, etcd_cas.c). */
 int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
 /* Returns the session to a shard of a node of the current map. If there is none, it creates one,
  * which then connects. Returns NULL if memory runs out. `node` and `shard` must be in range. */

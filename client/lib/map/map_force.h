@@ -1,0 +1,14 @@
+/* map_force.h: commits the proposal of a map update by sending it to a majority of the nodes. */
+#ifndef KHO_CLIENT_LIB_MAP_MAP_FORCE_H
+#define KHO_CLIENT_LIB_MAP_MAP_FORCE_H
+
+#include "client/lib/map/map_update.h"
+
+/* Returns true if no authority can commit the update, so that it must be forced. */
+bool map_force_needed(const struct client *client, const struct map_update *update);
+/* Starts the GATHER phase, from which the other phases follow. Returns 0 or an error. */
+int map_force_gather(struct client *client, struct map_update *update, struct kho_now now);
+/* Drops the requests of the GATHER phase, and frees the maps that it has received. */
+void map_force_nodes_free(struct client *client, struct map_update *update);
+
+#endif
