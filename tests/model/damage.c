@@ -26,7 +26,7 @@
  *
  * The implementation is in:
  *
- * - node/store/state/damage.c and node/store/recovery/replay.c: set damage markers;
+ * - node/store/state/damage.c and node/store/recovery/replay_damage.c: set damage markers;
  * - node/store/store_query.c: a damaged replica responds "unknown";
  * - node/store/store_map.c: a marker is cleared only in a later epoch than it was set in;
  * - client/lib/repair/repair_partition.c: proves that a replica's versions are at least as new as

@@ -11,6 +11,8 @@
  * marker. */
 #include "node/store/recovery/replay.h"
 
+#include "node/store/recovery/replay_damage.h"
+#include "node/store/recovery/replay_footer.h"
 #include "node/store/state/usage.h"
 
 #define NO_GAP UINT64_MAX
@@ -40,10 +42,6 @@ void replay_fini(struct replay *replay)
     replay->shared = NULL;
 }
 
-static struct segment *slot_segment(const struct replay *replay, uint32_t slot)
-{
-    return manifest_segment(&replay->shared->manifest, slot);
-}
 static uint32_t slot_count(const struct replay *replay)
 {
     return replay->shared->manifest.segments.count;
@@ -58,7 +56,7 @@ void replay_start(struct replay *replay, struct kho_now now)
     if (KHO_MUTATION(checkpoint_ignored))
         replay->durable = kho_max(replay->shared->manifest.durable, replay->shared->manifest.base);
     for (uint32_t i = 0; i < slot_count(replay); i++) {
-        const struct segment *s = slot_segment(replay, i);
+        const struct segment *s = replay_segment(replay, i);
         if (s->sealed)
             replay->durable = kho_max(replay->durable, s->last_sequence);
         /* Footers usually take less than an eighth of the range that they cover. */
@@ -89,7 +87,7 @@ static void gap_close(struct replay *replay)
 /* Starts reading the range [position, limit) of the current segment. */
 static void range_begin(struct replay *replay, uint64_t position, uint64_t limit)
 {
-    const struct segment *s = slot_segment(replay, replay->slot);
+    const struct segment *s = replay_segment(replay, replay->slot);
     readahead_open(&replay->readahead, s->file, position, limit);
     replay->identity = manifest_segment_identity(&replay->shared->manifest, s);
     replay->position = position;
@@ -108,7 +106,7 @@ static void slot_next(struct replay *replay)
 static bool header_at(const struct replay *replay, const uint8_t *bytes,
                       struct commit_header *ret_header, struct kho_id *ret_checksum)
 {
-    const struct segment *s = slot_segment(replay, replay->slot);
+    const struct segment *s = replay_segment(replay, replay->slot);
     if (commit_header_decode(bytes, &replay->identity, ret_header, ret_checksum) != 0)
         return false;
     return ret_header->segment == s->id && ret_header->offset == replay->position &&
@@ -120,7 +118,7 @@ static bool header_at(const struct replay *replay, const uint8_t *bytes,
 static bool footer_at(const struct replay *replay, const uint8_t *bytes,
                       struct footer_header *ret_header)
 {
-    const struct segment *s = slot_segment(replay, replay->slot);
+    const struct segment *s = replay_segment(replay, replay->slot);
     if (footer_header_decode(bytes, &replay->identity, ret_header) != 0)
         return false;
     return ret_header->segment == s->id && ret_header->offset == replay->position &&
@@ -149,7 +147,7 @@ static int prescan_step(struct replay *replay)
     struct footer_header footer;
     struct kho_id checksum;
     uint8_t *bytes;
-    struct segment *s = slot_segment(replay, replay->slot);
+    struct segment *s = replay_segment(replay, replay->slot);
     if (s->sealed || !s->open || (replay->step != SLOT_NEW && replay->position >= replay->limit)) {
         slot_next(replay);
         return 0;
@@ -185,238 +183,6 @@ static int prescan_step(struct replay *replay)
     return 0;
 }
 
-/* --- The pending footer ----------------------------------------------------------------------- */
-
-/* Returns the pending footer, after resetting it if it belongs to an earlier segment. */
-static struct footer_builder *pending_footer_for_segment(struct replay *replay)
-{
-    if (replay->pending_footer_slot != replay->slot)
-        footer_builder_reset(&replay->shared->pending_footer);
-    replay->pending_footer_slot = replay->slot;
-    return &replay->shared->pending_footer;
-}
-
-/* Adds a commit to the pending footer if it is undamaged. A damaged commit discards the pending
- * entries instead, because a footer must list every record of its range. */
-static void add_commit_to_footer(struct replay *replay, const struct commit_header *header,
-                                 bool undamaged)
-{
-    struct footer_builder *pending_footer = pending_footer_for_segment(replay);
-    if (!undamaged || !footer_builder_accepts(pending_footer, header->epoch, header->records))
-        footer_builder_abandon_range(pending_footer);
-    replay->adding_to_footer = undamaged;
-    if (replay->adding_to_footer)
-        footer_builder_add_commit(pending_footer, header->offset, header->sequence, header->epoch);
-}
-
-/* Discards the entries of the pending footer, because they do not match the log exactly. */
-static void abandon_pending_footer(struct replay *replay)
-{
-    replay->adding_to_footer = false;
-    footer_builder_abandon_range(&replay->shared->pending_footer);
-}
-
-static void add_record_to_footer(struct replay *replay, uint32_t partition,
-                                 const struct index_entry *entry, uint32_t collection)
-{
-    struct footer_builder *pending_footer = &replay->shared->pending_footer;
-    if (!replay->adding_to_footer)
-        return;
-    if (pending_footer->count == FOOTER_ENTRIES_MAX) {
-        abandon_pending_footer(replay);
-        return;
-    }
-    const struct footer_entry footer_entry = {.collection = collection,
-                                              .partition = partition,
-                                              .fingerprint = entry->fingerprint,
-                                              .version = entry->version,
-                                              .value_bytes = entry->value_bytes,
-                                              .location = location_in_segment(entry->location),
-                                              .tombstone = entry->tombstone};
-    footer_builder_add(pending_footer, &footer_entry);
-}
-
-/* Adds a valid footer found on disk to the segment's list of footers. It already covers the entries
- * of the pending footer, so they are discarded. */
-static void register_existing_footer(struct replay *replay, const struct footer_header *header)
-{
-    struct footer_builder *pending_footer = pending_footer_for_segment(replay);
-    struct footer_ref ref = {.offset = (uint32_t)header->offset,
-                             .length = header->length,
-                             .from = (uint32_t)header->from,
-                             .entries = header->entries};
-    footer_builder_add_ref(pending_footer, &ref);
-    footer_builder_abandon_range(pending_footer);
-}
-
-/* Stores the offset of the segment's last known footer, which the next start will read first. */
-static void store_last_footer_position(const struct replay *replay, struct segment *s)
-{
-    const struct footer_builder *pending_footer = &replay->shared->pending_footer;
-    bool has_footer = replay->pending_footer_slot == replay->slot && pending_footer->ref_count > 0;
-    s->footer = has_footer ? pending_footer->refs[pending_footer->ref_count - 1].offset : 0;
-    s->footer_bytes = has_footer ? pending_footer->refs[pending_footer->ref_count - 1].length : 0;
-}
-
-/* --- Damage ----------------------------------------------------------------------------------- */
-
-/* Records that durable records may be lost, and sets a damage marker on all partitions of the
- * shard. */
-static int record_loss(struct replay *replay, uint64_t segment, uint64_t offset, uint64_t length,
-                       const char *item_name)
-{
-    struct store_state *shared = replay->shared;
-    uint64_t marker;
-    if (KHO_MUTATION(corruption_ignored))
-        return 0;
-    int error = state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_CORRUPTION, replay->now,
-                                          &marker);
-    if (error != 0)
-        return error;
-    struct damage damage = {.segment = segment,
-                            .offset = offset,
-                            .length = length,
-                            .marker = marker,
-                            .found_ms = replay->now.wall_ms};
-    manifest_add_damage(&shared->manifest, &damage);
-    /* Log only the first few, because thousands of lines would bury all other messages. */
-    if (replay->new_losses++ < 16)
-        env_log(shared->env, EVENT_ERROR,
-                "segment-%016llx offset %llu: %s that was durable is damaged; all partitions of "
-                "the shard report unknown until 'kho repair' clears the damage marker",
-                (unsigned long long)segment, (unsigned long long)offset, item_name);
-    return 0;
-}
-
-/* Records corruption and sets a damage marker on the whole shard, unless the manifest already lists
- * the entire range as damaged. A partial overlap is not enough, because the damage may have grown.
- * (record_corrupt_block() compares only the block's header, because a block is lost as a whole.)
- * `item_name` names the damaged item in the log message. */
-static int record_corruption(struct replay *replay, uint64_t offset, uint64_t length,
-                             const char *item_name)
-{
-    struct segment *s = slot_segment(replay, replay->slot);
-    s->partly_unread = true;
-    if (manifest_damage_known(&replay->shared->manifest, s->id, offset, length))
-        return 0;
-    return record_loss(replay, s->id, offset, length, item_name);
-}
-
-int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now)
-{
-    if (replay->shared->map.bytes == NULL ||
-        manifest_has_damage(&replay->shared->manifest, segment))
-        return 0;
-    replay->now = now;
-    replay->end_unknown = true;
-    return record_loss(replay, segment, 0, DAMAGE_TO_END, "the manifest's entry for a segment");
-}
-
-static void record_range_without_marker(struct replay *replay, uint64_t offset, uint64_t length)
-{
-    struct damage damage = {.segment = slot_segment(replay, replay->slot)->id,
-                            .offset = offset,
-                            .length = length,
-                            .found_ms = replay->now.wall_ms};
-    manifest_add_damage(&replay->shared->manifest, &damage);
-    replay->shared->manifest_dirty = true;
-}
-
-/* Handles damage to bytes that hold no record. The disk has changed durable bytes, so the shard
- * becomes suspect, unless the damage is already known. The range is recorded with a length of one
- * byte, so that no block counts as damaged. */
-static void metadata_damaged(struct replay *replay, uint64_t offset, const char *item_name)
-{
-    uint64_t segment = slot_segment(replay, replay->slot)->id;
-    if (manifest_damage_known(&replay->shared->manifest, segment, offset, 1))
-        return;
-    record_range_without_marker(replay, offset, 1);
-    replay->suspect = true;
-    env_log(replay->shared->env, EVENT_WARNING,
-            "segment-%016llx offset %llu: %s is damaged; the shard does not vote until 'kho "
-            "repair' has run",
-            (unsigned long long)segment, (unsigned long long)offset, item_name);
-}
-
-static int record_corrupt_block(struct replay *replay, uint64_t offset, uint64_t length)
-{
-    abandon_pending_footer(replay);
-    struct segment *s = slot_segment(replay, replay->slot);
-    s->partly_unread = true;
-    if (manifest_damage_known(&replay->shared->manifest, s->id, offset,
-                              kho_min(length, BLOCK_HEADER)))
-        return 0;
-    return record_corruption(replay, offset, length, "a block");
-}
-
-/* Handles an invalid footer after the last accepted commit. That is damage only if the checkpoint
- * says that the footer's write had completed. Otherwise a crash interrupted the write, and the
- * manifest notes this as a damaged range of length 0. Without that note, a start after the next
- * checkpoint would take the footer for damage. */
-static void handle_invalid_footer(struct replay *replay, uint64_t offset)
-{
-    const struct manifest *manifest = &replay->shared->manifest;
-    const struct segment *s = slot_segment(replay, replay->slot);
-    if (manifest_damage_known(manifest, s->id, offset, 0))
-        return;
-    if (replay->expected_sequence <= manifest->checkpoint.footers) {
-        metadata_damaged(replay, offset, "a footer");
-        return;
-    }
-    record_range_without_marker(replay, offset, 0);
-    env_log(replay->shared->env, EVENT_INFO,
-            "segment-%016llx offset %llu: a footer was not completely written; its records are "
-            "read from the blocks",
-            (unsigned long long)s->id, (unsigned long long)offset);
-}
-
-/* Like handle_invalid_footer(), but also keeps the next footer from covering the invalid bytes. */
-static void skip_invalid_footer(struct replay *replay, uint64_t offset)
-{
-    abandon_pending_footer(replay);
-    handle_invalid_footer(replay, offset);
-}
-
-/* Removes a range that was read intact from the recorded damage. Known damage is not reported
- * twice, so new corruption there would otherwise go unreported. */
-static void clear_stale_damage(struct replay *replay, uint64_t offset, uint64_t length)
-{
-    struct store_state *shared = replay->shared;
-    if (replay->index_load.damage_count > 0 &&
-        manifest_cut_damage(&shared->manifest, slot_segment(replay, replay->slot)->id, offset,
-                            length))
-        shared->manifest_dirty = true;
-}
-
-/* Ends the log at `position`. The segment is sealed after its last complete commit, and everything
- * later is ignored; the file itself is not shortened. Unless the write was clearly `torn`, the
- * shard becomes suspect. */
-static int truncate_log(struct replay *replay, uint64_t position, bool torn)
-{
-    uint64_t marker;
-    struct store_state *shared = replay->shared;
-    struct segment *s = slot_segment(replay, replay->slot);
-    KHO_ASSERT(!replay->prescanning && !replay->truncated);
-    replay->truncated = true;
-    replay->end_unknown |= !torn;
-    s->sealed = !KHO_MUTATION(unsealed_after_cut);
-    s->end = position;
-    s->last_sequence = replay->highest_sequence;
-    s->last_checksum = replay->predecessor;
-    store_last_footer_position(replay, s);
-    shared->manifest_dirty = true;
-    env_log(shared->env, torn ? EVENT_INFO : EVENT_WARNING,
-            torn ? "segment-%016llx offset %llu: dropped a commit that was not completely written"
-                 : "segment-%016llx offset %llu: the log ends with bytes that are neither a "
-                   "complete commit nor clearly a torn write; the shard does not vote until 'kho "
-                   "repair' clears the damage marker",
-            (unsigned long long)s->id, (unsigned long long)position);
-    slot_next(replay);
-    return torn ? 0
-                : state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_SUSPECT, replay->now,
-                                            &marker);
-}
-
 /* --- Records ---------------------------------------------------------------------------------- */
 
 static int record_load(struct replay *replay, const struct record *r, uint64_t epoch,
@@ -431,7 +197,7 @@ static int record_load(struct replay *replay, const struct record *r, uint64_t e
                                 .location = location,
                                 .value_bytes = r->raw_len};
     usage_count_recovered(&shared->manifest, location, r->raw_len);
-    add_record_to_footer(replay, partition, &entry, r->collection);
+    replay_footer_add_record(replay, partition, &entry, r->collection);
     return index_load_record(&replay->index_load, r->collection, partition, &entry, epoch);
 }
 
@@ -444,7 +210,7 @@ static int block_load(struct replay *replay, const struct commit_header *commit,
     uint32_t offset = 0, count = 0;
     struct record r;
     int more = 1;
-    struct segment *segment = slot_segment(replay, replay->slot);
+    struct segment *segment = replay_segment(replay, replay->slot);
     if (!segment->sealed)
         segment->stored += block_span(block->stored_len);
     if (replay->adding_to_footer)
@@ -452,7 +218,8 @@ static int block_load(struct replay *replay, const struct commit_header *commit,
                                         (uint32_t)block_span(block->stored_len));
     if (block->codec != KHO_CODEC_NONE) {
         if (block_unpack(replay->shared->zstd, block, body, replay->scratch) != 0)
-            return record_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
+            return replay_damage_record_block(replay, block->offset,
+                                              BLOCK_HEADER + block->stored_len);
         raw = replay->scratch;
     }
     while ((more = block_next(raw, block->raw_len, &offset, &r)) == 1) {
@@ -462,7 +229,7 @@ static int block_load(struct replay *replay, const struct commit_header *commit,
         count++;
     }
     if (more < 0 || count != block->records)
-        return record_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
+        return replay_damage_record_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
     return 0;
 }
 
@@ -519,9 +286,9 @@ static int commit_load(struct replay *replay, uint8_t *bytes, const struct commi
             uint32_t end = more ? offset : commit->length;
             /* If the gap may hold several blocks, compare its whole range with the known damage: a
              * neighbour of a known bad block may have been lost since. */
-            error = single ? record_corrupt_block(replay, commit->offset + at, end - at)
-                           : record_corruption(replay, commit->offset + at, end - at,
-                                               "a range of blocks");
+            error = single ? replay_damage_record_block(replay, commit->offset + at, end - at)
+                           : replay_damage_record_range(replay, commit->offset + at, end - at,
+                                                        "a range of blocks");
             if (error != 0 || !more)
                 return error;
             /* The gap accounts for at least one block. */
@@ -531,19 +298,60 @@ static int commit_load(struct replay *replay, uint8_t *bytes, const struct commi
         const uint8_t *body = bytes + at + BLOCK_HEADER;
         found++;
         if (block_open(&block, &replay->identity, bytes + at)) {
-            clear_stale_damage(replay, block.offset, block_span(block.stored_len));
+            replay_damage_clear(replay, block.offset, block_span(block.stored_len));
             error = block_load(replay, commit, &block, body);
         } else {
             intact = false;
-            error = record_corrupt_block(replay, block.offset, BLOCK_HEADER + block.stored_len);
+            error =
+                replay_damage_record_block(replay, block.offset, BLOCK_HEADER + block.stored_len);
         }
     }
     if (intact && replay->new_losses == losses)
-        clear_stale_damage(replay, commit->offset, commit->length);
+        replay_damage_clear(replay, commit->offset, commit->length);
     return error;
 }
 
 /* --- Replay ----------------------------------------------------------------------------------- */
+
+int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now)
+{
+    if (replay->shared->map.bytes == NULL ||
+        manifest_has_damage(&replay->shared->manifest, segment))
+        return 0;
+    replay->now = now;
+    replay->end_unknown = true;
+    return replay_damage_record_loss(replay, segment, 0, DAMAGE_TO_END,
+                                     "the manifest's entry for a segment");
+}
+
+/* Ends the log at `position`. The segment is sealed after its last complete commit, and everything
+ * later is ignored; the file itself is not shortened. Unless the write was clearly `torn`, the
+ * shard becomes suspect. */
+static int truncate_log(struct replay *replay, uint64_t position, bool torn)
+{
+    uint64_t marker;
+    struct store_state *shared = replay->shared;
+    struct segment *s = replay_segment(replay, replay->slot);
+    KHO_ASSERT(!replay->prescanning && !replay->truncated);
+    replay->truncated = true;
+    replay->end_unknown |= !torn;
+    s->sealed = !KHO_MUTATION(unsealed_after_cut);
+    s->end = position;
+    s->last_sequence = replay->highest_sequence;
+    s->last_checksum = replay->predecessor;
+    replay_footer_store_position(replay, s);
+    shared->manifest_dirty = true;
+    env_log(shared->env, torn ? EVENT_INFO : EVENT_WARNING,
+            torn ? "segment-%016llx offset %llu: dropped a commit that was not completely written"
+                 : "segment-%016llx offset %llu: the log ends with bytes that are neither a "
+                   "complete commit nor clearly a torn write; the shard does not vote until 'kho "
+                   "repair' clears the damage marker",
+            (unsigned long long)s->id, (unsigned long long)position);
+    slot_next(replay);
+    return torn ? 0
+                : state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_SUSPECT, replay->now,
+                                            &marker);
+}
 
 /* Records that the log reaches `sequence`. This also raises `highest_sequence`, because the prescan
  * may have missed the commit after a transient read error, and a sequence must never be reused. */
@@ -583,14 +391,14 @@ static int check_log_continues(struct replay *replay, const struct commit_header
      * there, so the gap is an invalid footer. */
     if (chained) {
         if (replay->gap_has_data)
-            abandon_pending_footer(replay);
-        handle_invalid_footer(replay, from);
+            replay_footer_abandon(replay);
+        replay_damage_check_footer(replay, from);
         return 1;
     }
     /* Commits are missing before this one. If there is no gap in which they could have been, record
      * this commit's header as the damaged range, so that none of its blocks counts as damaged. */
-    int error = record_corruption(replay, from, kho_max(replay->position - from, COMMIT_HEADER),
-                                  "a commit");
+    int error = replay_damage_record_range(
+        replay, from, kho_max(replay->position - from, COMMIT_HEADER), "a commit");
     return error != 0 ? error : 1;
 }
 
@@ -613,8 +421,9 @@ static int commit_scan(struct replay *replay, const struct commit_header *header
                             replay->gap_start != NO_GAP ? replay->gap_start : replay->position,
                             check.torn || KHO_MUTATION(corruption_truncated));
     if (!check.padding_valid)
-        metadata_damaged(replay, header->offset, "the padding between the blocks of a commit");
-    add_commit_to_footer(replay, header, check.headers_valid && check.bad_blocks == 0);
+        replay_damage_record_metadata(replay, header->offset,
+                                      "the padding between the blocks of a commit");
+    replay_footer_add_commit(replay, header, check.headers_valid && check.bad_blocks == 0);
     int error = commit_load(replay, bytes, header, check.intact);
     if (error == 0)
         accept_commit(replay, header, checksum);
@@ -634,13 +443,13 @@ static int footer_scan(struct replay *replay, const struct footer_header *header
     bool follows = replay->gap_start == NO_GAP && header->last + 1 == replay->expected_sequence &&
                    kho_id_equal(&header->predecessor, &replay->predecessor);
     if (error == KHO_EDAMAGED)
-        metadata_damaged(replay, replay->position, "a footer");
+        replay_damage_record_metadata(replay, replay->position, "a footer");
     if (error != 0)
-        skip_invalid_footer(replay, replay->position);
+        replay_damage_skip_footer(replay, replay->position);
     if (error == 0 && follows)
-        register_existing_footer(replay, header);
+        replay_footer_register(replay, header);
     else
-        footer_builder_abandon_range(pending_footer_for_segment(replay));
+        footer_builder_abandon_range(replay_footer_pending(replay));
     replay->gap_has_footer |= replay->gap_start != NO_GAP;
     replay->position += header->length;
     return 0;
@@ -653,7 +462,7 @@ static bool next_segment_continues(const struct replay *replay)
 {
     if (replay->slot + 1 >= slot_count(replay))
         return false;
-    const struct segment *next = slot_segment(replay, replay->slot + 1);
+    const struct segment *next = replay_segment(replay, replay->slot + 1);
     return next->open && !next->sealed &&
            next->first_commit.sequence == replay->expected_sequence &&
            kho_id_equal(&next->first_commit.predecessor, &replay->predecessor);
@@ -662,7 +471,7 @@ static bool next_segment_continues(const struct replay *replay)
 /* Finishes a segment whose commits have been replayed. */
 static int segment_end(struct replay *replay)
 {
-    struct segment *s = slot_segment(replay, replay->slot);
+    struct segment *s = replay_segment(replay, replay->slot);
     uint64_t end = replay->gap_start != NO_GAP ? replay->gap_start : replay->limit;
     /* There are stray bytes after the last commit, so the log must not be appended to here. */
     bool stray_bytes =
@@ -670,9 +479,10 @@ static int segment_end(struct replay *replay)
     int error = 0;
     if (s->sealed) {
         if (end < replay->limit && end == s->footer)
-            skip_invalid_footer(replay, end);
+            replay_damage_skip_footer(replay, end);
         else if (end < replay->limit)
-            error = record_corruption(replay, end, replay->limit - end, "the end of a segment");
+            error = replay_damage_record_range(replay, end, replay->limit - end,
+                                               "the end of a segment");
         replay->expected_sequence = s->last_sequence + 1;
         replay->predecessor = s->last_checksum;
     } else if (stray_bytes && replay->expected_sequence > replay->durable &&
@@ -683,13 +493,14 @@ static int segment_end(struct replay *replay)
         s->last_sequence = replay->expected_sequence - 1;
         s->last_checksum = replay->predecessor;
         if (stray_bytes && next_segment_continues(replay)) {
-            skip_invalid_footer(replay, end);
+            replay_damage_skip_footer(replay, end);
             s->sealed = true;
             replay->shared->manifest_dirty = true;
         }
-        store_last_footer_position(replay, s);
+        replay_footer_store_position(replay, s);
         if (stray_bytes && !s->sealed) {
-            error = record_corruption(replay, end, replay->limit - end, "the end of the log");
+            error =
+                replay_damage_record_range(replay, end, replay->limit - end, "the end of the log");
             replay->end_unknown = true;
             s->sealed = true;
         }
@@ -701,8 +512,8 @@ static int segment_end(struct replay *replay)
 /* Handles a segment whose file is missing or belongs to another shard. */
 static int segment_missing(struct replay *replay)
 {
-    struct segment *s = slot_segment(replay, replay->slot);
-    int error = record_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
+    struct segment *s = replay_segment(replay, replay->slot);
+    int error = replay_damage_record_range(replay, 0, DAMAGE_TO_END, "a whole segment file");
     if (s->sealed) {
         replay->expected_sequence = s->last_sequence + 1;
         replay->predecessor = s->last_checksum;
@@ -733,7 +544,7 @@ static void blocks_begin(struct replay *replay, uint64_t position)
 
 static int footers_begin(struct replay *replay)
 {
-    struct segment *s = slot_segment(replay, replay->slot);
+    struct segment *s = replay_segment(replay, replay->slot);
     if (!s->sealed)
         confirm_seen_footer(replay, s);
     replay->end = s->sealed ? s->end : s->data_end;
@@ -758,7 +569,7 @@ static int segment_begin(struct replay *replay)
 {
     struct segment_header header;
     struct store_state *shared = replay->shared;
-    struct segment *s = slot_segment(replay, replay->slot);
+    struct segment *s = replay_segment(replay, replay->slot);
     uint8_t *bytes;
     if (replay->step == SLOT_NEW)
         range_begin(replay, 0, SEGMENT_HEADER);
@@ -778,7 +589,7 @@ static int segment_begin(struct replay *replay)
         return 0;
     }
     if (error != 0)
-        metadata_damaged(replay, 0, "the segment header");
+        replay_damage_record_metadata(replay, 0, "the segment header");
     if (error != 0 && !s->sealed) { /* it may have lost commits, so stop appending to it */
         s->has_data = true;
         replay->end_unknown = true;
@@ -794,7 +605,7 @@ static int footers_step(struct replay *replay)
         return state;
     replay->step = SLOT_BLOCKS;
     replay->range = 0;
-    blocks_begin(replay, segment_start(slot_segment(replay, replay->slot)->alignment));
+    blocks_begin(replay, segment_start(replay_segment(replay, replay->slot)->alignment));
     return 0;
 }
 
@@ -806,16 +617,16 @@ static int blocks_end(struct replay *replay)
     uint64_t from = replay->gap_start != NO_GAP ? replay->gap_start : replay->position;
     int error = 0;
     if (replay->expected_sequence < m->first)
-        error = record_corruption(replay, from, kho_max(replay->limit - from, COMMIT_HEADER),
-                                  "a commit");
+        error = replay_damage_record_range(
+            replay, from, kho_max(replay->limit - from, COMMIT_HEADER), "a commit");
     else if (replay->gap_start != NO_GAP)
-        skip_invalid_footer(replay, from);
+        replay_damage_skip_footer(replay, from);
     struct footer_ref ref = {.offset = (uint32_t)m->offset,
                              .length = (uint32_t)(m->end - m->offset),
                              .from = (uint32_t)m->from,
                              .entries = m->entries};
-    footer_builder_abandon_range(pending_footer_for_segment(replay));
-    footer_builder_add_ref(pending_footer_for_segment(replay), &ref);
+    footer_builder_abandon_range(replay_footer_pending(replay));
+    footer_builder_add_ref(replay_footer_pending(replay), &ref);
     advance_sequence(replay, m->last);
     replay->predecessor = m->predecessor;
     replay->ends_with_empty_commit = false;
@@ -828,8 +639,9 @@ static int blocks_end(struct replay *replay)
  * nobody can tell which it was, so that counts as data loss (R2). */
 static int segment_skip(struct replay *replay)
 {
-    struct segment *s = slot_segment(replay, replay->slot);
-    int error = s->open ? 0 : record_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
+    struct segment *s = replay_segment(replay, replay->slot);
+    int error =
+        s->open ? 0 : replay_damage_record_range(replay, 0, DAMAGE_TO_END, "a whole segment file");
     if (!s->sealed) {
         replay->segment_missing |= !s->open;
         s->sealed = s->has_data || !s->open;
@@ -848,7 +660,7 @@ static int replay_step(struct replay *replay)
     struct footer_header footer;
     struct kho_id checksum;
     uint8_t *bytes;
-    const struct segment *s = slot_segment(replay, replay->slot);
+    const struct segment *s = replay_segment(replay, replay->slot);
     if (replay->truncated)
         return segment_skip(replay);
     if (!s->open)
@@ -881,7 +693,7 @@ static uint32_t last_written_slot(const struct replay *replay)
 {
     uint32_t slot = slot_count(replay);
     while (slot-- > 0)
-        if (slot_segment(replay, slot)->has_data || slot_segment(replay, slot)->sealed)
+        if (replay_segment(replay, slot)->has_data || replay_segment(replay, slot)->sealed)
             return slot;
     return slot_count(replay) > 0 ? 0 : UINT32_MAX;
 }
@@ -896,7 +708,7 @@ static int replay_finish(struct replay *replay)
     replay->finished = true;
     if (last_slot == UINT32_MAX)
         return 0;
-    struct segment *s = slot_segment(replay, last_slot);
+    struct segment *s = replay_segment(replay, last_slot);
     struct store_state *shared = replay->shared;
     uint64_t marker;
     if (shared->manifest.checkpoint_damaged) {
@@ -910,7 +722,8 @@ static int replay_finish(struct replay *replay)
      * unused. */
     if (!replay->truncated && replay->expected_sequence <= replay->durable) {
         s->partly_unread = true;
-        error = record_loss(replay, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
+        error = replay_damage_record_loss(replay, s->id, s->end, DAMAGE_TO_END - s->end,
+                                          "the end of the log");
         replay->end_unknown = true;
     }
     if (error == 0 && replay->suspect && replay->new_losses == 0 &&
@@ -925,7 +738,7 @@ static int replay_finish(struct replay *replay)
         replay->highest_sequence += 1ull << 32;
     if (replay->segment_missing) {
         for (uint32_t i = 0; i < slot_count(replay); i++)
-            slot_segment(replay, i)->sealed |= slot_segment(replay, i)->has_data;
+            replay_segment(replay, i)->sealed |= replay_segment(replay, i)->has_data;
     }
     if (s->sealed && s->last_sequence < replay->highest_sequence) {
         s->last_sequence = replay->highest_sequence;

@@ -55,6 +55,11 @@ struct replay {
     struct kho_now now;
 };
 
+static inline struct segment *replay_segment(const struct replay *replay, uint32_t slot)
+{
+    return manifest_segment(&replay->shared->manifest, slot);
+}
+
 int replay_init(struct replay *replay, struct store_state *shared);
 void replay_fini(struct replay *replay);
 void replay_start(struct replay *replay, struct kho_now now);
