@@ -39,12 +39,14 @@ target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capa
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 
 # The public API is tested as the archive that services link.
-foreach(name api completion_queue)
+foreach(name api completion_queue queue_backpressure)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
-set_property(TEST unit.api_test unit.completion_queue_test unit.io_engine_test APPEND PROPERTY LABELS threads)
+set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
+  unit.io_engine_test APPEND PROPERTY LABELS threads)
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
-set_property(TEST unit.api_test unit.completion_queue_test unit.net_test APPEND PROPERTY LABELS realtime)
+set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
+  unit.net_test APPEND PROPERTY LABELS realtime)
 
 # The options and the accessors of the map need no other part of the library.
 target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/options.c
