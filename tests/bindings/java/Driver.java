@@ -65,9 +65,9 @@ final class Driver {
             execute(words);
             out.println("ok");
         } catch (Absent e) {
-            out.println("error ENOTFOUND 0 no record has this key");
+            out.println("error ENOTFOUND 0 1 no record has this key");
         } catch (IllegalArgumentException e) {
-            out.println("error EINVAL 0 " + e.getMessage());
+            out.println("error EINVAL 0 2 " + e.getMessage());
         } catch (KhoException e) {
             if (e.name().equals("EDENIED") != e instanceof DeniedException) {
                 throw new AssertionError("exactly a denial is a DeniedException", e);
