@@ -56,8 +56,8 @@ def wait_until(condition):
 
 
 @contextlib.contextmanager
-def paused_nodes():
-    pids = os.environ["KHO_NODE_PIDS"].split()
+def paused_nodes(count=None):
+    pids = os.environ["KHO_NODE_PIDS"].split()[:count]
     stats = [p for pid in pids for p in Path("/proc", pid).glob("task/*/stat")]
     try:
         for pid in pids:
@@ -472,13 +472,13 @@ class ClientTest(Checks, unittest.TestCase):
                 kho.connect(address, timeout=0.3)
             wait_until(lambda: are_released(before))
 
-    def test_the_loss_of_the_nodes_is_logged(self):
+    def test_the_loss_of_a_node_is_logged(self):
         with (
             kho.connect(CLUSTER, unavailable_after_ms=300) as client,
             self.assertLogs("kho", logging.WARNING) as logs,
         ):
-            with paused_nodes(), self.assert_fails("EUNAVAILABLE"):
-                client.get(NOTES, "key")
+            with paused_nodes(1):
+                wait_until(lambda: client.put(NOTES, "k", "") and logs.records)
             client.close()
         self.assertEqual(logs.records[0].kho_event, "node_down")
 
