@@ -65,8 +65,8 @@ kho_sources(KHO_CLI cli)
 if(KHO_CLI)
   # The files of the monitor's status page are compiled into the program.
   set(KHO_PAGE index.html page.css page.js)
-  list(TRANSFORM KHO_PAGE PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/cli/monitor/page/)
-  set(KHO_EMBED ${CMAKE_CURRENT_SOURCE_DIR}/cli/monitor/embed.cmake)
+  list(TRANSFORM KHO_PAGE PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/agent/monitor/page/)
+  set(KHO_EMBED ${CMAKE_CURRENT_SOURCE_DIR}/agent/monitor/embed.cmake)
   add_custom_command(OUTPUT page_files.c
     COMMAND ${CMAKE_COMMAND} -DOUTPUT=page_files.c "-DFILES=${KHO_PAGE}" -P ${KHO_EMBED}
     DEPENDS ${KHO_PAGE} ${KHO_EMBED} VERBATIM)

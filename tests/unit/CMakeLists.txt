@@ -55,12 +55,12 @@ target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/m
 
 # The node table that the CLI prints.
 target_link_libraries(unit_status_test PRIVATE kho_agent)
-target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
+target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
 # The conclusions that the CLI draws from a snapshot.
-target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/findings.c
-  ${PROJECT_SOURCE_DIR}/client/cli/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
+target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/ops/health/problems.c
+  ${PROJECT_SOURCE_DIR}/client/ops/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/health/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)

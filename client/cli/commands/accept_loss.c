@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/cli/cluster/node_table.h"
+#include "client/ops/cluster/node_conditions.h"
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"

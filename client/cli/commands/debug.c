@@ -20,7 +20,7 @@
 #include "client/agent/common/kho_conf.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/map.h"
-#include "client/cli/health/snapshot.h"
+#include "client/ops/health/collect.h"
 #include "client/cli/util/print.h"
 #include "client/ops/base/atomic_file.h"
 

@@ -2,8 +2,8 @@
 #include <internal/program/logger.h>
 
 #include "client/cli/commands/commands.h"
-#include "client/cli/monitor/http.h"
-#include "client/cli/monitor/monitor.h"
+#include "client/http/server.h"
+#include "client/agent/monitor/monitor.h"
 
 static const struct option_spec monitor_options[] = {
     {"listen", "HOST:PORT", "Address of the HTTP server (default: " HTTP_LISTEN_DEFAULT ")."},

@@ -14,7 +14,7 @@
 #include <internal/base/units.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/node_table.h"
+#include "client/ops/cluster/node_conditions.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/cluster/zone_warning.h"

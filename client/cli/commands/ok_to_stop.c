@@ -4,9 +4,9 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/health/health_report.h"
+#include "client/ops/health/survey.h"
 #include "client/cli/health/health_store.h"
-#include "client/cli/health/probe.h"
+#include "client/ops/health/probe.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/ops/cluster/topology.h"

@@ -6,7 +6,7 @@
 
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/health/snapshot.h"
+#include "client/ops/health/collect.h"
 #include "client/cli/health/snapshot_text.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"

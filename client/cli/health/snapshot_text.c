@@ -5,8 +5,8 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/cluster/node_table.h"
-#include "client/cli/health/snapshot.h"
+#include "client/cli/health/node_table.h"
+#include "client/ops/health/collect.h"
 #include "client/cli/util/member.h"
 
 enum {

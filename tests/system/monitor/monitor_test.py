@@ -154,7 +154,7 @@ def test_local_cluster_starts_and_stops_a_monitor(cluster):
     wait_for_health(local_port, "healthy", 200)
     for target, name in (("/", "index.html"), ("/page.css", "page.css"), ("/page.js", "page.js")):
         response = request(local_port, target)
-        assert response.text == source("client/cli/monitor/page/" + name), name + " is served unchanged"
+        assert response.text == source("client/agent/monitor/page/" + name), name + " is served unchanged"
         assert ("default-src 'none'" in response.getheader("Content-Security-Policy") and
                 response.getheader("X-Content-Type-Options") == "nosniff"), "the security headers are set"
     result = run(KHO, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % local_port, expect=6)

@@ -42,7 +42,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         code, kind, body = 204, "text/plain", ""
         if name in FILES:
             file, kind = FILES[name]
-            code, body = 200, source("client/cli/monitor/page/" + file)
+            code, body = 200, source("client/agent/monitor/page/" + file)
         elif name == "status.json":
             code, kind, body = 200 if served else 502, "application/json", json.dumps(served)
         self.send_response(code)
@@ -318,7 +318,7 @@ def test_every_documented_condition_and_warning_has_strings(strings):
 
 
 def test_page_gives_the_same_advice_as_kho_status(strings):
-    table = source("client/cli/health/findings.c").split("advices[] = {")[1].split("};")[0]
+    table = source("client/ops/health/problems.c").split("advices[] = {")[1].split("};")[0]
     advices = re.findall(r'{"(\w+)",\s*((?:"[^"]*"\s*)+)}', table)
     assert len(advices) > 20, "the advice of kho status was found"
     for code, literals in advices:

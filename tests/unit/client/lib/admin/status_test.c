@@ -2,7 +2,7 @@
  * displayed. */
 #include "tests/lib/client/fake_cluster.h"
 
-#include "client/cli/cluster/node_table.h"
+#include "client/cli/health/node_table.h"
 #include "client/cli/util/member.h"
 
 /* --- Collection ------------------------------------------------------------------------------- */

@@ -4,11 +4,11 @@
  * restarted in between. A write reaches every replica of its partition, so the nodes' sum is
  * divided by the number of replicas per partition that the contributing nodes hold. A get reads the
  * value from one replica, so reads are not divided. */
-#include "client/cli/monitor/history.h"
+#include "client/agent/monitor/history.h"
 
 #include <internal/base/base.h>
 
-#include "client/cli/monitor/snapshot_node.h"
+#include "client/agent/monitor/snapshot_node.h"
 #include "client/cli/util/print.h"
 
 static const char *const verdict_names[] = {

@@ -4,12 +4,12 @@
 
 #include <internal/proto/wire.h>
 
-#include "client/cli/monitor/events.h"
-#include "client/cli/monitor/forecast.h"
-#include "client/cli/monitor/history.h"
-#include "client/cli/monitor/metrics.h"
-#include "client/cli/monitor/site.h"
-#include "client/cli/monitor/snapshot_node.h"
+#include "client/agent/monitor/events.h"
+#include "client/agent/monitor/forecast.h"
+#include "client/agent/monitor/history.h"
+#include "client/agent/monitor/metrics.h"
+#include "client/agent/monitor/site.h"
+#include "client/agent/monitor/snapshot_node.h"
 #include "tests/lib/unit.h"
 
 enum { NODES = 3, GIB = 1 << 30 };

@@ -3,7 +3,7 @@
  * A connection carries one request, whose body is never read. The number of connections, their
  * memory and their idle time are bounded. A client that sends or reads a byte now and then is never
  * idle, so the connection that takes the last free place makes the server close the oldest one. */
-#include "client/cli/monitor/http.h"
+#include "client/http/server.h"
 
 #include <errno.h>
 #include <limits.h>

@@ -1,5 +1,5 @@
 /* downtime.c: see downtime.h. */
-#include "client/cli/health/downtime.h"
+#include "client/ops/health/downtime.h"
 
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"

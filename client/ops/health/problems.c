@@ -1,9 +1,9 @@
 /* findings.c: see findings.h. */
-#include "client/cli/health/findings.h"
+#include "client/ops/health/problems.h"
 
 #include <stdarg.h>
 
-#include "client/cli/cluster/node_table.h"
+#include "client/cli/health/node_table.h"
 #include "client/cli/util/member.h"
 #include "client/ops/cluster/local_dir.h"
 

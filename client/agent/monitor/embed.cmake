@@ -1,6 +1,6 @@
 # Writes the C file that defines the strings of page_files.h.
 #   cmake -DOUTPUT=page_files.c "-DFILES=page/index.html;..." -P embed.cmake
-set(source "#include \"client/cli/monitor/page_files.h\"\n")
+set(source "#include \"client/agent/monitor/page_files.h\"\n")
 foreach(path ${FILES})
   get_filename_component(name ${path} NAME)
   string(MAKE_C_IDENTIFIER ${name} name)

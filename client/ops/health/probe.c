@@ -2,7 +2,7 @@
  *
  * Several programs may probe at once. A read therefore succeeds if it returns the version that this
  * probe wrote, or any newer one. */
-#include "client/cli/health/probe.h"
+#include "client/ops/health/probe.h"
 
 #include <errno.h>
 #include <stdlib.h>

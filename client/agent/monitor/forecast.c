@@ -2,13 +2,13 @@
  * because disk usage moves in steps of a segment. For the disk, all use of the file system counts,
  * since other files fill it too. For memory only the index counts, since the rest does not grow
  * with the records. */
-#include "client/cli/monitor/forecast.h"
+#include "client/agent/monitor/forecast.h"
 
 #include <stdlib.h>
 
 #include <internal/base/base.h>
 
-#include "client/cli/monitor/snapshot_node.h"
+#include "client/agent/monitor/snapshot_node.h"
 #include "client/cli/util/print.h"
 
 enum resource { DISK, MEMORY, RESOURCES };

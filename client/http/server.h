@@ -6,8 +6,8 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/monitor/https.h"
-#include "client/cli/monitor/site.h"
+#include "client/http/https.h"
+#include "client/agent/monitor/site.h"
 
 #define HTTP_LISTEN_DEFAULT "127.0.0.1:7780"
 enum { HTTP_PORT_DEFAULT = 7780, HTTP_CONNECTIONS_MAX = 128 };

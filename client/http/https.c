@@ -7,7 +7,7 @@
  *
  * Any error closes only its connection. A client that never reads its response could outlast the
  * server's timeout, so a new connection replaces the oldest one if the table is full. */
-#include "client/cli/monitor/https.h"
+#include "client/http/https.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "client/cli/health/downtime.h"
-#include "client/cli/health/findings.h"
+#include "client/ops/health/downtime.h"
+#include "client/ops/health/problems.h"
 #include "client/cli/util/member.h"
 
 enum { NOW_MS = 100 * DOWNTIME_GAP_MS };

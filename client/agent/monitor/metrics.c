@@ -3,13 +3,13 @@
  * Names follow Prometheus's conventions: values are in seconds and bytes, the unit ends the name,
  * and a metric is a counter if and only if its name ends in "_total". The format requires that all
  * samples of a metric are adjacent, so each metric has its own loop over the nodes. */
-#include "client/cli/monitor/metrics.h"
+#include "client/agent/monitor/metrics.h"
 
 #include <internal/base/base.h>
 #include <kho/admin.h>
 
-#include "client/cli/cluster/node_table.h"
-#include "client/cli/monitor/snapshot_node.h"
+#include "client/cli/health/node_table.h"
+#include "client/agent/monitor/snapshot_node.h"
 
 enum { MILLI = 1000, MICRO = 1000000, METRIC_NAME_MAX = 96 };
 

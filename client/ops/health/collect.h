@@ -8,7 +8,7 @@
 #include <jansson.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/health/rebalance_progress.h"
+#include "client/ops/health/rebalance_progress.h"
 
 enum { SNAPSHOT_PATIENCE_MS = 400 };
 

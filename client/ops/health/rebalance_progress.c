@@ -1,6 +1,6 @@
 /* rebalance_progress.c: see rebalance_progress.h. If the query fails, the snapshot gets no member.
  */
-#include "client/cli/health/rebalance_progress.h"
+#include "client/ops/health/rebalance_progress.h"
 
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"

@@ -17,22 +17,22 @@
  *
  * All writes come after those calls. A node whose disk hangs responds to queries, but a write that
  * waits for its audit log also delays every later request on the same connection. */
-#include "client/cli/health/snapshot.h"
+#include "client/ops/health/collect.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
 #include <internal/base/base.h>
 
-#include "client/cli/cluster/node_table.h"
+#include "client/cli/health/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/zone_warning.h"
-#include "client/cli/health/downtime.h"
-#include "client/cli/health/findings.h"
-#include "client/cli/health/health_report.h"
+#include "client/ops/health/downtime.h"
+#include "client/ops/health/problems.h"
+#include "client/ops/health/survey.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/health/job_record.h"
-#include "client/cli/health/probe.h"
+#include "client/ops/health/probe.h"
 #include "client/cli/health/security_report.h"
 #include "client/cli/util/member.h"
 #include "client/ops/cluster/topology.h"

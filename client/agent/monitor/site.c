@@ -1,14 +1,14 @@
 /* site.c: see site.h. The age of the data is added to each response, so that a monitor whose
  * snapshots have stopped says so. */
-#include "client/cli/monitor/site.h"
+#include "client/agent/monitor/site.h"
 
 #include <stdlib.h>
 #include <time.h>
 
 #include <internal/base/base.h>
 
-#include "client/cli/monitor/metrics.h"
-#include "client/cli/monitor/page_files.h"
+#include "client/agent/monitor/metrics.h"
+#include "client/agent/monitor/page_files.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 

@@ -1,14 +1,14 @@
 /* events.c: see events.h. Causes are added before their effects, so a change of the cluster's
  * health is the newest event of its snapshot. The first snapshot that lists the nodes reports the
  * problems that they already have. */
-#include "client/cli/monitor/events.h"
+#include "client/agent/monitor/events.h"
 
 #include <stdarg.h>
 
 #include <internal/program/logger.h>
 
-#include "client/cli/cluster/node_table.h"
-#include "client/cli/monitor/snapshot_node.h"
+#include "client/cli/health/node_table.h"
+#include "client/agent/monitor/snapshot_node.h"
 #include "client/cli/util/print.h"
 
 enum { EVENT_MESSAGE_MAX = 400 };

@@ -1,12 +1,12 @@
 /* health_report.c: see health_report.h. */
-#include "client/cli/health/health_report.h"
+#include "client/ops/health/survey.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
-#include "client/cli/cluster/node_table.h"
+#include "client/cli/health/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/health/findings.h"
+#include "client/ops/health/problems.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/member.h"
 #include "client/ops/cluster/topology.h"

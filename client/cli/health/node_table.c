@@ -1,5 +1,5 @@
 /* node_table.c: see node_table.h. A cell shows "-" if its value is unknown or undefined. */
-#include "client/cli/cluster/node_table.h"
+#include "client/cli/health/node_table.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
  * Failure: until a seed returns the map, each snapshot says that no node responds. After that, the
  * client reconnects to the nodes by itself. If the main thread hangs, the site reports its data as
  * stale, and systemd's watchdog restarts the monitor. Nothing is kept across a restart. */
-#include "client/cli/monitor/monitor.h"
+#include "client/agent/monitor/monitor.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -15,12 +15,12 @@
 #include <internal/program/logger.h>
 
 #include "client/cli/cluster/etcd.h"
-#include "client/cli/health/findings.h"
-#include "client/cli/health/snapshot.h"
-#include "client/cli/monitor/events.h"
-#include "client/cli/monitor/forecast.h"
-#include "client/cli/monitor/history.h"
-#include "client/cli/monitor/http.h"
+#include "client/ops/health/problems.h"
+#include "client/ops/health/collect.h"
+#include "client/agent/monitor/events.h"
+#include "client/agent/monitor/forecast.h"
+#include "client/agent/monitor/history.h"
+#include "client/http/server.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/member.h"
