@@ -60,21 +60,20 @@ foreach(layer ops http agent)
   endif()
 endforeach()
 
+# The files of the monitor's status page are compiled into the programs.
+file(GLOB KHO_PAGE CONFIGURE_DEPENDS agent/monitor/page/*.html agent/monitor/page/*.css agent/monitor/page/*.js)
+set(KHO_EMBED ${CMAKE_CURRENT_SOURCE_DIR}/agent/monitor/embed.cmake)
+add_custom_command(OUTPUT page_files.c
+  COMMAND ${CMAKE_COMMAND} -DOUTPUT=page_files.c "-DFILES=${KHO_PAGE}" -P ${KHO_EMBED}
+  DEPENDS ${KHO_PAGE} ${KHO_EMBED} VERBATIM)
+target_sources(kho_agent PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/page_files.c)
+
 # The command line links libkho statically, so that build/bin/kho runs from anywhere.
 kho_sources(KHO_CLI cli)
 if(KHO_CLI)
-  # The files of the monitor's status page are compiled into the program.
-  set(KHO_PAGE index.html page.css page.js)
-  list(TRANSFORM KHO_PAGE PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/agent/monitor/page/)
-  set(KHO_EMBED ${CMAKE_CURRENT_SOURCE_DIR}/agent/monitor/embed.cmake)
-  add_custom_command(OUTPUT page_files.c
-    COMMAND ${CMAKE_COMMAND} -DOUTPUT=page_files.c "-DFILES=${KHO_PAGE}" -P ${KHO_EMBED}
-    DEPENDS ${KHO_PAGE} ${KHO_EMBED} VERBATIM)
-  add_library(kho_cli_page STATIC ${CMAKE_CURRENT_BINARY_DIR}/page_files.c)
-  target_link_libraries(kho_cli_page PRIVATE kho_flags)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
-  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_page kho_agent)
+  target_link_libraries(kho_cli PRIVATE kho_flags kho_agent)
   set_source_files_properties(agent/common/kho_conf.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)

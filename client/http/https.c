@@ -1,4 +1,4 @@
-/* https.c: owns the monitor's TLS. The TLS of libmicrohttpd is not used, because it needs GnuTLS.
+/* https.c: owns the server's TLS. The TLS of libmicrohttpd is not used, because it needs GnuTLS.
  *
  * For each accepted connection, the thread creates a socket pair and gives one end to the HTTP
  * server, together with the client's address. It then decrypts into the other end, and encrypts
@@ -22,11 +22,11 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
-#include <internal/program/logger.h>
 #include <internal/security/certificate.h>
 #include <internal/security/pem_file.h>
+#include <kho/error.h>
 
-#include "client/cli/util/print.h"
+#include "client/ops/base/memory.h"
 
 /* A relay forwards one connection. There are fewer relays than the HTTP server allows connections,
  * so that it accepts each new one. */
@@ -120,22 +120,19 @@ static SSL_CTX *context_load(const struct https *https, char ret_error[PEM_ERROR
     return context;
 }
 
-void https_reload(struct https *https)
+int https_reload(struct https *https, struct ops_error *error)
 {
-    char error[PEM_ERROR_SIZE];
+    char cause[PEM_ERROR_SIZE];
     if (!stamps_update(https))
-        return;
-    SSL_CTX *context = context_load(https, error);
-    if (context == NULL) {
-        logger_event(LEVEL_ERROR, "https_reload_failed", KHO_ECERTFILES, NULL,
-                     "the old HTTPS certificate stays in use: %s", error);
-        return;
-    }
+        return 0;
+    SSL_CTX *context = context_load(https, cause);
+    if (context == NULL)
+        return ops_fail(error, KHO_ECERTFILES, "the old HTTPS certificate stays in use: %s", cause);
     pthread_mutex_lock(&https->lock);
     SSL_CTX_free(https->context); /* open connections hold references */
     https->context = context;
     pthread_mutex_unlock(&https->lock);
-    logger_event(LEVEL_INFO, "https_reloaded", 0, NULL, "HTTPS certificate reloaded");
+    return 1;
 }
 
 /* --- One connection --------------------------------------------------------------------------- */
@@ -293,21 +290,23 @@ static void *thread_main(void *arg)
     }
 }
 
-struct https *https_create(const char *certificate_file, const char *key_file)
+int https_create(const char *certificate_file, const char *key_file, struct https **ret_https,
+                 struct ops_error *error)
 {
-    char error[PEM_ERROR_SIZE];
-    struct https *https = exit_if_null(calloc(1, sizeof *https));
-    https->certificate_file = exit_if_null(strdup(certificate_file));
-    https->key_file = exit_if_null(strdup(key_file));
+    char cause[PEM_ERROR_SIZE];
+    struct https *https = abort_if_null(calloc(1, sizeof *https));
+    https->certificate_file = abort_if_null(strdup(certificate_file));
+    https->key_file = abort_if_null(strdup(key_file));
     https->listen_fd = https->stop_fd = -1;
     pthread_mutex_init(&https->lock, NULL);
     stamps_update(https);
-    https->context = context_load(https, error);
-    if (https->context != NULL)
-        return https;
-    report_error(KHO_ECERTFILES, "cannot serve HTTPS: %s", error);
-    https_destroy(https);
-    return NULL;
+    https->context = context_load(https, cause);
+    if (https->context == NULL) {
+        https_destroy(https);
+        return ops_fail(error, KHO_ECERTFILES, "cannot serve HTTPS: %s", cause);
+    }
+    *ret_https = https;
+    return 0;
 }
 
 int https_start(struct https *https, int listen_fd, struct MHD_Daemon *daemon)

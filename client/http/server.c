@@ -1,4 +1,4 @@
-/* http.c: see http.h. libmicrohttpd parses the requests, and the site produces the responses.
+/* server.c: see server.h. libmicrohttpd parses the requests, and a callback produces the responses.
  *
  * A connection carries one request, whose body is never read. The number of connections, their
  * memory and their idle time are bounded. A client that sends or reads a byte now and then is never
@@ -8,15 +8,13 @@
 #include <errno.h>
 #include <limits.h>
 #include <netdb.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include <kho/error.h>
 #include <microhttpd.h>
-
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
 
 enum {
     CONNECTIONS_PER_HOST_MAX = 32, /* not on loopback, where all clients have one address */
@@ -37,7 +35,7 @@ static const char *const headers[][2] = {
 };
 
 /* A web site can make its own name resolve to 127.0.0.1, and its scripts could then read the
- * monitor's responses (DNS rebinding). Such a request has the site's name as its Host. Browsers
+ * server's responses (DNS rebinding). Such a request has the site's name as its Host. Browsers
  * always send that header, so a request without it is allowed. With HTTPS, the browser
  * refuses the certificate for that name. */
 static bool host_is_allowed(const struct http *http, struct MHD_Connection *connection)
@@ -55,16 +53,16 @@ static unsigned write_response(struct http *http, struct MHD_Connection *connect
 {
     *ret_type = "text/plain; charset=utf-8";
     if (!host_is_allowed(http, connection)) {
-        fputs("The monitor listens on loopback, so the Host header must be localhost or a loopback "
+        fputs("The server listens on loopback, so the Host header must be localhost or a loopback "
               "address.\n",
               out);
         return MHD_HTTP_FORBIDDEN;
     }
     if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) {
-        fputs("The monitor is read-only; use GET or HEAD.\n", out);
+        fputs("The server is read-only; use GET or HEAD.\n", out);
         return MHD_HTTP_METHOD_NOT_ALLOWED;
     }
-    return site_respond(http->site, path, (uint64_t)(seconds_now() * 1000), out, ret_type);
+    return http->respond(path, out, ret_type, http->arg);
 }
 
 /* MHD_NO closes the connection, which is all that can be done without memory. */
@@ -149,43 +147,43 @@ static int open_socket(struct http *http, const struct addrinfo *info)
     }
     getnameinfo((struct sockaddr *)&bound, len, host, sizeof host, port, sizeof port,
                 NI_NUMERICHOST | NI_NUMERICSERV);
-    address_format(host, (uint16_t)strtoul(port, NULL, 10), &http->address);
+    snprintf(http->url, sizeof http->url, "%s://%s/", http->https != NULL ? "https" : "http",
+             address_format(host, (uint16_t)strtoul(port, NULL, 10), &(struct address_text){0}));
     return fd;
 }
 
-/* Returns 0, or an exit code after printing an error. */
-static int listen_at(struct http *http, const char *text, bool insecure, int *ret_fd)
+/* Returns the listening socket, or an error. */
+static int listen_at(struct http *http, const struct http_options *options, struct ops_error *error)
 {
+    const char *text = options->listen;
     struct address address;
     char port[8];
-    const char *problem = address_parse_with(text, strlen(text), HTTP_PORT_DEFAULT, true, &address);
+    const char *problem =
+        address_parse_with(text, strlen(text), options->default_port, true, &address);
     if (problem != NULL)
-        return report_error(CLI_EUSAGE, "--listen %s: %s", text, problem);
+        return ops_fail(error, OPS_EUSAGE, "--listen %s: %s", text, problem);
     snprintf(port, sizeof port, "%u", address.port);
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *found;
     int rc = getaddrinfo(address.host, port, &hints, &found);
     if (rc != 0)
-        return report_error(CLI_EFAILED, "--listen %s: the host name cannot be resolved: %s", text,
-                            gai_strerror(rc));
+        return ops_fail(error, OPS_EFAILED, "--listen %s: the host name cannot be resolved: %s",
+                        text, gai_strerror(rc));
     http->on_loopback = address_scope_socket(found->ai_addr) == ADDRESS_LOOPBACK;
-    bool allowed = http->on_loopback || http->https != NULL || insecure;
+    bool allowed = http->on_loopback || http->https != NULL || options->insecure;
     int fd = allowed ? open_socket(http, found) : -1;
     freeaddrinfo(found);
     if (!allowed)
-        return report_error(
-            CLI_EUSAGE,
+        return ops_fail(
+            error, OPS_EUSAGE,
             "--listen %s is reachable from other machines: give --https-cert and --https-key, "
             "listen on 127.0.0.1, or pass --insecure to serve plain HTTP",
             text);
-    if (fd < 0) {
-        report_error(fd, "--listen %s: %s%s", text, strerror(-fd),
-                     fd == -EADDRINUSE ? "; stop the process that uses the port, or choose another"
-                     : fd == -EADDRNOTAVAIL ? "; no interface of this machine has that address"
-                                            : "");
-        return EXIT_OTHER;
-    }
-    *ret_fd = fd;
-    return 0;
+    if (fd < 0)
+        ops_fail(error, fd, "--listen %s: %s%s", text, strerror(-fd),
+                 fd == -EADDRINUSE      ? "; stop the process that uses the port, or choose another"
+                 : fd == -EADDRNOTAVAIL ? "; no interface of this machine has that address"
+                                        : "");
+    return fd;
 }
 
 /* Takes over the listening socket. Returns false if a thread cannot be started. */
@@ -213,31 +211,30 @@ static bool start_threads(struct http *http, int fd)
            (http->https == NULL || https_start(http->https, fd, http->daemon) == 0);
 }
 
-int http_start(struct http *http, struct site *site, const struct http_options *options)
+int http_start(struct http *http, const struct http_options *options, http_respond_cb respond,
+               void *arg, struct ops_error *error)
 {
-    int fd = -1;
-    *http = (struct http){.site = site};
+    *http = (struct http){.respond = respond, .arg = arg};
     if ((options->https_cert != NULL) != (options->https_key != NULL))
-        return report_error(CLI_EUSAGE, "HTTPS needs both --https-cert and --https-key");
-    if (options->https_cert != NULL) {
-        http->https = https_create(options->https_cert, options->https_key);
-        if (http->https == NULL)
-            return EXIT_USAGE;
-    }
-    int code = listen_at(http, options->listen, options->insecure, &fd);
+        return ops_fail(error, OPS_EUSAGE, "HTTPS needs both --https-cert and --https-key");
+    if (options->https_cert != NULL &&
+        https_create(options->https_cert, options->https_key, &http->https, error) != 0)
+        return KHO_ECERTFILES;
+    int fd = listen_at(http, options, error), rc = fd < 0 ? fd : 0;
     /* The threads inherit the mask, so that only the main thread handles asynchronous signals. */
     sigset_t blocked, before;
     sigfillset(&blocked);
     sigdelset(&blocked, SIGSEGV);
     sigdelset(&blocked, SIGBUS);
     pthread_sigmask(SIG_BLOCK, &blocked, &before);
-    if (code == 0 && !start_threads(http, fd))
-        code = report_error(CLI_EFAILED, "cannot start the HTTP server; check this process's "
-                                         "limits on threads and open files");
+    if (rc == 0 && !start_threads(http, fd))
+        rc = ops_fail(error, OPS_EFAILED,
+                      "cannot start the HTTP server; check this process's "
+                      "limits on threads and open files");
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (code != 0)
+    if (rc != 0)
         http_stop(http);
-    return code;
+    return rc;
 }
 
 void http_stop(struct http *http)

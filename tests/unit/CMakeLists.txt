@@ -58,13 +58,6 @@ target_link_libraries(unit_status_test PRIVATE kho_agent)
 target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
 
-# The conclusions that the CLI draws from a snapshot.
-target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/ops/health/problems.c
-  ${PROJECT_SOURCE_DIR}/client/ops/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/health/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
-
 # The audit archive.
 target_link_libraries(unit_archive_test PRIVATE kho_test_archive)
 target_link_libraries(unit_search_test PRIVATE kho_test_archive)
@@ -88,10 +81,3 @@ target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=buffers_get)
 # The JSON messages exchanged with etcd.
 target_sources(unit_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/io/etcd_json.c)
 target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)
-
-# What the monitor derives from snapshots.
-set(KHO_MONITOR_DATA monitor/events.c monitor/forecast.c monitor/history.c monitor/metrics.c
-  monitor/site.c cluster/node_table.c util/print.c)
-list(TRANSFORM KHO_MONITOR_DATA PREPEND ${PROJECT_SOURCE_DIR}/client/cli/)
-target_sources(unit_monitor_data_test PRIVATE ${KHO_MONITOR_DATA})
-target_link_libraries(unit_monitor_data_test PRIVATE kho_cli_page Threads::Threads)

@@ -7,15 +7,15 @@
 
 #include <internal/program/logger.h>
 
-#include "client/cli/health/node_table.h"
-#include "client/agent/monitor/snapshot_node.h"
-#include "client/cli/util/print.h"
+#include "client/agent/common/json.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/peers.h"
 
 enum { EVENT_MESSAGE_MAX = 400 };
 
 struct change {
     json_t *events;
-    const json_t *before, *after;
+    const struct snapshot *before, *after;
 };
 
 /* `node` and `detail` may be NULL. */
@@ -33,24 +33,24 @@ __attribute__((format(printf, 6, 7))) static void add(const struct change *chang
     va_end(list);
     json_t *event =
         json_pack("{s:I, s:s, s:s, s:s?, s:s?, s:o}", "at_ms",
-                  (json_int_t)member_count(change->after, "taken_at_ms"), "level", levels[level],
-                  "code", code, "node", node, "detail", detail, "message", message_json(message));
-    json_array_insert_new(change->events, 0, exit_if_null(event));
+                  (json_int_t)change->after->taken_at_ms, "level", levels[level], "code", code,
+                  "node", node, "detail", detail, "message", message_json(message));
+    json_array_insert_new(change->events, 0, abort_if_null(event));
     json_array_remove(change->events, EVENTS_MAX);
     int status = level == LEVEL_ERROR     ? KHO_EUNAVAILABLE
-                 : level == LEVEL_WARNING ? CLI_EUNHEALTHY
+                 : level == LEVEL_WARNING ? OPS_EUNHEALTHY
                                           : 0;
     logger_event(level, code, status, json_pack("{s:s*, s:s*}", "node", node, "detail", detail),
                  "%s", message);
 }
 
-static void compare_conditions(const struct change *change, const json_t *before,
-                               const json_t *after)
+static void compare_conditions(const struct change *change, const struct snapshot_node *before,
+                               const struct snapshot_node *after)
 {
-    const char *name = member_text(after, "name");
+    const char *name = after->name;
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++) {
-        bool had = snapshot_node_has_condition(before, c->code);
-        bool has = snapshot_node_has_condition(after, c->code);
+        bool had = before != NULL && snapshot_node_has(before, c),
+             has = snapshot_node_has(after, c);
         if (has && !had)
             add(change, LEVEL_WARNING, "condition_started", name, c->code,
                 "Node %s has the condition '%s'.", name, c->state);
@@ -61,55 +61,49 @@ static void compare_conditions(const struct change *change, const json_t *before
 }
 
 /* `before` is NULL if the node was not known. */
-static void compare_node(const struct change *change, const json_t *before, const json_t *after)
+static void compare_node(const struct change *change, const struct snapshot_node *before,
+                         const struct snapshot_node *after)
 {
-    const char *name = member_text(after, "name");
-    const char *version = json_string_value(json_object_get(after, "version"));
-    bool was_up = before == NULL || member_flag(before, "reachable");
-    if (!member_flag(after, "reachable")) {
-        const char *cause = member_text(json_object_get(after, "cause"), "message");
+    const char *name = after->name, *version = after->has_metrics ? after->metrics.version : NULL;
+    bool was_up = before == NULL || before->status == 0;
+    if (after->status != 0) {
         if (was_up)
             add(change, LEVEL_WARNING, "node_down", name, NULL, "Node %s is down: %s.", name,
-                *cause != '\0' ? cause : member_text(after, "message"));
+                peers_describe_error(after->cause));
         return;
     }
     if (!was_up)
         add(change, LEVEL_INFO, "node_up", name, version, "Node %s is up again.", name);
     else if (before != NULL && snapshot_node_restarted(before, after))
         add(change, LEVEL_INFO, "node_restarted", name, version,
-            "Node %s has restarted; its version is %s.", name,
-            version != NULL ? version : "unknown");
+            "Node %s has restarted; its version is %s.", name, snapshot_node_version(after));
     compare_conditions(change, before, after);
 }
 
 static void compare_nodes(const struct change *change)
 {
-    const json_t *before = json_object_get(change->before, "nodes");
-    const json_t *after = json_object_get(change->after, "nodes");
-    for (size_t i = 0; i < json_array_size(after); i++) {
-        const char *name = member_text(json_array_get(after, i), "name");
-        const json_t *known = snapshot_node(change->before, name);
-        if (known == NULL && json_array_size(before) > 0)
-            add(change, LEVEL_INFO, "node_added", name, NULL, "Node %s was added.", name);
-        compare_node(change, known, json_array_get(after, i));
+    LIST_EACH (node, change->after->nodes) {
+        const struct snapshot_node *known = snapshot_node(change->before, node->name);
+        if (known == NULL && change->before->has_map)
+            add(change, LEVEL_INFO, "node_added", node->name, NULL, "Node %s was added.",
+                node->name);
+        compare_node(change, known, node);
     }
-    /* A snapshot without a map has no nodes. */
-    for (size_t i = 0; i < json_array_size(before) && json_array_size(after) > 0; i++) {
-        const char *name = member_text(json_array_get(before, i), "name");
-        if (snapshot_node(change->after, name) == NULL)
-            add(change, LEVEL_INFO, "node_removed", name, NULL, "Node %s was removed.", name);
-    }
+    LIST_EACH (node, change->before->nodes)
+        if (change->after->has_map && snapshot_node(change->after, node->name) == NULL)
+            add(change, LEVEL_INFO, "node_removed", node->name, NULL, "Node %s was removed.",
+                node->name);
 }
 
 static void compare_map(const struct change *change)
 {
     char epoch[24];
-    uint64_t from = member_count(change->before, "epoch");
-    uint64_t to = member_count(change->after, "epoch");
-    /* This count comes from the same map as the epoch. The member "rebalancing" is measured later,
+    uint64_t from = change->before->epoch;
+    uint64_t to = change->after->epoch;
+    /* This count comes from the same map as the epoch. The progress is measured later,
      * so it may belong to a newer map, or be missing. */
-    bool was_rebalancing = member_count(change->before, "partitions_rebalancing") > 0;
-    bool is_rebalancing = member_count(change->after, "partitions_rebalancing") > 0;
+    bool was_rebalancing = change->before->partitions_rebalancing > 0;
+    bool is_rebalancing = change->after->partitions_rebalancing > 0;
     if (from == 0 || to == 0 || from == to)
         return;
     snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)to);
@@ -123,13 +117,12 @@ static void compare_map(const struct change *change)
 
 static void compare_repair(const struct change *change)
 {
-    const json_t *before = json_object_get(json_object_get(change->before, "jobs"), "repair");
-    const json_t *after = json_object_get(json_object_get(change->after, "jobs"), "repair");
-    uint64_t copied = member_count(after, "records_copied");
+    const struct repair_record *before = &change->before->repair, *after = &change->after->repair;
+    uint64_t copied = after->records_copied;
     struct small_text count;
-    if (json_is_object(before) && member_is(after, "state", "idle") &&
-        member_count(after, "finished_at_ms") > member_count(before, "finished_at_ms") &&
-        (copied > 0 || member_is(before, "state", "running")))
+    if (change->before->has_repair && change->after->has_repair && after->state == JOB_IDLE &&
+        after->finished_at_ms > before->finished_at_ms &&
+        (copied > 0 || before->state == JOB_RUNNING))
         add(change, LEVEL_INFO, "repair_finished", NULL, NULL,
             "A repair has finished, and copied %s record%s.", human_count(copied, &count),
             plural(copied));
@@ -137,19 +130,25 @@ static void compare_repair(const struct change *change)
 
 static void compare_health(const struct change *change)
 {
-    const char *health = member_text(change->after, "health");
-    const json_t *problem = json_array_get(json_object_get(change->after, "problems"), 0);
-    enum log_level level = strcmp(health, "healthy") == 0    ? LEVEL_INFO
-                           : strcmp(health, "degraded") == 0 ? LEVEL_WARNING
-                                                             : LEVEL_ERROR;
-    if (change->before == NULL ? level != LEVEL_INFO : !member_is(change->before, "health", health))
-        add(change, level, "health_changed", NULL, health, "The cluster is %s.%s%s", health,
-            problem != NULL ? " " : "", member_text(problem, "message"));
+    static const enum log_level levels[] = {[KHO_HEALTHY] = LEVEL_INFO,
+                                            [KHO_DEGRADED] = LEVEL_WARNING,
+                                            [KHO_UNAVAILABLE] = LEVEL_ERROR};
+    const struct snapshot *after = change->after;
+    const struct finding *problem = after->problems.items;
+    const char *health = verdict_names[after->verdict];
+    if (after->verdict != change->before->verdict)
+        add(change, levels[after->verdict], "health_changed", NULL, health,
+            "The cluster is %s.%s%s", health, problem != NULL ? " " : "",
+            problem != NULL ? problem->message : "");
+    if (snapshot_finds_other_cluster(after) && !snapshot_finds_other_cluster(change->before))
+        logger_event(LEVEL_ERROR, "other_cluster", KHO_ECLUSTER, NULL, "%s",
+                     after->next->advice.text);
 }
 
-void events_add(json_t *events, const json_t *before, const json_t *after)
+void events_add(json_t *events, const struct snapshot *before, const struct snapshot *after)
 {
-    const struct change change = {.events = events, .before = before, .after = after};
+    static const struct snapshot none = {.verdict = KHO_HEALTHY};
+    const struct change change = {events, before != NULL ? before : &none, after};
     if (before == NULL)
         add(&change, LEVEL_INFO, "monitor_started", NULL, kho_version_string(),
             "The monitor has started; its version is %s.", kho_version_string());

@@ -8,9 +8,6 @@
 
 #include <internal/base/base.h>
 
-#include "client/agent/monitor/snapshot_node.h"
-#include "client/cli/util/print.h"
-
 enum resource { DISK, MEMORY, RESOURCES };
 enum { DAY_MS = 24 * 3600 * 1000 };
 
@@ -48,12 +45,13 @@ static struct forecast_node *find_node(const struct forecast *forecast, const ch
     return node;
 }
 
-static void sample_node(struct forecast *forecast, const json_t *status, uint64_t now_ms)
+static void sample_node(struct forecast *forecast, const struct snapshot_node *status,
+                        uint64_t now_ms)
 {
-    struct forecast_node *node = find_node(forecast, member_text(status, "name"));
+    struct forecast_node *node = find_node(forecast, status->name);
     if (node == NULL) {
-        node = exit_if_null(calloc(1, sizeof *node));
-        node->name = exit_if_null(strdup(member_text(status, "name")));
+        node = abort_if_null(calloc(1, sizeof *node));
+        node->name = abort_if_null(strdup(status->name));
         node->next = forecast->nodes;
         forecast->nodes = node;
     }
@@ -62,23 +60,21 @@ static void sample_node(struct forecast *forecast, const json_t *status, uint64_
         return;
     struct forecast_sample *sample = &node->samples[node->count++ % FORECAST_SAMPLES_MAX];
     sample->at_ms = now_ms;
-    sample->used[DISK] = (double)(snapshot_node_stat(status, "disk_total") -
-                                  snapshot_node_stat(status, "disk_free"));
-    sample->used[MEMORY] = (double)snapshot_node_stat(status, "index_bytes");
+    sample->used[DISK] = (double)(status->stats[STAT_disk_total] - status->stats[STAT_disk_free]);
+    sample->used[MEMORY] = (double)status->stats[STAT_index_bytes];
 }
 
-void forecast_add(struct forecast *forecast, const json_t *snapshot, uint64_t now_ms)
+void forecast_add(struct forecast *forecast, const struct snapshot *snapshot, uint64_t now_ms)
 {
-    const json_t *nodes = json_object_get(snapshot, "nodes");
     for (struct forecast_node **link = &forecast->nodes; *link != NULL;) {
-        if (json_array_size(nodes) > 0 && snapshot_node(snapshot, (*link)->name) == NULL)
+        if (snapshot->has_map && snapshot_node(snapshot, (*link)->name) == NULL)
             remove_node(link);
         else
             link = &(*link)->next;
     }
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        if (snapshot_node_stat(json_array_get(nodes, i), "disk_total") > 0)
-            sample_node(forecast, json_array_get(nodes, i), now_ms);
+    LIST_EACH (node, snapshot->nodes)
+        if (node->stats[STAT_disk_total] > 0)
+            sample_node(forecast, node, now_ms);
 }
 
 /* Returns the growth in bytes per day, or 0 if it is not known yet. */
@@ -100,40 +96,37 @@ static double growth(const struct forecast_node *node, enum resource resource)
     return covariance / variance;
 }
 
-json_t *forecast_json(const struct forecast *forecast, const json_t *snapshot)
+json_t *forecast_json(const struct forecast *forecast, const struct snapshot *snapshot)
 {
     static const char *const resource_names[] = {[DISK] = "disk", [MEMORY] = "memory"};
-    const json_t *nodes = json_object_get(snapshot, "nodes");
     json_int_t used[RESOURCES] = {0}, total[RESOURCES] = {0};
     const char *first_node = NULL, *limit = NULL;
     double days_left = 0;
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        const json_t *node = json_array_get(nodes, i);
-        const char *name = member_text(node, "name");
-        const json_int_t size[] = {[DISK] = snapshot_node_stat(node, "disk_total"),
-                                   [MEMORY] = snapshot_node_stat(node, "memory_max")};
-        const json_int_t room[] = {[DISK] = snapshot_node_stat(node, "disk_free"),
-                                   [MEMORY] =
-                                       size[MEMORY] - snapshot_node_stat(node, "memory_bytes")};
-        const json_int_t reserve[RESOURCES] = {[DISK] = snapshot_node_stat(node, "disk_reserve")};
+    LIST_EACH (node, snapshot->nodes) {
+        const uint64_t *stats = node->stats;
+        const uint64_t size[] = {
+            [DISK] = stats[STAT_disk_total], [MEMORY] = stats[STAT_memory_max]};
+        const uint64_t in_use[] = {[DISK] = size[DISK] - kho_min(stats[STAT_disk_free], size[DISK]),
+                                   [MEMORY] = stats[STAT_memory_bytes]};
+        const uint64_t reserve[RESOURCES] = {[DISK] = stats[STAT_disk_reserve]};
         for (enum resource resource = DISK; resource < RESOURCES; resource++) {
             if (size[resource] == 0)
                 continue;
-            used[resource] += size[resource] - room[resource];
-            total[resource] += size[resource];
-            double per_day = growth(find_node(forecast, name), resource);
+            used[resource] += (json_int_t)in_use[resource];
+            total[resource] += (json_int_t)size[resource];
+            double per_day = growth(find_node(forecast, node->name), resource);
             if (per_day < 1)
                 continue;
-            double usable = (double)room[resource] - (double)reserve[resource];
+            double usable = (double)size[resource] - (double)(in_use[resource] + reserve[resource]);
             double days = usable > 0 ? usable / per_day : 0;
             if (limit == NULL || days < days_left) {
                 days_left = days;
                 limit = resource_names[resource];
-                first_node = name;
+                first_node = node->name;
             }
         }
     }
-    return exit_if_null(json_pack(
+    return abort_if_null(json_pack(
         "{s:I, s:I, s:I, s:I, s:o, s:s?, s:s?}", "disk_used", used[DISK], "disk_total", total[DISK],
         "memory_used", used[MEMORY], "memory_total", total[MEMORY], "days_left",
         limit != NULL ? json_real(days_left) : json_null(), "limit", limit, "node", first_node));

@@ -1,11 +1,13 @@
 /* forecast.h: the cluster's capacity, and the time until its first node is full at the growth that
  * was measured over the last day. A disk counts as full when only the node's --reserve is free. */
-#ifndef KHO_CLIENT_CLI_MONITOR_FORECAST_H
-#define KHO_CLIENT_CLI_MONITOR_FORECAST_H
+#ifndef KHO_CLIENT_AGENT_MONITOR_FORECAST_H
+#define KHO_CLIENT_AGENT_MONITOR_FORECAST_H
 
 #include <stdint.h>
 
 #include <jansson.h>
+
+#include "client/ops/health/snapshot.h"
 
 /* A node is sampled every 5 minutes. A forecast needs the samples of an hour. */
 enum { FORECAST_SAMPLE_MS = 300000, FORECAST_SAMPLES_MIN = 13, FORECAST_SAMPLES_MAX = 288 };
@@ -18,9 +20,9 @@ void forecast_fini(struct forecast *forecast);
 
 /* Samples the nodes that are due, and forgets those that have left the cluster. `now_ms` is the
  * time of a monotonic clock. */
-void forecast_add(struct forecast *forecast, const json_t *snapshot, uint64_t now_ms);
+void forecast_add(struct forecast *forecast, const struct snapshot *snapshot, uint64_t now_ms);
 /* Returns the member "capacity" of /status.json, which the caller owns. The sums cover the nodes
  * that responded. "days_left" is null if there are too few samples, or if nothing grows. */
-json_t *forecast_json(const struct forecast *forecast, const json_t *snapshot);
+json_t *forecast_json(const struct forecast *forecast, const struct snapshot *snapshot);
 
 #endif

@@ -8,67 +8,53 @@
 
 #include <internal/base/base.h>
 
-#include "client/agent/monitor/snapshot_node.h"
-#include "client/cli/util/print.h"
-
-static const char *const verdict_names[] = {
-    [KHO_HEALTHY] = "healthy", [KHO_DEGRADED] = "degraded", [KHO_UNAVAILABLE] = "unavailable"};
-
-static uint64_t increase(const json_t *before, const json_t *after)
+static uint64_t increase(uint64_t before, uint64_t after)
 {
-    json_int_t from = json_integer_value(before), to = json_integer_value(after);
-    return from >= 0 && to > from ? (uint64_t)(to - from) : 0;
+    return after > before ? after - before : 0;
 }
 
-static void add_latency(uint64_t *buckets, const json_t *before, const json_t *after)
+static void add_latency(uint64_t *buckets, const struct kho_latency *before,
+                        const struct kho_latency *after)
 {
-    const json_t *from = json_object_get(before, "buckets"),
-                 *to = json_object_get(after, "buckets");
     for (size_t i = 0; i < KHO_LATENCY_BUCKETS; i++)
-        buckets[i] += increase(json_array_get(from, i), json_array_get(to, i));
+        buckets[i] += increase(before->buckets[i], after->buckets[i]);
 }
 
 /* Adds the durations of a node's requests of one kind to `buckets`. Returns their records. */
-static double add_operation(uint64_t *buckets, const char *name, const json_t *node_before,
-                            const json_t *node_after)
+static double add_operation(uint64_t *buckets, enum wire_operation kind,
+                            const struct wire_metrics *before, const struct wire_metrics *after)
 {
-    const json_t *before = json_object_get(json_object_get(node_before, "operations"), name);
-    const json_t *after = json_object_get(json_object_get(node_after, "operations"), name);
-    add_latency(buckets, json_object_get(before, "latency"), json_object_get(after, "latency"));
-    return (double)increase(json_object_get(before, "entries"), json_object_get(after, "entries"));
+    add_latency(buckets, &before->operations[kind].latency, &after->operations[kind].latency);
+    return (double)increase(before->operations[kind].entries, after->operations[kind].entries);
 }
 
-static bool has_counters(const json_t *node)
+static void measure(struct history_point *point, const struct snapshot *before,
+                    const struct snapshot *after, uint64_t duration_ms)
 {
-    return json_is_object(json_object_get(node, "operations"));
-}
-
-static void measure(struct history_point *point, const struct history_interval *interval)
-{
-    const json_t *nodes = json_object_get(interval->after, "nodes");
     double writes = 0, reads = 0, replicas = 0;
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        const json_t *after = json_array_get(nodes, i);
-        const json_t *before = snapshot_node(interval->before, member_text(after, "name"));
-        if (!has_counters(before) || !has_counters(after) || snapshot_node_restarted(before, after))
+    LIST_EACH (node, after->nodes) {
+        const struct snapshot_node *earlier = snapshot_node(before, node->name);
+        if (earlier == NULL || !earlier->has_metrics || !node->has_metrics ||
+            snapshot_node_restarted(earlier, node))
             continue;
-        writes += add_operation(point->buckets[HISTORY_WRITE], "write", before, after);
-        reads += add_operation(point->buckets[HISTORY_READ], "read", before, after);
-        add_latency(point->buckets[HISTORY_COMMIT], json_object_get(before, "commit_latency"),
-                    json_object_get(after, "commit_latency"));
-        replicas += member_number(after, "partitions");
+        const struct wire_metrics *from = &earlier->metrics, *to = &node->metrics;
+        writes += add_operation(point->buckets[HISTORY_WRITE], WIRE_OPERATION_WRITE, from, to);
+        reads += add_operation(point->buckets[HISTORY_READ], WIRE_OPERATION_READ, from, to);
+        add_latency(point->buckets[HISTORY_COMMIT], &from->commit_latency, &to->commit_latency);
+        replicas += node->health.partitions;
     }
     if (replicas == 0)
         return;
-    writes *= member_number(interval->after, "partitions") / replicas;
+    writes *= after->partitions / replicas;
     point->writes += writes;
     point->reads += reads;
-    point->own_writes += interval->own_writes;
-    point->own_reads += interval->own_reads;
-    point->measured_ms += interval->duration_ms;
+    point->own_writes += before->own_writes;
+    point->own_reads += before->own_reads;
+    point->measured_ms += duration_ms;
 }
 
-void history_add(struct history *history, const struct history_interval *interval)
+void history_add(struct history *history, const struct snapshot *before,
+                 const struct snapshot *after, uint64_t duration_ms)
 {
     struct history_point *point =
         &history->points[(history->count + HISTORY_POINTS - 1) % HISTORY_POINTS];
@@ -76,14 +62,14 @@ void history_add(struct history *history, const struct history_interval *interva
         point = &history->points[history->count++ % HISTORY_POINTS];
         *point = (struct history_point){.worst = KHO_HEALTHY};
     }
-    history->elapsed_ms += interval->duration_ms;
-    point->at_ms = (json_int_t)member_count(interval->after, "taken_at_ms");
+    history->elapsed_ms += duration_ms;
+    point->at_ms = (json_int_t)after->taken_at_ms;
     point->end_ms = history->elapsed_ms;
-    point->duration_ms += interval->duration_ms;
-    for (enum kho_verdict verdict = point->worst; verdict <= KHO_UNAVAILABLE; verdict++)
-        if (member_is(interval->after, "health", verdict_names[verdict]))
-            point->worst = verdict;
-    measure(point, interval);
+    point->duration_ms += duration_ms;
+    if (after->verdict > point->worst)
+        point->worst = after->verdict;
+    if (before != NULL)
+        measure(point, before, after, duration_ms);
 }
 
 /* Hedged reads, read repair and lagging replicas make `own_records` inexact. A rest below a
@@ -118,7 +104,7 @@ static json_t *p99_ms_json(const uint64_t *buckets)
 
 json_t *history_json(const struct history *history)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint64_t i = history->count - kho_min(history->count, HISTORY_POINTS); i < history->count;
          i++) {
         const struct history_point *point = &history->points[i % HISTORY_POINTS];

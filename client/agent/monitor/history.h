@@ -1,23 +1,15 @@
 /* history.h: the rates and latencies of the last hour, computed from the differences between
  * consecutive snapshots. */
-#ifndef KHO_CLIENT_CLI_MONITOR_HISTORY_H
-#define KHO_CLIENT_CLI_MONITOR_HISTORY_H
+#ifndef KHO_CLIENT_AGENT_MONITOR_HISTORY_H
+#define KHO_CLIENT_AGENT_MONITOR_HISTORY_H
 
 #include <jansson.h>
-#include <kho/admin.h>
+
+#include "client/ops/health/snapshot.h"
 
 /* A point collects intervals until it covers HISTORY_POINT_MS. */
 enum { HISTORY_POINTS = 360, HISTORY_POINT_MS = 10000 };
 enum { HISTORY_WRITE, HISTORY_READ, HISTORY_COMMIT, HISTORY_LATENCIES };
-
-/* The time between two snapshots. */
-struct history_interval {
-    const json_t *before; /* NULL for the first snapshot */
-    const json_t *after;
-    uint64_t duration_ms;
-    /* The records that the monitor itself wrote and read, which are not counted as load. */
-    uint64_t own_writes, own_reads;
-};
 
 struct history_point {
     json_int_t at_ms;     /* the wall clock at its end */
@@ -37,7 +29,10 @@ struct history {
     uint64_t elapsed_ms;                         /* the sum of all intervals */
 };
 
-void history_add(struct history *history, const struct history_interval *interval);
+/* Adds the interval between two snapshots. `before` is NULL for the first. The records that the
+ * monitor itself wrote and read are not counted as load. */
+void history_add(struct history *history, const struct snapshot *before,
+                 const struct snapshot *after, uint64_t duration_ms);
 /* Returns the member "history" of /status.json, which the caller owns. */
 json_t *history_json(const struct history *history);
 

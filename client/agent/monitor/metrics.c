@@ -1,576 +1,434 @@
-/* metrics.c: see metrics.h. Tables say which member of the snapshot becomes which metric.
+/* metrics.c: see metrics.h.
  *
  * Names follow Prometheus's conventions: values are in seconds and bytes, the unit ends the name,
  * and a metric is a counter if and only if its name ends in "_total". The format requires that all
- * samples of a metric are adjacent, so each metric has its own loop over the nodes. */
+ * samples of a metric are adjacent, so they are collected per metric and written at the end. */
 #include "client/agent/monitor/metrics.h"
 
-#include <internal/base/base.h>
-#include <kho/admin.h>
+#include <stdlib.h>
 
-#include "client/cli/health/node_table.h"
-#include "client/agent/monitor/snapshot_node.h"
-
-enum { MILLI = 1000, MICRO = 1000000, METRIC_NAME_MAX = 96 };
-
-struct metric {
-    const char *path; /* the member of the snapshot, such as "quality.live.ok" */
-    const char *name;
-    unsigned divisor; /* converts the member to the base unit */
-    const char *help;
-};
-
-static const struct metric cluster_metrics[] = {
-    {"epoch", "kho_cluster_epoch", 1, "The epoch of the cluster map."},
-    {"partitions", "kho_cluster_partitions", 1, "The number of partitions."},
-    {"replicas", "kho_cluster_replicas", 1, "The number of replicas of a partition."},
-    {"zones", "kho_cluster_zones", 1, "The number of zones."},
-    {"availability.partitions_unreadable", "kho_cluster_unreadable_partitions", 1,
-     "Partitions without a read quorum."},
-    {"availability.partitions_unwritable", "kho_cluster_unwritable_partitions", 1,
-     "Partitions without a write quorum."},
-    {"availability.partitions_unavailable", "kho_cluster_unavailable_partitions", 1,
-     "Partitions that cannot be read or cannot be written."},
-    {"availability.partitions_short", "kho_cluster_short_partitions", 1,
-     "Partitions with a replica that is down, damaged or unable to write."},
-    {"availability.copies_min", "kho_cluster_min_copies", 1,
-     "The working replicas of the partition that has the fewest."},
-    {"availability.node_failures_tolerated", "kho_cluster_tolerated_node_failures", 1,
-     "How many more nodes can fail before a partition becomes unavailable."},
-    {"availability.zone_failures_tolerated", "kho_cluster_tolerated_zone_failures", 1,
-     "How many more zones can fail before a partition becomes unavailable."},
-    {"quality.complete.partitions_differing", "kho_cluster_differing_partitions", 1,
-     "Partitions whose replicas differed at the last comparison."},
-    {"quality.live.ok", "kho_probe_success", 1, "1 if the last probe's write and read succeeded."},
-    {"quality.live.write_ms", "kho_probe_write_duration_seconds", MILLI,
-     "The duration of the last probe's write."},
-    {"quality.live.read_ms", "kho_probe_read_duration_seconds", MILLI,
-     "The duration of the last probe's read."},
-    {"rebalancing.partitions", "kho_rebalance_partitions", 1,
-     "Partitions that the current rebalance moves."},
-    {"rebalancing.partitions_complete", "kho_rebalance_complete_partitions", 1,
-     "Partitions that the current rebalance has copied."},
-    {"rebalancing.records_left", "kho_rebalance_remaining_records", 1,
-     "Records that the current rebalance has yet to copy."},
-    {"rebalancing.bytes_left", "kho_rebalance_remaining_bytes", 1,
-     "Bytes that the current rebalance has yet to copy."},
-    {"jobs.repair.stale", "kho_repair_stale", 1, "1 if the repair daemon has stopped reporting."},
-    {"jobs.repair.partitions", "kho_repair_partitions", 1,
-     "Partitions that the current or last repair works on."},
-    {"jobs.repair.partitions_done", "kho_repair_complete_partitions", 1,
-     "Partitions that the current or last repair has finished."},
-    {"jobs.repair.finished_at_ms", "kho_repair_last_finish_timestamp_seconds", MILLI,
-     "When the last repair finished."},
-    {"jobs.repair.expiry_at_ms", "kho_expiry_last_success_timestamp_seconds", MILLI,
-     "When the repair daemon last deleted all expired records."},
-    {"jobs.repair.records_expired", "kho_expiry_deleted_records", 1,
-     "Records that the last successful expiry pass deleted."},
-    {"jobs.repair.expiry_failures", "kho_expiry_consecutive_failures", 1,
-     "Expiry passes that have failed since the last successful one."},
-};
-
-static const struct metric node_metrics[] = {
-    {"reachable", "kho_node_up", 1, "1 if the node responded."},
-    {"can_read", "kho_node_can_read", 1, "1 if the node counts towards read quorums."},
-    {"can_write", "kho_node_can_write", 1, "1 if the node accepts new records."},
-    {"safe_to_stop", "kho_node_safe_to_stop", 1,
-     "1 if every partition would keep its quorums without the node."},
-    {"partitions", "kho_node_partitions", 1, "Partitions of which the node is a replica."},
-};
-
-static const struct metric collection_metrics[] = {
-    {"replicas", "kho_collection_replicas", 1, "The number of replicas of each record."},
-    {"records", "kho_collection_records", 1, "Records in the collection."},
-    {"bytes", "kho_collection_size_bytes", 1, "The size of the records before compression."},
-    {"partitions_differing", "kho_collection_differing_partitions", 1,
-     "Partitions whose replicas differed at the last comparison."},
-};
-
-static const struct metric backup_metric = {
-    "age_seconds", "kho_backup_age_seconds", 1,
-    "The time since the collection's latest complete backup began."};
-
-static const struct metric mirror_metrics[] = {
-    {"lag_seconds", "kho_mirror_lag_seconds", 1, "The span of writes that the copy may lack."},
-    {"filling", "kho_mirror_filling", 1, "1 while the mirror copies all records."},
-};
-
-static const struct metric certificate_metrics[] = {
-    {"begins_at_ms", "kho_certificate_start_timestamp_seconds", MILLI,
-     "When a certificate that is in use became valid."},
-    {"ends_at_ms", "kho_certificate_expiry_timestamp_seconds", MILLI,
-     "When a certificate that is in use expires."},
-};
-
-/* Nodes forget a principal some time after it has left, so its sums are gauges. */
-static const struct metric principal_metrics[] = {
-    {"connections", "kho_principal_connections", 1, "The principal's open connections."},
-    {"denials", "kho_principal_recent_denials", 1,
-     "The principal's denials that the nodes remember."},
-    {"throttled_ms", "kho_principal_recent_throttled_seconds", MILLI,
-     "The time for which the nodes remember that its limit has paused the principal."},
-};
-
-static const struct metric grant_metric = {"ends_at_ms", "kho_grant_end_timestamp_seconds", MILLI,
-                                           "When a grant that is in effect ends."};
-
-static const struct metric quota_metric = {"quota_bytes", "kho_collection_quota_bytes", 1,
-                                           "The quota of a collection that has one."};
+enum { MILLI = 1000, MICRO = 1000000, METRIC_NAME_MAX = 96, LABELS_MAX = 5 };
 
 /* The statistic NAME becomes the gauge kho_node_NAME with the library's description, unless this
  * table gives it another name or help. */
-static const struct metric stat_metrics[] = {
-    {"commits", "commits_total", 1, NULL},
-    {"commit_bytes", "commit_bytes_total", 1, NULL},
-    {"records_written", "records_written_total", 1, NULL},
-    {"reads", "records_read_total", 1, NULL},
-    {"disk_reads", "disk_reads_total", 1, NULL},
-    {"cache_hits", "cache_hits_total", 1, NULL},
-    {"requests_refused", "requests_refused_total", 1, NULL},
-    {"compacted_segments", "compacted_segments_total", 1, NULL},
-    {"compaction_read_bytes", "compaction_read_bytes_total", 1, NULL},
-    {"compaction_copied_bytes", "compaction_copied_bytes_total", 1, NULL},
-    {"zeroed_bytes", "zeroed_bytes_total", 1, NULL},
-    {"footer_bytes", "footer_bytes_total", 1, NULL},
-    {"scrubbed_bytes", "scrubbed_bytes_total", 1, NULL},
-    {"recycled_segments", "recycled_segments_total", 1, NULL},
-    {"promises_given", "promises_given_total", 1, NULL},
-    {"promises_refused", "promises_refused_total", 1, NULL},
-    {"writes_outbid", "writes_outbid_total", 1, NULL},
-    {"requests_denied", "requests_denied_total", 1, NULL},
-    {"handshakes_failed", "handshakes_failed_total", 1, NULL},
-    {"writes_over_quota", "writes_over_quota_total", 1, NULL},
-    {"throttled_ms", "throttled_seconds_total", MILLI, NULL},
-    {"attestations", "attestations_total", 1, NULL},
-    {"audit_entries", "audit_entries_total", 1, NULL},
-    {"audit_dropped_blocks", "audit_dropped_blocks_total", 1, NULL},
-    {"audit_refusals", "audit_refusals_total", 1, NULL},
-    {"cpu_us", "cpu_seconds_total", MICRO, NULL},
-    {"memory_max", "memory_limit_bytes", 1, NULL},
-    {"disk_free", "disk_free_bytes", 1, NULL},
-    {"disk_total", "disk_size_bytes", 1, NULL},
-    {"disk_reserve", "disk_reserve_bytes", 1, NULL},
-    {"scrub_age", "scrub_age_seconds", 1, NULL},
-    {"recovery_ms", "recovery_duration_seconds", MILLI, NULL},
-    {"disk_stalled_ms", "disk_stalled_seconds", MILLI, NULL},
-    {"writes_stalled_ms", "writes_stalled_seconds", MILLI, NULL},
-    {"clock_behind_ms", "clock_behind_seconds", MILLI, NULL},
-    {"clock_ahead_ms", "clock_ahead_seconds", MILLI, NULL},
-    {"version_lead_ms", "version_lead_seconds", MILLI, NULL},
-    {"clients_refused_ms", "clients_refused_seconds", MILLI, NULL},
-    {"uptime_ms", "uptime_seconds", MILLI, "The time since the node started."},
-    {"commit_p99_us", "recent_commit_p99_seconds", MICRO,
-     "The 99th percentile of the commits of the last one to two minutes, or 0 without commits."},
+static const struct stat_metric {
+    const char *name;
+    unsigned divisor; /* converts the statistic to the base unit */
+    const char *help;
+} stat_metrics[STAT_COUNT] = {
+    [STAT_commits] = {"commits_total", 1, NULL},
+    [STAT_commit_bytes] = {"commit_bytes_total", 1, NULL},
+    [STAT_records_written] = {"records_written_total", 1, NULL},
+    [STAT_reads] = {"records_read_total", 1, NULL},
+    [STAT_disk_reads] = {"disk_reads_total", 1, NULL},
+    [STAT_cache_hits] = {"cache_hits_total", 1, NULL},
+    [STAT_requests_refused] = {"requests_refused_total", 1, NULL},
+    [STAT_compacted_segments] = {"compacted_segments_total", 1, NULL},
+    [STAT_compaction_read_bytes] = {"compaction_read_bytes_total", 1, NULL},
+    [STAT_compaction_copied_bytes] = {"compaction_copied_bytes_total", 1, NULL},
+    [STAT_zeroed_bytes] = {"zeroed_bytes_total", 1, NULL},
+    [STAT_footer_bytes] = {"footer_bytes_total", 1, NULL},
+    [STAT_scrubbed_bytes] = {"scrubbed_bytes_total", 1, NULL},
+    [STAT_recycled_segments] = {"recycled_segments_total", 1, NULL},
+    [STAT_promises_given] = {"promises_given_total", 1, NULL},
+    [STAT_promises_refused] = {"promises_refused_total", 1, NULL},
+    [STAT_writes_outbid] = {"writes_outbid_total", 1, NULL},
+    [STAT_requests_denied] = {"requests_denied_total", 1, NULL},
+    [STAT_handshakes_failed] = {"handshakes_failed_total", 1, NULL},
+    [STAT_writes_over_quota] = {"writes_over_quota_total", 1, NULL},
+    [STAT_throttled_ms] = {"throttled_seconds_total", MILLI, NULL},
+    [STAT_attestations] = {"attestations_total", 1, NULL},
+    [STAT_audit_entries] = {"audit_entries_total", 1, NULL},
+    [STAT_audit_dropped_blocks] = {"audit_dropped_blocks_total", 1, NULL},
+    [STAT_audit_refusals] = {"audit_refusals_total", 1, NULL},
+    [STAT_cpu_us] = {"cpu_seconds_total", MICRO, NULL},
+    [STAT_memory_max] = {"memory_limit_bytes", 1, NULL},
+    [STAT_disk_free] = {"disk_free_bytes", 1, NULL},
+    [STAT_disk_total] = {"disk_size_bytes", 1, NULL},
+    [STAT_disk_reserve] = {"disk_reserve_bytes", 1, NULL},
+    [STAT_scrub_age] = {"scrub_age_seconds", 1, NULL},
+    [STAT_recovery_ms] = {"recovery_duration_seconds", MILLI, NULL},
+    [STAT_disk_stalled_ms] = {"disk_stalled_seconds", MILLI, NULL},
+    [STAT_writes_stalled_ms] = {"writes_stalled_seconds", MILLI, NULL},
+    [STAT_clock_behind_ms] = {"clock_behind_seconds", MILLI, NULL},
+    [STAT_clock_ahead_ms] = {"clock_ahead_seconds", MILLI, NULL},
+    [STAT_version_lead_ms] = {"version_lead_seconds", MILLI, NULL},
+    [STAT_clients_refused_ms] = {"clients_refused_seconds", MILLI, NULL},
+    [STAT_uptime_ms] = {"uptime_seconds", MILLI, "The time since the node started."},
+    [STAT_commit_p99_us] = {"recent_commit_p99_seconds", MICRO,
+                            "The 99th percentile of the commits of the last one to two minutes, or "
+                            "0 without commits."},
     /* A shard reports these as 0 or 1, and the node's value is the sum. */
-    {"suspect", "suspect_shards", 1, "Shards whose log may have a damaged end."},
-    {"readonly", "read_only_shards", 1, "Shards that refuse writes because a disk write failed."},
-    {"disk_full", "disk_full_shards", 1, "Shards that have no disk space for any write."},
-    {"disk_low", "disk_low_shards", 1, "Shards whose free disk space is below the reserve."},
-    {"memory_full", "memory_full_shards", 1, "Shards that refuse new keys for lack of memory."},
-    {"audit_full", "audit_full_shards", 1, "Shards that refuse audited requests."},
-    {"encrypted", "encrypted_shards", 1, "Shards that encrypt their data."},
-    {"erasure_overdue", "erasure_overdue_shards", 1,
-     "Shards that have not completed an erasure within 72 hours."},
+    [STAT_suspect] = {"suspect_shards", 1, "Shards whose log may have a damaged end."},
+    [STAT_readonly] = {"read_only_shards", 1,
+                       "Shards that refuse writes because a disk write failed."},
+    [STAT_disk_full] = {"disk_full_shards", 1, "Shards that have no disk space for any write."},
+    [STAT_disk_low] = {"disk_low_shards", 1, "Shards whose free disk space is below the reserve."},
+    [STAT_memory_full] = {"memory_full_shards", 1,
+                          "Shards that refuse new keys for lack of memory."},
+    [STAT_audit_full] = {"audit_full_shards", 1, "Shards that refuse audited requests."},
+    [STAT_encrypted] = {"encrypted_shards", 1, "Shards that encrypt their data."},
+    [STAT_erasure_overdue] = {"erasure_overdue_shards", 1,
+                              "Shards that have not completed an erasure within 72 hours."},
 };
 
 /* --- The text format -------------------------------------------------------------------------- */
 
-/* One metric that is being written. Its HELP and TYPE lines precede its first sample. */
+/* The lines of one metric. */
 struct family {
-    FILE *out;
-    const char *name, *help;
-    bool is_histogram;
-    bool begun;
+    struct family *next;
+    char name[METRIC_NAME_MAX];
+    FILE *out; /* appends to `text` */
+    char *text;
+    size_t len;
 };
 
-/* Names and values of labels, alternating. The first NULL ends the list. */
-struct labels {
-    const char *texts[12];
+/* Where samples are collected, and which labels they get. */
+struct scope {
+    struct family **families;
+    size_t label_count;
+    const char *names[LABELS_MAX], *values[LABELS_MAX];
 };
 
-static struct labels labels_with(struct labels labels, const char *name, const char *value)
+static struct scope label(struct scope scope, const char *name, const char *value)
 {
-    size_t at = 0;
-    while (labels.texts[at] != NULL)
-        at += 2;
-    KHO_ASSERT(at + 2 < KHO_COUNT_OF(labels.texts));
-    labels.texts[at] = name;
-    labels.texts[at + 1] = value;
-    return labels;
+    KHO_ASSERT(scope.label_count < LABELS_MAX);
+    scope.names[scope.label_count] = name;
+    scope.values[scope.label_count++] = value;
+    return scope;
 }
 
-static struct labels labels_of(const char *name, const char *value)
+/* Finds a metric, or begins it with its HELP and TYPE lines. */
+static struct family *family_of(struct family **link, const char *name, const char *type,
+                                const char *help)
 {
-    return (struct labels){{name, value}};
+    for (; *link != NULL; link = &(*link)->next)
+        if (strcmp((*link)->name, name) == 0)
+            return *link;
+    struct family *family = *link = abort_if_null(calloc(1, sizeof *family));
+    snprintf(family->name, sizeof family->name, "%s", name);
+    family->out = abort_if_null(open_memstream(&family->text, &family->len));
+    fprintf(family->out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+    return family;
 }
 
-static const struct labels no_labels;
-
-static void write_labels(FILE *out, const struct labels *labels)
+/* Writes all metrics, and frees them. */
+static void write_families(FILE *out, struct family *family)
 {
-    for (size_t i = 0; labels->texts[i] != NULL; i += 2) {
-        fprintf(out, "%c%s=\"", i == 0 ? '{' : ',', labels->texts[i]);
-        for (const char *at = labels->texts[i + 1]; *at != '\0'; at++) {
-            if (*at == '\\' || *at == '"' || *at == '\n')
-                fputc('\\', out);
-            fputc(*at == '\n' ? 'n' : *at, out);
-        }
-        fputc('"', out);
+    for (struct family *next; family != NULL; family = next) {
+        next = family->next;
+        fputs(abort_if_null(fclose(family->out) == 0 ? family->text : NULL), out);
+        free(family->text);
+        free(family);
     }
-    if (labels->texts[0] != NULL)
-        fputc('}', out);
 }
 
-static void write_series(struct family *family, const char *suffix, struct labels labels,
-                         double value)
+static void add_line(struct family *family, const char *suffix, struct scope scope, double value)
 {
-    if (!family->begun) {
-        const char *last_word = strrchr(family->name, '_');
-        const char *type = strcmp(last_word, "_total") == 0 ? "counter" : "gauge";
-        fprintf(family->out, "# HELP %s %s\n# TYPE %s %s\n", family->name, family->help,
-                family->name, family->is_histogram ? "histogram" : type);
-        family->begun = true;
-    }
     fprintf(family->out, "%s%s", family->name, suffix);
-    write_labels(family->out, &labels);
-    fprintf(family->out, " %.15g\n", value);
+    for (size_t i = 0; i < scope.label_count; i++) {
+        fprintf(family->out, "%c%s=\"", i == 0 ? '{' : ',', scope.names[i]);
+        for (const char *at = scope.values[i]; *at != '\0'; at++) {
+            if (*at == '\\' || *at == '"' || *at == '\n')
+                fputc('\\', family->out);
+            fputc(*at == '\n' ? 'n' : *at, family->out);
+        }
+        fputc('"', family->out);
+    }
+    fprintf(family->out, "%s %.15g\n", scope.label_count > 0 ? "}" : "", value);
 }
 
-static void write_sample(struct family *family, struct labels labels, double value)
+static void add_real(struct scope scope, const char *name, double value, const char *help)
 {
-    write_series(family, "", labels, value);
+    const char *type = strcmp(strrchr(name, '_'), "_total") == 0 ? "counter" : "gauge";
+    add_line(family_of(scope.families, name, type, help), "", scope, value);
 }
 
-/* Writes a sample if `value` is a number or a boolean. */
-static void write_value(struct family *family, struct labels labels, const json_t *value,
-                        unsigned divisor)
+static void add(struct scope scope, const char *name, uint64_t value, const char *help)
 {
-    if (json_is_boolean(value))
-        write_sample(family, labels, json_is_true(value));
-    else if (json_is_number(value))
-        write_sample(family, labels, json_number_value(value) / divisor);
+    add_real(scope, name, (double)value, help);
 }
 
-static void write_histogram(struct family *family, struct labels labels, const json_t *latency)
+/* A time of 0 is unknown, and has no sample. */
+static void add_time(struct scope scope, const char *name, uint64_t at_ms, const char *help)
 {
-    const json_t *buckets = json_object_get(latency, "buckets");
+    if (at_ms != 0)
+        add_real(scope, name, (double)at_ms / MILLI, help);
+}
+
+static void add_histogram(struct scope scope, const char *name, const struct kho_latency *latency,
+                          const char *help)
+{
+    struct family *family = family_of(scope.families, name, "histogram", help);
     double count = 0;
-    if (json_array_size(buckets) != KHO_LATENCY_BUCKETS)
-        return;
     for (unsigned i = 0; i < KHO_LATENCY_BUCKETS; i++) {
         char bound[24] = "+Inf";
         if (i + 1 < KHO_LATENCY_BUCKETS)
             snprintf(bound, sizeof bound, "%.9g", (double)kho_latency_bound_us(i) / MICRO);
-        count += json_number_value(json_array_get(buckets, i));
-        write_series(family, "_bucket", labels_with(labels, "le", bound), count);
+        count += (double)latency->buckets[i];
+        add_line(family, "_bucket", label(scope, "le", bound), count);
     }
-    write_series(family, "_sum", labels, member_number(latency, "sum_us") / MICRO);
-    write_series(family, "_count", labels, count);
+    add_line(family, "_sum", scope, (double)latency->sum_us / MICRO);
+    add_line(family, "_count", scope, count);
 }
 
-static const json_t *follow_path(const json_t *object, const char *path)
+/* Counts the findings of each code. Those with one code are adjacent. */
+static void add_findings(struct scope scope, const char *name, const struct finding *findings,
+                         size_t count, const char *help)
 {
-    for (;;) {
-        size_t len = strcspn(path, ".");
-        char name[64];
-        KHO_ASSERT(len < sizeof name);
-        memcpy(name, path, len);
-        name[len] = '\0';
-        object = json_object_get(object, name);
-        if (path[len] == '\0')
-            return object;
-        path += len + 1;
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && strcmp(findings[end].code, findings[first].code) == 0)
+            end++;
+        add(label(scope, "code", findings[first].code), name, end - first, help);
     }
 }
 
-/* --- The cluster ------------------------------------------------------------------------------ */
+/* --- The metrics ------------------------------------------------------------------------------ */
 
-/* Writes 1 for the state that `current` names, and 0 for the other states. */
-static void write_states(struct family family, const char *const *states, const char *current)
+static void add_cluster(struct scope scope, const struct snapshot *snapshot)
 {
-    for (; *current != '\0' && *states != NULL; states++)
-        write_sample(&family, labels_of("state", *states), strcmp(*states, current) == 0);
+    const struct kho_health_report *availability = &snapshot->availability;
+    add(label(label(scope, "id", snapshot->cluster), "authority",
+              snapshot_authority_name(snapshot)),
+        "kho_cluster_info", 1, "The cluster's id and map authority.");
+    add(scope, "kho_cluster_epoch", snapshot->epoch, "The epoch of the cluster map.");
+    add(scope, "kho_cluster_partitions", snapshot->partitions, "The number of partitions.");
+    add(scope, "kho_cluster_replicas", snapshot->replicas,
+        "The number of replicas of a partition.");
+    add(scope, "kho_cluster_zones", snapshot->zones, "The number of zones.");
+    add(scope, "kho_cluster_unreadable_partitions", availability->partitions_unreadable,
+        "Partitions without a read quorum.");
+    add(scope, "kho_cluster_unwritable_partitions", availability->partitions_unwritable,
+        "Partitions without a write quorum.");
+    add(scope, "kho_cluster_unavailable_partitions", availability->partitions_unavailable,
+        "Partitions that cannot be read or cannot be written.");
+    add(scope, "kho_cluster_short_partitions", availability->partitions_short,
+        "Partitions with a replica that is down, damaged or unable to write.");
+    add(scope, "kho_cluster_min_copies", availability->copies_min,
+        "The working replicas of the partition that has the fewest.");
+    add(scope, "kho_cluster_tolerated_node_failures", availability->node_failures_tolerated,
+        "How many more nodes can fail before a partition becomes unavailable.");
+    add(scope, "kho_cluster_tolerated_zone_failures", availability->zone_failures_tolerated,
+        "How many more zones can fail before a partition becomes unavailable.");
+    add_real(scope, "kho_cluster_version_lead_seconds",
+             (double)snapshot_max(snapshot, STAT_version_lead_ms) / MILLI,
+             "How far new versions are ahead of the nodes' clocks, or 0 up to a minute.");
+    if (snapshot->has_contents)
+        add(scope, "kho_cluster_differing_partitions", snapshot_partitions_differing(snapshot),
+            "Partitions whose replicas differed at the last comparison.");
+    if (snapshot->probe.outcome != PROBE_UNTESTED)
+        add(scope, "kho_probe_success", snapshot->probe.outcome == PROBE_PASSED,
+            "1 if the last probe's write and read succeeded.");
+    if (snapshot->probe.write_ms > 0)
+        add_real(scope, "kho_probe_write_duration_seconds", snapshot->probe.write_ms / MILLI,
+                 "The duration of the last probe's write.");
+    if (snapshot->probe.read_ms > 0)
+        add_real(scope, "kho_probe_read_duration_seconds", snapshot->probe.read_ms / MILLI,
+                 "The duration of the last probe's read.");
 }
 
-/* Writes how many elements of `list` have each code. */
-static void write_codes(struct family family, const json_t *list)
+static void add_rebalance(struct scope scope, const struct snapshot *snapshot)
 {
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        const char *code = member_text(json_array_get(list, i), "code");
-        size_t count = 0, first = i;
-        for (size_t j = 0; j < json_array_size(list); j++) {
-            if (member_is(json_array_get(list, j), "code", code) && count++ == 0)
-                first = j;
-        }
-        if (first == i)
-            write_sample(&family, labels_of("code", code), (double)count);
-    }
-}
-
-static struct family family_of(FILE *out, const char *name, const char *help)
-{
-    return (struct family){.out = out, .name = name, .help = help};
-}
-
-static void write_cluster(FILE *out, const json_t *snapshot)
-{
-    static const char *const verdicts[] = {"healthy", "degraded", "unavailable", NULL};
-    static const char *const repair_states[] = {"idle", "running", "failed", NULL};
-    write_states(family_of(out, "kho_cluster_health", "1 for the cluster's current state."),
-                 verdicts, member_text(snapshot, "health"));
-    write_codes(family_of(out, "kho_cluster_problems", "The problems that kho status reports."),
-                json_object_get(snapshot, "problems"));
-    write_codes(family_of(out, "kho_cluster_warnings", "The warnings that kho status reports."),
-                json_object_get(snapshot, "warnings"));
-    if (json_object_get(snapshot, "cluster") == NULL)
+    const struct kho_rebalance_status *status = &snapshot->rebalance.status;
+    add(scope, "kho_rebalance_active", snapshot_is_rebalancing(snapshot), "1 during a rebalance.");
+    if (!snapshot->rebalance.measured)
         return;
-    struct family family =
-        family_of(out, "kho_cluster_info", "The cluster's id and map authority.");
-    write_sample(&family,
-                 labels_with(labels_of("id", member_text(snapshot, "cluster")), "authority",
-                             member_text(snapshot, "authority")),
-                 1);
-    family = family_of(out, "kho_rebalance_active", "1 during a rebalance.");
-    /* The member "rebalancing" is missing if the progress could not be measured. */
-    write_sample(&family, no_labels,
-                 member_known(snapshot, "rebalancing") ||
-                     member_count(snapshot, "partitions_rebalancing") > 0);
-    write_states(family_of(out, "kho_repair_state", "1 for the repair daemon's current state."),
-                 repair_states, member_text(follow_path(snapshot, "jobs.repair"), "state"));
-    for (size_t i = 0; i < KHO_COUNT_OF(cluster_metrics); i++) {
-        const struct metric *metric = &cluster_metrics[i];
-        family = family_of(out, metric->name, metric->help);
-        write_value(&family, no_labels, follow_path(snapshot, metric->path), metric->divisor);
+    add(scope, "kho_rebalance_partitions", status->partitions,
+        "Partitions that the current rebalance moves.");
+    add(scope, "kho_rebalance_complete_partitions", status->partitions_complete,
+        "Partitions that the current rebalance has copied.");
+    add(scope, "kho_rebalance_remaining_records", status->records_left,
+        "Records that the current rebalance has yet to copy.");
+    add(scope, "kho_rebalance_remaining_bytes", status->bytes_left,
+        "Bytes that the current rebalance has yet to copy.");
+}
+
+static void add_jobs(struct scope scope, const struct snapshot *snapshot)
+{
+    const struct repair_record *repair = &snapshot->repair;
+    LIST_EACH (copy, snapshot->backups)
+        add(label(scope, "collection", copy->collection), "kho_backup_age_seconds", copy->age_s,
+            "The time since the collection's latest complete backup began.");
+    LIST_EACH (copy, snapshot->mirrors) {
+        struct scope mirror = label(label(scope, "collection", copy->collection), "role",
+                                    copy->mirror.is_target ? "target" : "source");
+        add(mirror, "kho_mirror_lag_seconds", copy->age_s,
+            "The span of writes that the copy may lack.");
+        add(mirror, "kho_mirror_filling", copy->mirror.filling,
+            "1 while the mirror copies all records.");
     }
-}
-
-/* --- Nodes and collections -------------------------------------------------------------------- */
-
-static struct labels node_labels(const json_t *node)
-{
-    return labels_with(labels_of("node", member_text(node, "name")), "zone",
-                       member_text(node, "zone"));
-}
-
-static struct labels collection_labels(const json_t *collection)
-{
-    return labels_of("collection", member_text(collection, "name"));
-}
-
-static struct labels of_collection_labels(const json_t *element)
-{
-    return labels_of("collection", member_text(element, "collection"));
-}
-
-static struct labels mirror_labels(const json_t *mirror)
-{
-    return labels_with(of_collection_labels(mirror), "role", member_text(mirror, "role"));
-}
-
-/* Writes a metric with one sample per element of `list`. */
-static void write_each(FILE *out, const struct metric *metric, const json_t *list,
-                       struct labels (*labels)(const json_t *element))
-{
-    struct family family = family_of(out, metric->name, metric->help);
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        const json_t *element = json_array_get(list, i);
-        write_value(&family, labels(element), follow_path(element, metric->path), metric->divisor);
-    }
-}
-
-static void write_stat(FILE *out, const json_t *nodes, const char *stat)
-{
-    char path[METRIC_NAME_MAX], name[METRIC_NAME_MAX];
-    struct metric metric = {.name = stat, .divisor = 1};
-    for (size_t i = 0; i < KHO_COUNT_OF(stat_metrics); i++)
-        if (strcmp(stat_metrics[i].path, stat) == 0)
-            metric = stat_metrics[i];
-    snprintf(path, sizeof path, "stats.%s", stat);
-    snprintf(name, sizeof name, "kho_node_%s", metric.name);
-    metric.path = path;
-    metric.name = name;
-    if (metric.help == NULL)
-        metric.help = kho_stat_description(stat);
-    if (metric.help != NULL)
-        write_each(out, &metric, nodes, node_labels);
-}
-
-static void write_stats(FILE *out, const json_t *nodes)
-{
-    /* New statistics are only ever appended, so the longest list includes all others. */
-    json_t *longest = NULL;
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        json_t *stats = json_object_get(json_array_get(nodes, i), "stats");
-        if (json_object_size(stats) > json_object_size(longest))
-            longest = stats;
-    }
-    for (void *at = json_object_iter(longest); at != NULL; at = json_object_iter_next(longest, at))
-        write_stat(out, nodes, json_object_iter_key(at));
-}
-
-static void write_node_info(struct family *family, struct labels labels, const json_t *node)
-{
-    const char *version = member_text(node, "version");
-    labels = labels_with(labels, "role", member_text(node, "role"));
-    write_sample(family, labels_with(labels, "version", *version != '\0' ? version : "unknown"), 1);
-}
-
-static void write_key_info(struct family *family, struct labels labels, const json_t *node)
-{
-    if (member_known(node, "key_id"))
-        write_sample(family, labels_with(labels, "key_id", member_text(node, "key_id")), 1);
-}
-
-static void write_conditions(struct family *family, struct labels labels, const json_t *node)
-{
-    if (!member_flag(node, "reachable"))
+    if (!snapshot->has_repair)
         return;
+    for (enum job_state state = JOB_IDLE; state < JOB_STATES; state++)
+        add(label(scope, "state", job_state_names[state]), "kho_repair_state",
+            state == repair->state, "1 for the repair daemon's current state.");
+    add(scope, "kho_repair_stale", snapshot->repair_stale,
+        "1 if the repair daemon has stopped reporting.");
+    add(scope, "kho_repair_partitions", repair->partitions,
+        "Partitions that the current or last repair works on.");
+    add(scope, "kho_repair_complete_partitions", repair->partitions_done,
+        "Partitions that the current or last repair has finished.");
+    add_time(scope, "kho_repair_last_finish_timestamp_seconds", repair->finished_at_ms,
+             "When the last repair finished.");
+    add_time(scope, "kho_expiry_last_success_timestamp_seconds", repair->expiry_at_ms,
+             "When the repair daemon last deleted all expired records.");
+    add(scope, "kho_expiry_deleted_records", repair->records_expired,
+        "Records that the last successful expiry pass deleted.");
+    add(scope, "kho_expiry_consecutive_failures", repair->expiry_failures,
+        "Expiry passes that have failed since the last successful one.");
+}
+
+static void add_stats(struct scope scope, const uint64_t *stats)
+{
+    for (size_t i = 0; i < STAT_COUNT; i++) {
+        const char *stat = snapshot_stat_names[i];
+        struct stat_metric metric =
+            stat_metrics[i].name != NULL ? stat_metrics[i] : (struct stat_metric){stat, 1, NULL};
+        char name[METRIC_NAME_MAX];
+        snprintf(name, sizeof name, "kho_node_%s", metric.name);
+        add_real(scope, name, (double)stats[i] / metric.divisor,
+                 metric.help != NULL ? metric.help : kho_stat_description(stat));
+    }
+}
+
+static void add_operation(struct scope scope, const struct kho_operation_stats *operation)
+{
+    scope = label(scope, "operation", operation->name);
+    for (size_t i = 0; i < KHO_REQUEST_RESULTS; i++)
+        add(label(scope, "result", request_result_names[i]), "kho_node_requests_total",
+            operation->requests[i], "Requests that the node has finished.");
+    add(scope, "kho_node_request_entries_total", operation->entries,
+        "The records or keys in those requests.");
+    add_histogram(scope, "kho_node_request_duration_seconds", &operation->latency,
+                  "The time from receiving a request to its last response.");
+}
+
+static void add_node(struct scope scope, const struct snapshot_node *node)
+{
+    scope = label(label(scope, "node", node->name), "zone", node->zone);
+    add(scope, "kho_node_up", node->status == 0, "1 if the node responded.");
+    add(scope, "kho_node_can_read", node->health.can_read != 0,
+        "1 if the node counts towards read quorums.");
+    add(scope, "kho_node_can_write", node->health.can_write != 0,
+        "1 if the node accepts new records.");
+    add(scope, "kho_node_safe_to_stop", node->health.safe_to_stop != 0,
+        "1 if every partition would keep its quorums without the node.");
+    add(scope, "kho_node_partitions", node->health.partitions,
+        "Partitions of which the node is a replica.");
+    add(label(label(scope, "role", node->role), "version", snapshot_node_version(node)),
+        "kho_node_info", 1, "The node's role and version.");
+    if (node->status != 0)
+        return;
+    add_stats(scope, node->stats);
+    if (node->key_id[0] != '\0')
+        add(label(scope, "key_id", node->key_id), "kho_node_master_key_info", 1,
+            "The id of an encrypted node's current master key.");
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
-        write_sample(family, labels_with(labels, "condition", c->code),
-                     snapshot_node_has_condition(node, c->code));
-}
-
-static void write_commit_latency(struct family *family, struct labels labels, const json_t *node)
-{
-    write_histogram(family, labels, json_object_get(node, "commit_latency"));
-}
-
-static void write_requests(struct family *family, struct labels labels, const json_t *operation)
-{
-    static const char *const results[] = {"ok", "refused", "failed"};
-    for (size_t i = 0; i < KHO_COUNT_OF(results); i++)
-        write_value(family, labels_with(labels, "result", results[i]),
-                    json_object_get(operation, results[i]), 1);
-}
-
-static void write_entries(struct family *family, struct labels labels, const json_t *operation)
-{
-    write_value(family, labels, json_object_get(operation, "entries"), 1);
-}
-
-static void write_request_latency(struct family *family, struct labels labels,
-                                  const json_t *operation)
-{
-    write_histogram(family, labels, json_object_get(operation, "latency"));
-}
-
-/* The metrics that have several samples per node, or further labels. */
-static const struct composite_metric {
-    const char *name, *help;
-    void (*write)(struct family *family, struct labels labels, const json_t *object);
-    bool per_operation; /* `write` receives each member of "operations" instead of the node */
-    bool is_histogram;
-} composite_metrics[] = {
-    {"kho_node_info", "The node's role and version.", write_node_info, false, false},
-    {"kho_node_master_key_info", "The id of an encrypted node's current master key.",
-     write_key_info, false, false},
-    {"kho_node_condition", "1 while the node has the condition.", write_conditions, false, false},
-    {"kho_node_commit_duration_seconds", "The time that a commit takes to become durable.",
-     write_commit_latency, false, true},
-    {"kho_node_requests_total", "Requests that the node has finished.", write_requests, true,
-     false},
-    {"kho_node_request_entries_total", "The records or keys in those requests.", write_entries,
-     true, false},
-    {"kho_node_request_duration_seconds", "The time from receiving a request to its last response.",
-     write_request_latency, true, true},
-};
-
-static void write_composite(FILE *out, const struct composite_metric *metric, const json_t *nodes)
-{
-    struct family family = family_of(out, metric->name, metric->help);
-    family.is_histogram = metric->is_histogram;
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        const json_t *node = json_array_get(nodes, i);
-        if (!metric->per_operation) {
-            metric->write(&family, node_labels(node), node);
-            continue;
-        }
-        json_t *all = json_object_get(node, "operations");
-        for (void *at = json_object_iter(all); at != NULL; at = json_object_iter_next(all, at))
-            metric->write(&family,
-                          labels_with(node_labels(node), "operation", json_object_iter_key(at)),
-                          json_object_iter_value(at));
-    }
-}
-
-/* --- Security --------------------------------------------------------------------------------- */
-
-/* The map's signer has the role "signer", because that admin may also be connected. */
-static struct labels principal_labels(const json_t *principal)
-{
-    const char *role =
-        member_flag(principal, "is_signer") ? "signer" : member_text(principal, "role");
-    return labels_with(labels_of("role", role), "name", member_text(principal, "name"));
-}
-
-static struct labels grant_labels(const json_t *grant)
-{
-    struct labels labels = labels_of("service", member_text(grant, "service"));
-    labels = labels_with(labels, "collection", member_text(grant, "collection"));
-    return labels_with(labels, "purpose", member_text(grant, "purpose"));
-}
-
-static void write_privacy(FILE *out, const json_t *security)
-{
-    const json_t *holds = follow_path(security, "erasure.holds");
-    const json_t *unaudited = follow_path(security, "audit.unaudited");
-    struct family family = family_of(out, "kho_collection_legal_hold",
-                                     "1 for a collection that is under a legal hold.");
-    for (size_t i = 0; i < json_array_size(holds); i++)
-        write_sample(&family, of_collection_labels(json_array_get(holds, i)), 1);
-    family = family_of(out, "kho_collection_unaudited", "1 for a collection that is not audited.");
-    for (size_t i = 0; i < json_array_size(unaudited); i++)
-        write_sample(&family, of_collection_labels(json_array_get(unaudited, i)), 1);
-    if (!member_known(security, "audit"))
+        add(label(scope, "condition", c->code), "kho_node_condition", snapshot_node_has(node, c),
+            "1 while the node has the condition.");
+    if (!node->has_metrics)
         return;
-    family = family_of(out, "kho_cluster_auditors", "The auditors that the map lists.");
-    write_sample(&family, no_labels,
-                 (double)json_array_size(follow_path(security, "audit.auditors")));
-    family = family_of(out, "kho_cluster_lost_directories",
-                       "Data directories that have left the cluster without being erased.");
-    write_sample(&family, no_labels,
-                 (double)json_array_size(follow_path(security, "erasure.lost_directories")));
+    add_histogram(scope, "kho_node_commit_duration_seconds", &node->metrics.commit_latency,
+                  "The time that a commit takes to become durable.");
+    for (size_t i = 0; i < WIRE_OPERATIONS; i++)
+        add_operation(scope, &node->metrics.operations[i]);
 }
 
-static void write_security(FILE *out, const json_t *security)
+static void add_collection(struct scope scope, const struct snapshot *snapshot,
+                           const struct snapshot_collection *collection)
 {
-    static const char *const levels[] = {"off", "enforced", NULL};
-    const json_t *principals = json_object_get(security, "principals");
-    write_states(family_of(out, "kho_cluster_security", "1 for the cluster's security level."),
-                 levels, member_text(security, "level"));
-    for (size_t i = 0; i < KHO_COUNT_OF(certificate_metrics); i++)
-        write_each(out, &certificate_metrics[i], principals, principal_labels);
-    for (size_t i = 0; i < KHO_COUNT_OF(principal_metrics); i++)
-        write_each(out, &principal_metrics[i], principals, principal_labels);
-    write_each(out, &grant_metric, json_object_get(security, "grants"), grant_labels);
-    write_each(out, &quota_metric, json_object_get(security, "quotas"), of_collection_labels);
-    write_privacy(out, security);
+    scope = label(scope, "collection", collection->name);
+    if (collection->quota_bytes > 0)
+        add(scope, "kho_collection_quota_bytes", collection->quota_bytes,
+            "The quota of a collection that has one.");
+    if (collection->held)
+        add(scope, "kho_collection_legal_hold", 1,
+            "1 for a collection that is under a legal hold.");
+    if (collection->unaudited && snapshot->security.enforced)
+        add(scope, "kho_collection_unaudited", 1, "1 for a collection that is not audited.");
+    if (!snapshot->has_contents)
+        return;
+    add(scope, "kho_collection_replicas", collection->replicas,
+        "The number of replicas of each record.");
+    add(scope, "kho_collection_records", collection->contents.records,
+        "Records in the collection.");
+    add(scope, "kho_collection_size_bytes", collection->contents.bytes,
+        "The size of the records before compression.");
+    add(scope, "kho_collection_differing_partitions", collection->contents.partitions_differing,
+        "Partitions whose replicas differed at the last comparison.");
 }
 
-void metrics_write_snapshot(FILE *out, const json_t *snapshot)
+/* The map's signer has the role "signer", because that admin may also be connected. Nodes forget a
+ * principal some time after it has left, so its sums are gauges. */
+static void add_principal(struct scope scope, const struct snapshot_principal *principal)
 {
-    const json_t *nodes = json_object_get(snapshot, "nodes");
-    write_cluster(out, snapshot);
-    for (size_t i = 0; i < KHO_COUNT_OF(node_metrics); i++)
-        write_each(out, &node_metrics[i], nodes, node_labels);
-    write_stats(out, nodes);
-    for (size_t i = 0; i < KHO_COUNT_OF(composite_metrics); i++)
-        write_composite(out, &composite_metrics[i], nodes);
-    for (size_t i = 0; i < KHO_COUNT_OF(collection_metrics); i++)
-        write_each(out, &collection_metrics[i], json_object_get(snapshot, "collection_stats"),
-                   collection_labels);
-    write_each(out, &backup_metric, follow_path(snapshot, "jobs.backups"), of_collection_labels);
-    for (size_t i = 0; i < KHO_COUNT_OF(mirror_metrics); i++)
-        write_each(out, &mirror_metrics[i], follow_path(snapshot, "jobs.mirrors"), mirror_labels);
-    write_security(out, json_object_get(snapshot, "security"));
+    const struct kho_principal *who = &principal->who;
+    scope = label(label(scope, "role", who->is_signer ? "signer" : kho_role_name(who->role)),
+                  "name", who->name);
+    add_time(scope, "kho_certificate_start_timestamp_seconds", principal->begins_at_ms,
+             "When a certificate that is in use became valid.");
+    add_time(scope, "kho_certificate_expiry_timestamp_seconds", principal->ends_at_ms,
+             "When a certificate that is in use expires.");
+    add(scope, "kho_principal_connections", who->connections, "The principal's open connections.");
+    add(scope, "kho_principal_recent_denials", who->denials,
+        "The principal's denials that the nodes remember.");
+    add_real(scope, "kho_principal_recent_throttled_seconds", (double)who->throttled_ms / MILLI,
+             "The time for which the nodes remember that its limit has paused the principal.");
+}
+
+static void add_security(struct scope scope, const struct snapshot_security *security)
+{
+    for (int enforced = 0; enforced <= 1; enforced++)
+        add(label(scope, "state", enforced ? "enforced" : "off"), "kho_cluster_security",
+            enforced == security->enforced, "1 for the cluster's security level.");
+    if (!security->enforced)
+        return;
+    LIST_EACH (principal, security->principals)
+        add_principal(scope, principal);
+    LIST_EACH (one, security->grants) {
+        struct scope grant =
+            label(label(scope, "service", one->grant.service), "collection", one->collection);
+        add_time(label(grant, "purpose", one->grant.purpose), "kho_grant_end_timestamp_seconds",
+                 one->ends_at_ms, "When a grant that is in effect ends.");
+    }
+    add(scope, "kho_cluster_auditors", security->auditors.count,
+        "The auditors that the map lists.");
+    add(scope, "kho_cluster_lost_directories", security->lost_directories.count,
+        "Data directories that have left the cluster without being erased.");
+}
+
+void metrics_write_snapshot(FILE *out, const struct snapshot *snapshot)
+{
+    struct family *families = NULL;
+    const struct scope scope = {.families = &families};
+    for (enum kho_verdict verdict = KHO_HEALTHY; verdict <= KHO_UNAVAILABLE; verdict++)
+        add(label(scope, "state", verdict_names[verdict]), "kho_cluster_health",
+            verdict == snapshot->verdict, "1 for the cluster's current state.");
+    add_findings(scope, "kho_cluster_problems", snapshot->problems.items, snapshot->problems.count,
+                 "The problems that kho status reports.");
+    add_findings(scope, "kho_cluster_warnings", snapshot->warnings.items, snapshot->warnings.count,
+                 "The warnings that kho status reports.");
+    if (snapshot->has_map) {
+        add_cluster(scope, snapshot);
+        add_rebalance(scope, snapshot);
+        add_jobs(scope, snapshot);
+        add_security(scope, &snapshot->security);
+    }
+    LIST_EACH (node, snapshot->nodes)
+        add_node(scope, node);
+    LIST_EACH (collection, snapshot->collections)
+        add_collection(scope, snapshot, collection);
+    write_families(out, families);
 }
 
 void metrics_write_monitor(FILE *out, uint64_t age_ms, bool stale)
 {
-    struct family family = family_of(out, "kho_monitor_build_info", "The version of the monitor.");
-    write_sample(&family, labels_of("version", kho_version_string()), 1);
-    family = family_of(out, "kho_monitor_snapshot_age_seconds", "The age of all other metrics.");
-    write_sample(&family, no_labels, (double)age_ms / MILLI);
-    family = family_of(out, "kho_monitor_stale", "1 if the other metrics are too old to rely on.");
-    write_sample(&family, no_labels, stale);
+    struct family *families = NULL;
+    const struct scope scope = {.families = &families};
+    add(label(scope, "version", kho_version_string()), "kho_monitor_build_info", 1,
+        "The version of the monitor.");
+    add_real(scope, "kho_monitor_snapshot_age_seconds", (double)age_ms / MILLI,
+             "The age of all other metrics.");
+    add(scope, "kho_monitor_stale", stale, "1 if the other metrics are too old to rely on.");
+    write_families(out, families);
 }

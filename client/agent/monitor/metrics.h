@@ -1,17 +1,17 @@
 /* metrics.h: renders a snapshot in Prometheus's text format. node/doc/monitoring.md lists the
  * metrics. */
-#ifndef KHO_CLIENT_CLI_MONITOR_METRICS_H
-#define KHO_CLIENT_CLI_MONITOR_METRICS_H
+#ifndef KHO_CLIENT_AGENT_MONITOR_METRICS_H
+#define KHO_CLIENT_AGENT_MONITOR_METRICS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 
-#include <jansson.h>
+#include "client/ops/health/snapshot.h"
 
 /* Writes the metrics of the cluster, its nodes and its collections. A figure that the snapshot
  * lacks has no sample. */
-void metrics_write_snapshot(FILE *out, const json_t *snapshot);
+void metrics_write_snapshot(FILE *out, const struct snapshot *snapshot);
 /* Writes the metrics of the monitor itself, which change between snapshots. */
 void metrics_write_monitor(FILE *out, uint64_t age_ms, bool stale);
 

@@ -1,12 +1,14 @@
-/* monitor.h: the main loop of `kho monitor`. */
-#ifndef KHO_CLIENT_CLI_MONITOR_MONITOR_H
-#define KHO_CLIENT_CLI_MONITOR_MONITOR_H
+/* monitor.h: the job that `kho-agent monitor` and `kho monitor` run. */
+#ifndef KHO_CLIENT_AGENT_MONITOR_MONITOR_H
+#define KHO_CLIENT_AGENT_MONITOR_MONITOR_H
 
-#include <internal/program/args.h>
+#include "client/agent/common/job.h"
 
-/* Takes snapshots of the cluster and serves them over HTTP, until SIGTERM or SIGINT. SIGHUP reloads
- * the configuration. Returns an exit code. Only invalid options and an unusable --listen address
- * are errors. */
-int monitor_run(const struct args *command_line);
+/* Takes snapshots of the cluster and serves them over HTTP. Only invalid options and an unusable
+ * --listen address are errors. */
+extern const struct job_type monitor_job;
+/* Its options and its help. */
+extern const struct option_spec monitor_options[];
+extern const char monitor_summary[], monitor_details[];
 
 #endif

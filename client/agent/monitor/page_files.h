@@ -1,9 +1,12 @@
 /* page_files.h: the files in page/, as strings. embed.cmake generates their definitions. */
-#ifndef KHO_CLIENT_CLI_MONITOR_PAGE_FILES_H
-#define KHO_CLIENT_CLI_MONITOR_PAGE_FILES_H
+#ifndef KHO_CLIENT_AGENT_MONITOR_PAGE_FILES_H
+#define KHO_CLIENT_AGENT_MONITOR_PAGE_FILES_H
 
-extern const unsigned char page_file_index_html[];
-extern const unsigned char page_file_page_css[];
-extern const unsigned char page_file_page_js[];
+struct page_file {
+    const char *path, *type; /* its place on the site, and its media type */
+    const unsigned char *text;
+};
+/* A NULL path ends the list. */
+extern const struct page_file page_files[];
 
 #endif

@@ -3,14 +3,13 @@
 #include "client/agent/monitor/site.h"
 
 #include <stdlib.h>
-#include <time.h>
 
 #include <internal/base/base.h>
 
 #include "client/agent/monitor/metrics.h"
 #include "client/agent/monitor/page_files.h"
-#include "client/cli/util/member.h"
-#include "client/cli/util/print.h"
+#include "client/agent/monitor/snapshot_json.h"
+#include "client/ops/base/clock.h"
 
 enum { HTTP_OK = 200, HTTP_NOT_FOUND = 404, HTTP_UNAVAILABLE = 503 };
 
@@ -18,9 +17,9 @@ void site_init(struct site *site, uint64_t now_ms)
 {
     *site = (struct site){
         .published_ms = now_ms,
-        .status = exit_if_null(
+        .status = abort_if_null(
             strdup("\"snapshot\":null,\"history\":[],\"capacity\":null,\"events\":[]")),
-        .health = "unknown",
+        .verdict = KHO_UNAVAILABLE,
     };
     pthread_mutex_init(&site->mutex, NULL);
 }
@@ -40,16 +39,18 @@ void site_set_timing(struct site *site, uint32_t interval_ms, uint64_t stale_aft
     pthread_mutex_unlock(&site->mutex);
 }
 
-void site_publish(struct site *site, const json_t *status, uint64_t now_ms)
+void site_publish(struct site *site, const struct snapshot *snapshot, json_t *derived,
+                  uint64_t now_ms)
 {
-    const json_t *snapshot = json_object_get(status, "snapshot");
+    json_object_set_new(derived, "snapshot", snapshot_json(snapshot));
     char *text =
-        exit_if_null(json_dumps(status, JSON_COMPACT | JSON_EMBED | JSON_REAL_PRECISION(6)));
+        abort_if_null(json_dumps(derived, JSON_COMPACT | JSON_EMBED | JSON_REAL_PRECISION(6)));
+    json_decref(derived);
     char *metrics = NULL;
     size_t len;
-    FILE *out = exit_if_null(open_memstream(&metrics, &len));
+    FILE *out = abort_if_null(open_memstream(&metrics, &len));
     metrics_write_snapshot(out, snapshot);
-    exit_if_null(fclose(out) == 0 ? metrics : NULL);
+    abort_if_null(fclose(out) == 0 ? metrics : NULL);
 
     pthread_mutex_lock(&site->mutex);
     free(site->status);
@@ -57,7 +58,7 @@ void site_publish(struct site *site, const json_t *status, uint64_t now_ms)
     site->status = text;
     site->metrics = metrics;
     site->published_ms = now_ms;
-    snprintf(site->health, sizeof site->health, "%s", member_text(snapshot, "health"));
+    site->verdict = snapshot->verdict;
     pthread_mutex_unlock(&site->mutex);
 }
 
@@ -68,14 +69,11 @@ static bool is_stale(const struct site *site, uint64_t age_ms)
 
 static unsigned write_status(const struct site *site, uint64_t age_ms, FILE *out)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
     fprintf(out,
             "{\"now_at_ms\":%llu,\"interval_ms\":%u,\"age_ms\":%llu,\"stale\":%s,"
             "\"version\":\"%s\",%s}\n",
-            now.tv_sec * 1000ULL + now.tv_nsec / 1000000, site->interval_ms,
-            (unsigned long long)age_ms, is_stale(site, age_ms) ? "true" : "false",
-            kho_version_string(), site->status);
+            (unsigned long long)wall_clock_ms(), site->interval_ms, (unsigned long long)age_ms,
+            is_stale(site, age_ms) ? "true" : "false", kho_version_string(), site->status);
     return HTTP_OK;
 }
 
@@ -90,37 +88,36 @@ static unsigned write_metrics(const struct site *site, uint64_t age_ms, FILE *ou
 static unsigned write_health(const struct site *site, uint64_t age_ms, FILE *out)
 {
     bool stale = is_stale(site, age_ms);
-    bool serving = strcmp(site->health, "healthy") == 0 || strcmp(site->health, "degraded") == 0;
-    fprintf(out, "{\"health\":\"%s\",\"stale\":%s,\"age_ms\":%llu}\n", site->health,
+    fprintf(out, "{\"health\":\"%s\",\"stale\":%s,\"age_ms\":%llu}\n",
+            site->metrics != NULL ? verdict_names[site->verdict] : "unknown",
             stale ? "true" : "false", (unsigned long long)age_ms);
-    return serving && !stale ? HTTP_OK : HTTP_UNAVAILABLE;
+    return site->verdict != KHO_UNAVAILABLE && !stale ? HTTP_OK : HTTP_UNAVAILABLE;
 }
 
 static const struct document {
     const char *path, *type;
-    const unsigned char *file; /* the fixed content, or NULL if `write` produces it */
     unsigned (*write)(const struct site *site, uint64_t age_ms, FILE *out);
 } documents[] = {
-    {"/", "text/html; charset=utf-8", page_file_index_html, NULL},
-    {"/page.css", "text/css; charset=utf-8", page_file_page_css, NULL},
-    {"/page.js", "text/javascript; charset=utf-8", page_file_page_js, NULL},
-    {"/status.json", "application/json", NULL, write_status},
-    {"/metrics", "text/plain; version=0.0.4; charset=utf-8", NULL, write_metrics},
-    {"/health", "application/json", NULL, write_health},
+    {"/status.json", "application/json", write_status},
+    {"/metrics", "text/plain; version=0.0.4; charset=utf-8", write_metrics},
+    {"/health", "application/json", write_health},
 };
 
 unsigned site_respond(struct site *site, const char *path, uint64_t now_ms, FILE *out,
                       const char **ret_type)
 {
+    for (const struct page_file *file = page_files; file->path != NULL; file++) {
+        if (strcmp(path, file->path) == 0) {
+            *ret_type = file->type;
+            fputs((const char *)file->text, out);
+            return HTTP_OK;
+        }
+    }
     for (size_t i = 0; i < KHO_COUNT_OF(documents); i++) {
         const struct document *document = &documents[i];
         if (strcmp(path, document->path) != 0)
             continue;
         *ret_type = document->type;
-        if (document->file != NULL) {
-            fputs((const char *)document->file, out);
-            return HTTP_OK;
-        }
         pthread_mutex_lock(&site->mutex);
         unsigned status = document->write(site, now_ms - kho_min(now_ms, site->published_ms), out);
         pthread_mutex_unlock(&site->mutex);

@@ -18,11 +18,13 @@
 #include <zlib.h>
 
 #include "client/agent/common/kho_conf.h"
+#include "client/agent/common/target_args.h"
+#include "client/agent/monitor/snapshot_json.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/map.h"
-#include "client/ops/health/collect.h"
 #include "client/cli/util/print.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/health/collect.h"
 
 enum { BUNDLE_FORMAT = 1 };
 
@@ -47,14 +49,13 @@ static json_t *libraries_json(void)
                      "zlib", zlibVersion(), "libmicrohttpd", MHD_get_version());
 }
 
-static json_t *versions_json(const json_t *snapshot)
+static json_t *versions_json(const struct snapshot *snapshot)
 {
     struct utsname system;
-    json_t *nodes = exit_if_null(json_object()), *node;
-    size_t i;
-    json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
-        json_object_set(nodes, json_string_value(json_object_get(node, "name")),
-                        json_object_get(node, "version"));
+    json_t *nodes = abort_if_null(json_object());
+    LIST_EACH (node, snapshot->nodes)
+        json_object_set_new(nodes, node->name,
+                            node->has_metrics ? message_json(node->metrics.version) : json_null());
     json_t *kernel = uname(&system) != 0
                          ? NULL
                          : json_sprintf("%s %s %s %s", system.sysname, system.release,
@@ -73,7 +74,7 @@ static json_t *urls_json(const char *urls)
         return message_json(urls);
     int kept = scheme != NULL && scheme < strchr(urls, '@') ? (int)(scheme + 3 - urls) : 0;
     json_t *json = message_json(
-        exit_if_null(asprintf(&text, "%.*sREMOVED%s", kept, urls, at) >= 0 ? text : NULL));
+        abort_if_null(asprintf(&text, "%.*sREMOVED%s", kept, urls, at) >= 0 ? text : NULL));
     free(text);
     return json;
 }
@@ -81,7 +82,7 @@ static json_t *urls_json(const char *urls)
 /* Returns the value and the source of each global option that is set. */
 static json_t *configuration_json(const struct args *args)
 {
-    json_t *options = exit_if_null(json_object());
+    json_t *options = abort_if_null(json_object());
     for (const struct option_spec *spec = args_globals; spec->name != NULL; spec++) {
         const char *text = args_text(args, spec->name);
         if (text == NULL || spec->value == NULL)
@@ -94,46 +95,23 @@ static json_t *configuration_json(const struct args *args)
     return options;
 }
 
-/* Returns the client's map, or NULL if it has none. */
-static json_t *current_map_json(struct kho *client)
+/* Returns the bundle, and stores its snapshot for the caller to destroy. */
+static json_t *collect(const struct args *args, const struct target *target,
+                       struct snapshot **ret_snapshot)
 {
-    const void *bytes;
-    size_t len;
+    /* Unlike `kho status`, this waits for slow nodes: their statistics matter most. */
+    const struct snapshot_options options = {.probe = false};
+    struct connection *connection = NULL;
     struct kho_map map;
-    bool known = kho_map_export(client, &bytes, &len) == 0 && kho_map_decode(bytes, len, &map) == 0;
-    return known ? map_json(&map) : NULL;
-}
-
-/* Returns the bundle, or NULL after printing an error in the options. */
-static json_t *collect(const struct args *args)
-{
-    uint32_t deadline_ms = CONNECT_DEADLINE_MS;
-    const char *dir;
-    int status = 0;
-    char *seeds =
-        args_duration(args, "deadline", &deadline_ms) ? cluster_addresses(args, &dir) : NULL;
-    if (seeds == NULL)
-        return NULL;
-    struct connection *connection = connection_open_at(args, seeds, dir, deadline_ms, &status);
-    json_t *snapshot = NULL, *map = NULL, *bundle = NULL;
-    if (connection != NULL) {
-        /* Unlike `kho status`, this waits for slow nodes: their statistics matter most. */
-        const struct snapshot_options options = {.args = args, .probe = false};
-        struct snapshot_state state = {.down = NULL};
-        snapshot = snapshot_take(connection, &options, &state);
-        map = current_map_json(connection->client);
-        snapshot_state_fini(&state);
-        connection_close(connection);
-    } else if (status != -EPERM) {
-        snapshot = snapshot_no_response(seeds, status);
-    }
-    if (snapshot != NULL)
-        bundle = exit_if_null(json_pack("{s:i, s:o, s:s, s:o, s:o, s:o?}", "format", BUNDLE_FORMAT,
-                                        "versions", versions_json(snapshot), "seeds", seeds,
-                                        "configuration", configuration_json(args), "status",
-                                        snapshot, "map", map));
-    free(seeds);
-    return bundle;
+    *ret_snapshot = collect_snapshot(target, &connection, &options, NULL, NULL);
+    bool has_map = connection != NULL && topology_map(connection->client, &map);
+    json_t *bundle =
+        json_pack("{s:i, s:o, s:s, s:o, s:o, s:o?}", "format", BUNDLE_FORMAT, "versions",
+                  versions_json(*ret_snapshot), "seeds", target->seeds, "configuration",
+                  configuration_json(args), "status", snapshot_json(*ret_snapshot), "map",
+                  has_map ? map_json(&map) : NULL);
+    connection_close(connection);
+    return abort_if_null(bundle);
 }
 
 static int write_bundle(const json_t *bundle, FILE *out)
@@ -155,15 +133,14 @@ static int save_bundle(const json_t *bundle, const char *name)
     return atomic_file_close(&file, rc != 0 ? rc : write_bundle(bundle, file.out));
 }
 
-static void report_saved(const struct args *args, const json_t *bundle, const char *name)
+static void report_saved(const struct args *args, const struct snapshot *snapshot, const char *name)
 {
-    json_t *health = json_object_get(json_object_get(bundle, "status"), "health");
-    if (json_is_null(json_object_get(bundle, "map")))
+    if (!snapshot->has_map)
         report_message("no node responded, so the bundle has the error but no map");
     if (args_flag(args, "json"))
-        print_json_result(
-            json_pack("{s:o, s:O}", "file", text_json(name, strlen(name)), "health", health),
-            false);
+        print_json_result(json_pack("{s:o, s:s}", "file", text_json(name, strlen(name)), "health",
+                                    verdict_names[snapshot->verdict]),
+                          false);
     else
         printf("bundle saved to %s\n"
                "It has no keys, values or passwords, but it does have names and addresses.\n",
@@ -186,15 +163,22 @@ static int bundle_run(const struct args *args)
             name);
         return EXIT_OTHER;
     }
-    json_t *bundle = collect(args);
-    if (bundle == NULL)
+    struct ops_error error;
+    struct target target;
+    struct snapshot *snapshot;
+    if (target_from_args(args, &target, &error) != 0) {
+        report_failure(&error);
         return EXIT_USAGE;
+    }
+    json_t *bundle = collect(args, &target, &snapshot);
     int rc = to_stdout ? write_bundle(bundle, stdout) : save_bundle(bundle, name);
     if (rc != 0)
         report_error(rc, "cannot write the bundle to %s: %s; name another file", name,
                      kho_strerror(rc));
     else if (!to_stdout)
-        report_saved(args, bundle, name);
+        report_saved(args, snapshot, name);
+    snapshot_destroy(snapshot);
+    target_fini(&target);
     json_decref(bundle);
     return rc == 0 ? EXIT_OK : EXIT_OTHER;
 }

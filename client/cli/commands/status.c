@@ -1,91 +1,74 @@
-/* status.c: `kho status` takes a snapshot of the cluster (health/snapshot.h) and prints it, once or
- * repeatedly. The exit code is the verdict. */
-#include <errno.h>
-#include <stdlib.h>
+/* status.c: `kho status` takes a snapshot of the cluster (ops/health/snapshot.h) and prints it,
+ * once or repeatedly. The exit code is the verdict. */
 #include <unistd.h>
 
+#include "client/agent/monitor/snapshot_json.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
-#include "client/ops/health/collect.h"
 #include "client/cli/health/snapshot_text.h"
-#include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/health/collect.h"
 
 enum { SAMPLE_MS = 1000, WATCH_PAUSE_MS = 2000, WATCH_COLLECTIONS_MS = 10000 };
 
 struct observer {
     const struct args *args;
-    char *addresses;
-    const char *dir;
-    uint32_t deadline_ms;
+    struct target target;
     struct connection *connection; /* NULL until a seed has responded */
-    int open_status;
+    struct ops_error error;        /* why none has */
     struct snapshot_options options;
-    struct snapshot_state state;
+    struct snapshot *snapshot; /* the latest one */
 };
 
-/* Returns a snapshot, or NULL after printing that the options are invalid. */
-static json_t *observe(struct observer *observer)
+static const struct snapshot *observe(struct observer *observer)
 {
-    if (observer->connection == NULL)
-        observer->connection =
-            connection_open_at(observer->args, observer->addresses, observer->dir,
-                               observer->deadline_ms, &observer->open_status);
-    if (observer->connection != NULL)
-        return snapshot_take(observer->connection, &observer->options, &observer->state);
-    if (observer->open_status == -EPERM)
-        return NULL;
-    return snapshot_no_response(observer->addresses, observer->open_status);
+    struct snapshot *previous = observer->snapshot;
+    observer->snapshot = collect_snapshot(&observer->target, &observer->connection,
+                                          &observer->options, previous, &observer->error);
+    snapshot_destroy(previous);
+    return observer->snapshot;
 }
 
 /* Returns the status that stands for the snapshot's verdict. */
-static int verdict_status(const json_t *snapshot)
+static int verdict_status(const struct snapshot *snapshot)
 {
     static const int statuses[] = {
-        [KHO_HEALTHY] = 0, [KHO_DEGRADED] = CLI_EUNHEALTHY, [KHO_UNAVAILABLE] = KHO_EUNAVAILABLE};
-    return statuses[snapshot_verdict(snapshot)];
+        [KHO_HEALTHY] = 0, [KHO_DEGRADED] = OPS_EUNHEALTHY, [KHO_UNAVAILABLE] = KHO_EUNAVAILABLE};
+    return statuses[snapshot->verdict];
 }
 
-static void print_text(const struct args *args, const json_t *snapshot)
+static void print_text(const struct args *args, const struct snapshot *snapshot)
 {
     snapshot_print(snapshot, args_flag(args, "details"), args_flag(args, "why"));
 }
 
 static int show_once(struct observer *observer)
 {
-    json_t *snapshot = observe(observer);
-    if (snapshot == NULL)
-        return EXIT_USAGE;
+    const struct snapshot *snapshot = observe(observer);
     /* A client that may not see the nodes knows nothing about their health. */
     if (observer->connection != NULL && kho_denial(observer->connection->client) != NULL &&
-        json_array_size(json_object_get(snapshot, "nodes")) == 0) {
-        json_decref(snapshot);
+        !snapshot->has_map)
         return report_error(KHO_EDENIED, "cannot query the nodes: access denied; name another "
                                          "certificate with --certs");
-    }
     int status = verdict_status(snapshot);
-    const json_t *problem = json_array_get(json_object_get(snapshot, "problems"), 0);
     if (status != 0 && observer->connection != NULL)
-        print_set_error(status, member_text(problem, "message"));
+        print_set_error(status,
+                        snapshot->problems.count > 0 ? snapshot->problems.items->message : "");
     if (args_flag(observer->args, "json"))
-        print_json_result(json_incref(snapshot), true);
+        print_json_result(snapshot_json(snapshot), true);
     else
         print_text(observer->args, snapshot);
-    json_decref(snapshot);
     if (observer->connection != NULL)
         topology_warn_addresses(observer->connection->client, &terminal_observer);
-    else
-        report_open_failure(observer->addresses, observer->dir != NULL, observer->deadline_ms,
-                            observer->open_status);
-    bool refused =
-        observer->connection == NULL && exit_code_for_status(observer->open_status) == EXIT_DENIED;
-    return refused ? EXIT_DENIED : exit_code_for_status(status);
+    else if (report_failure(&observer->error) == EXIT_DENIED)
+        return EXIT_DENIED;
+    return exit_code_for_status(status);
 }
 
 /* On a terminal, the last line has no newline, which would scroll the verdict off the screen. */
-static void print_refresh(const struct args *args, const json_t *snapshot)
+static void print_refresh(const struct args *args, const struct snapshot *snapshot)
 {
     struct small_text time;
     bool terminal = isatty(STDOUT_FILENO);
@@ -94,24 +77,21 @@ static void print_refresh(const struct args *args, const json_t *snapshot)
     print_text(args, snapshot);
     bool whole = !terminal || print_screen_end();
     printf("%supdated at %s; press Ctrl-C to stop%s", whole ? "" : "more lines do not fit; ",
-           clock_time(member_count(snapshot, "taken_at_ms"), true, &time), terminal ? "" : "\n\n");
+           clock_time(snapshot->taken_at_ms, true, &time), terminal ? "" : "\n\n");
 }
 
 /* Runs until a signal ends the process, or until the output cannot be written. */
 static int watch(struct observer *observer)
 {
     for (;;) {
-        json_t *snapshot = observe(observer);
-        if (snapshot == NULL)
-            return EXIT_USAGE;
+        const struct snapshot *snapshot = observe(observer);
         if (args_flag(observer->args, "json")) {
             json_t *line = json_pack("{s:s}", "code", status_code_name(verdict_status(snapshot)));
-            json_object_update(line, snapshot);
+            json_object_update_new(line, snapshot_json(snapshot));
             print_json_line(line);
         } else {
             print_refresh(observer->args, snapshot);
         }
-        json_decref(snapshot);
         if (!print_flush())
             return EXIT_OTHER;
         if (observer->connection != NULL)
@@ -126,26 +106,23 @@ static int status_run(const struct args *args)
     bool watching = args_flag(args, "watch");
     struct observer observer = {
         .args = args,
-        .deadline_ms = CONNECT_DEADLINE_MS,
-        .options = {.args = args,
-                    .probe = !args_flag(args, "no-probe") && !certs_are_auditors(args),
+        .options = {.probe = !args_flag(args, "no-probe") && !certs_are_auditors(args),
                     .patience_ms = args_text(args, "deadline") == NULL ? SNAPSHOT_PATIENCE_MS : 0,
-                    .collections_interval_ms = WATCH_COLLECTIONS_MS,
+                    .contents_interval_ms = WATCH_COLLECTIONS_MS,
                     .sample_ms = watching ? 0 : SAMPLE_MS}};
-    if (!args_duration(args, "deadline", &observer.deadline_ms))
-        return EXIT_USAGE;
     if (!certs_role_check(args, "certs", ROLES_OBSERVING))
         return EXIT_DENIED;
-    observer.addresses = cluster_addresses(args, &observer.dir);
-    if (observer.addresses == NULL)
+    if (target_from_args(args, &observer.target, &observer.error) != 0) {
+        report_failure(&observer.error);
         return EXIT_USAGE;
+    }
     int code = watching ? watch(&observer) : show_once(&observer);
     if (observer.connection != NULL) {
         connection_close(observer.connection);
         peers_forget_saved(); /* the output has named every node's error */
     }
-    snapshot_state_fini(&observer.state);
-    free(observer.addresses);
+    snapshot_destroy(observer.snapshot);
+    target_fini(&observer.target);
     return code;
 }
 

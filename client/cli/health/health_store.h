@@ -30,21 +30,4 @@ uint64_t health_now_ms(void);
  * an error of kho_put(). To create the collection, call connection_create_collection(). */
 int health_store_put(struct connection *connection, const char *key, const json_t *value);
 
-/* The records that a snapshot reads. The caller owns them. Each is NULL unless it could be read and
- * is a JSON object. */
-struct health_records {
-    json_t *down, *repair_job;
-    json_t *backups, *mirrors; /* objects with the reports, by the name of the collection */
-    bool done;
-};
-/* Returns how many keys that takes in a cluster with this many collections. */
-static inline size_t health_record_count(size_t collections)
-{
-    return 2 + 2 * collections;
-}
-/* Starts to read the records. The caller then waits for records->done, which is set after an error
- * too. */
-void health_store_get(struct connection *connection, uint32_t deadline_ms,
-                      struct health_records *records);
-
 #endif

@@ -1,58 +1,42 @@
 /* node_table.c: see node_table.h. A cell shows "-" if its value is unknown or undefined. */
 #include "client/cli/health/node_table.h"
 
-#include <string.h>
-
 #include <internal/base/address.h>
-
-#include "client/cli/util/member.h"
-
-/* --- Identity and state ----------------------------------------------------------------------- */
 
 enum { NUMERIC_COLUMNS = 3 };
 
-const char *node_version(const json_t *node)
+enum table_mark node_mark(const struct snapshot_node *node)
 {
-    return member_known(node, "version") ? member_text(node, "version") : "unknown";
+    struct kho_node_status status = snapshot_node_status(node);
+    return node_healthy(&status) ? MARK_GOOD : MARK_BAD;
 }
 
-enum table_mark node_mark(const json_t *node)
+static void node_row(struct table *table, const struct snapshot_node *node)
 {
-    bool healthy =
-        member_flag(node, "reachable") && json_array_size(json_object_get(node, "conditions")) == 0;
-    return healthy ? MARK_GOOD : MARK_BAD;
-}
-
-static void node_row(struct table *table, const json_t *node)
-{
-    const json_t *stats = json_object_get(node, "stats");
+    const uint64_t *stats = node->stats;
     struct small_text text;
-    table_add(table, member_text(node, "name"));
-    table_add(table,
-              address_format(member_text(node, "address"), (uint16_t)member_count(node, "port"),
-                             &(struct address_text){0}));
-    table_add(table, member_text(node, "zone"));
-    if (!member_flag(node, "reachable")) {
+    table_add(table, node->name);
+    table_add(table, address_format(node->address, node->port, &(struct address_text){0}));
+    table_add(table, node->zone);
+    if (node->status != 0) {
         for (int i = 0; i < NUMERIC_COLUMNS; i++)
             table_add(table, "-");
     } else {
-        table_addf(table, "%llu", (unsigned long long)member_count(node, "epoch"));
-        table_add(table, human_count(member_count(stats, "records"), &text));
-        table_add(table, human_bytes(member_count(stats, "disk_free"), &text));
+        table_addf(table, "%llu", (unsigned long long)node->epoch);
+        table_add(table, human_count(stats[STAT_records], &text));
+        table_add(table, human_bytes(stats[STAT_disk_free], &text));
     }
-    table_add_marked(table, member_text(node, "state"), node_mark(node));
+    table_add_marked(table, snapshot_node_state(node), node_mark(node));
 }
 
-void node_table_states(const json_t *nodes, struct table *ret_table)
+void node_table_states(const struct snapshot *snapshot, struct table *ret_table)
 {
     static const char *const titles[] = {"NODE",     "ADDRESS",    "ZONE", ">EPOCH",
                                          ">RECORDS", ">DISK FREE", "STATE"};
     table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        node_row(ret_table, json_array_get(nodes, i));
+    LIST_EACH (node, snapshot->nodes)
+        node_row(ret_table, node);
 }
-
-/* --- Disk and memory -------------------------------------------------------------------------- */
 
 static void add_bytes(struct table *table, uint64_t bytes)
 {
@@ -60,30 +44,52 @@ static void add_bytes(struct table *table, uint64_t bytes)
     table_add(table, human_bytes(bytes, &text));
 }
 
-static void usage_row(struct table *table, const json_t *node)
+static void usage_row(struct table *table, const struct snapshot_node *node)
 {
-    const json_t *stats = json_object_get(node, "stats");
+    const uint64_t *stats = node->stats;
     struct small_text text;
-    uint64_t sealed = member_count(stats, "sealed_bytes"), hits = member_count(stats, "cache_hits");
+    uint64_t sealed = stats[STAT_sealed_bytes], hits = stats[STAT_cache_hits];
 
-    table_add(table, member_text(node, "name"));
-    add_bytes(table, member_count(stats, "memory_bytes"));
-    add_bytes(table, member_count(stats, "segment_bytes"));
-    table_add_percent(table, member_count(stats, "dead_bytes"), sealed);
-    add_bytes(table, member_count(stats, "compaction_read_bytes"));
-    add_bytes(table, member_count(stats, "scrubbed_bytes"));
+    table_add(table, node->name);
+    add_bytes(table, stats[STAT_memory_bytes]);
+    add_bytes(table, stats[STAT_segment_bytes]);
+    table_add_percent(table, stats[STAT_dead_bytes], sealed);
+    add_bytes(table, stats[STAT_compaction_read_bytes]);
+    add_bytes(table, stats[STAT_scrubbed_bytes]);
     table_add(table, sealed == 0 ? "-" /* the scrub checks only sealed segments */
-                                 : human_seconds(member_number(stats, "scrub_age"), &text));
-    table_add_percent(table, hits, hits + member_count(stats, "disk_reads"));
+                                 : human_seconds((double)stats[STAT_scrub_age], &text));
+    table_add_percent(table, hits, hits + stats[STAT_disk_reads]);
 }
 
-void node_table_usage(const json_t *nodes, struct table *ret_table)
+void node_table_usage(const struct snapshot *snapshot, struct table *ret_table)
 {
     static const char *const titles[] = {
         "NODE", ">MEMORY", ">LOG", ">DEAD", ">COMPACTED", ">SCRUBBED", ">SCRUB AGE", ">CACHE",
     };
     table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        if (member_flag(json_array_get(nodes, i), "reachable"))
-            usage_row(ret_table, json_array_get(nodes, i));
+    LIST_EACH (node, snapshot->nodes)
+        if (node->status == 0)
+            usage_row(ret_table, node);
+}
+
+static void privacy_row(struct table *table, const struct snapshot_node *node)
+{
+    const uint64_t *stats = node->stats;
+    struct small_text text;
+    table_add(table, node->name);
+    table_add(table, node->key_id[0] != '\0' ? node->key_id : "-");
+    table_add(table, human_count(stats[STAT_old_key_files], &text));
+    table_add(table, human_bytes(stats[STAT_audit_bytes], &text));
+    table_add(table, human_bytes(stats[STAT_audit_backlog_bytes], &text));
+    table_add(table, human_bytes(stats[STAT_erasure_pending_bytes], &text));
+}
+
+void node_table_privacy(const struct snapshot *snapshot, struct table *ret_table)
+{
+    static const char *const titles[] = {"NODE",       "MASTER KEY", ">OLD KEY",
+                                         ">AUDIT LOG", ">BACKLOG",   ">TO REWRITE"};
+    table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
+    LIST_EACH (node, snapshot->nodes)
+        if (node->status == 0 && snapshot->security.enforced)
+            privacy_row(ret_table, node);
 }

@@ -1,21 +1,17 @@
-/* node_table.h: presents the statistics of nodes as health conditions and as two tables. The first
- * table shows each node's identity and state, the second its use of disk and memory. */
-#ifndef KHO_CLIENT_CLI_CLUSTER_NODE_TABLE_H
-#define KHO_CLIENT_CLI_CLUSTER_NODE_TABLE_H
+/* node_table.h: the tables of `kho status --details`. The caller calls table_fini() for each. */
+#ifndef KHO_CLIENT_CLI_HEALTH_NODE_TABLE_H
+#define KHO_CLIENT_CLI_HEALTH_NODE_TABLE_H
 
 #include "client/cli/util/print.h"
-#include "client/ops/cluster/node_conditions.h"
+#include "client/ops/health/snapshot.h"
 
-/* The functions below take the member "nodes" of a snapshot, or one of its elements; see
- * client/doc/status-json.md. */
-
-/* Returns the version of a node that responded, or "unknown" if its report is invalid. */
-const char *node_version(const json_t *node);
 /* Returns the colour of the node's state. */
-enum table_mark node_mark(const json_t *node);
-/* Builds the first table, with one row per node. The caller calls table_fini(). */
-void node_table_states(const json_t *nodes, struct table *ret_table);
-/* Builds the second table, with one row per node that responded. */
-void node_table_usage(const json_t *nodes, struct table *ret_table);
+enum table_mark node_mark(const struct snapshot_node *node);
+/* The identity and the state of each node. */
+void node_table_states(const struct snapshot *snapshot, struct table *ret_table);
+/* The use of disk and memory of each node that responded. */
+void node_table_usage(const struct snapshot *snapshot, struct table *ret_table);
+/* Their master keys, audit logs and erasures. It has no rows in an insecure cluster. */
+void node_table_privacy(const struct snapshot *snapshot, struct table *ret_table);
 
 #endif

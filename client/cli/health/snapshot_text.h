@@ -2,12 +2,10 @@
 #ifndef KHO_CLIENT_CLI_HEALTH_SNAPSHOT_TEXT_H
 #define KHO_CLIENT_CLI_HEALTH_SNAPSHOT_TEXT_H
 
-#include <stdbool.h>
-
-#include <jansson.h>
+#include "client/ops/health/snapshot.h"
 
 /* Prints the snapshot on stdout. `details` adds every problem and the tables of node_table.h, and
  * `why` adds what blocks a rebalance. */
-void snapshot_print(const json_t *snapshot, bool details, bool why);
+void snapshot_print(const struct snapshot *snapshot, bool details, bool why);
 
 #endif

@@ -2,11 +2,14 @@
 #include "client/ops/base/text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
 #include <internal/base/units.h>
 
 #include "client/ops/base/escape.h"
+
+#include "client/ops/base/memory.h"
 
 const char *human_bytes(uint64_t bytes, struct small_text *text)
 {
@@ -68,4 +71,11 @@ const char *period_text(uint32_t seconds, struct small_text *text)
         unit++;
     snprintf(text->text, sizeof text->text, "%u%s", (unsigned)(seconds / unit->factor), unit->name);
     return text->text;
+}
+
+void name_list_add(char **list, const char *name)
+{
+    char *before = *list;
+    *list = before != NULL ? ops_format("%s,%s", before, name) : ops_format("%s", name);
+    free(before);
 }

@@ -34,4 +34,7 @@ enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
 /* Formats a duration exactly, in the largest unit that divides it: "90s", "36h", "5y". */
 const char *period_text(uint32_t seconds, struct small_text *text);
 
+/* Appends a name to the list "a,b". The list starts as NULL, and its owner frees it. */
+void name_list_add(char **list, const char *name);
+
 #endif

@@ -1,56 +1,74 @@
 /* downtime.c: see downtime.h. */
 #include "client/ops/health/downtime.h"
 
-#include "client/cli/util/member.h"
-#include "client/cli/util/print.h"
+#include <jansson.h>
+
+/* What one observer last saw of one node. It is zero if there was no such observer. */
+struct sighting {
+    uint64_t seen_at_ms;
+    bool down;
+    uint64_t since_ms;
+};
+
+static struct sighting own_sighting(const struct snapshot *previous, const char *name)
+{
+    const struct snapshot_node *node = snapshot_node(previous, name);
+    if (node == NULL)
+        return (struct sighting){0};
+    return (struct sighting){previous->taken_at_ms, node->status != 0, node->down_since_at_ms};
+}
+
+static struct sighting stored_sighting(json_t *record, const char *name)
+{
+    json_int_t seen_at_ms, since_ms = -1;
+    if (json_unpack(record, "{s:I, s:{s?I}}", "seen_at_ms", &seen_at_ms, "down", name, &since_ms) !=
+        0)
+        return (struct sighting){0};
+    return (struct sighting){(uint64_t)seen_at_ms, since_ms >= 0, (uint64_t)since_ms};
+}
 
 /* Returns since when a node that is down at `now_ms` has been down according to an earlier
- * observation, or 0 if that is unknown. The observation may come from a clock that is ahead. */
-static uint64_t down_since(const json_t *earlier, const char *name, uint64_t now_ms)
+ * sighting, or 0 if that is unknown. The sighting may come from a clock that is ahead. */
+static uint64_t down_since(struct sighting earlier, uint64_t now_ms)
 {
-    const json_t *down = json_object_get(earlier, "down");
-    uint64_t seen_ms = member_count(earlier, "seen_at_ms");
-    uint64_t gap_ms = seen_ms < now_ms ? now_ms - seen_ms : seen_ms - now_ms;
-    if (!json_is_object(down) || gap_ms > DOWNTIME_GAP_MS)
+    if (kho_max(earlier.seen_at_ms, now_ms) - kho_min(earlier.seen_at_ms, now_ms) > DOWNTIME_GAP_MS)
         return 0;
-    if (json_object_get(down, name) == NULL)
-        return now_ms;
-    return member_count(down, name) < now_ms ? member_count(down, name) : now_ms;
+    return earlier.down ? kho_min(earlier.since_ms, now_ms) : now_ms;
 }
 
-/* Returns true if the observation found the node up before `since_ms`. It then says nothing about
- * an outage that began at that time. */
-static bool up_before(const json_t *observation, const char *name, uint64_t since_ms)
+/* Either observer may have missed a short return of the node, so the later start is right. But one
+ * that found the node up says nothing about an outage that began afterwards. */
+static uint64_t latest_start(struct sighting own, struct sighting stored, uint64_t now_ms)
 {
-    return json_object_get(json_object_get(observation, "down"), name) == NULL &&
-           member_count(observation, "seen_at_ms") < since_ms;
-}
-
-/* Either observer may have missed a short return of the node, so the later start is right. */
-static uint64_t latest_start(const json_t *own, const json_t *stored, const char *name,
-                             uint64_t now_ms)
-{
-    uint64_t own_ms = down_since(own, name, now_ms), stored_ms = down_since(stored, name, now_ms);
-    if (up_before(own, name, stored_ms))
+    uint64_t own_ms = down_since(own, now_ms), stored_ms = down_since(stored, now_ms);
+    if (!own.down && own.seen_at_ms < stored_ms)
         return stored_ms;
-    if (up_before(stored, name, own_ms))
+    if (!stored.down && stored.seen_at_ms < own_ms)
         return own_ms;
-    return own_ms > stored_ms ? own_ms : stored_ms;
+    return kho_max(own_ms, stored_ms);
 }
 
-json_t *downtime_observe(json_t *snapshot, const json_t *own, const json_t *stored)
+void downtime_observe(struct snapshot *snapshot, const struct snapshot *previous,
+                      const void *record, size_t len)
 {
-    uint64_t now_ms = member_count(snapshot, "taken_at_ms");
-    json_t *down = exit_if_null(json_object()), *node;
-    size_t i;
-    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
-        const char *name = member_text(node, "name");
-        if (member_flag(node, "reachable"))
-            continue;
-        uint64_t since_ms = latest_start(own, stored, name, now_ms);
-        json_object_set_new(down, name,
-                            since_ms != 0 ? json_integer((json_int_t)since_ms) : json_null());
-        json_object_set(node, "down_since_at_ms", json_object_get(down, name));
-    }
-    return exit_if_null(json_pack("{s:I, s:o}", "seen_at_ms", (json_int_t)now_ms, "down", down));
+    json_t *json = json_loadb(record, len, 0, NULL);
+    LIST_EACH (node, snapshot->nodes)
+        if (node->status != 0)
+            node->down_since_at_ms =
+                latest_start(own_sighting(previous, node->name), stored_sighting(json, node->name),
+                             snapshot->taken_at_ms);
+    json_decref(json);
+}
+
+char *downtime_encode(const struct snapshot *snapshot)
+{
+    json_t *down = json_object();
+    LIST_EACH (node, snapshot->nodes)
+        if (node->status != 0)
+            json_object_set_new(down, node->name, json_integer((json_int_t)node->down_since_at_ms));
+    json_t *json =
+        json_pack("{s:I, s:o}", "seen_at_ms", (json_int_t)snapshot->taken_at_ms, "down", down);
+    char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
+    json_decref(json);
+    return text;
 }

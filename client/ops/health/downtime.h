@@ -1,20 +1,23 @@
 /* downtime.h: determines since when each node has been down. Nodes do not watch each other, so only
  * a series of snapshots can tell.
  *
- * An observation is the JSON object {"seen_at_ms": TIME, "down": {NAME: SINCE, ...}}. It lists the
+ * Programs share what they have seen through a record in the reserved collection, the JSON object
+ * {"seen_at_ms": TIME, "down": {NAME: SINCE, ...}}. It lists the
  * nodes that did not respond at TIME. SINCE is when the node was first found down after it had been
- * found up, or null if nobody saw that happen. */
-#ifndef KHO_CLIENT_CLI_HEALTH_DOWNTIME_H
-#define KHO_CLIENT_CLI_HEALTH_DOWNTIME_H
+ * found up, or 0 if nobody saw that happen. */
+#ifndef KHO_CLIENT_OPS_HEALTH_DOWNTIME_H
+#define KHO_CLIENT_OPS_HEALTH_DOWNTIME_H
 
-#include <jansson.h>
+#include "client/ops/health/snapshot.h"
 
 /* An older observation is ignored, because a node may have started and stopped again since. */
 enum { DOWNTIME_GAP_MS = 5 * 60 * 1000 };
 
-/* Sets "down_since_at_ms" of the snapshot's nodes, and returns the new observation, which the
- * caller owns. `own` is this process's previous observation, and `stored` is the one from the
- * reserved collection. Either may be NULL or malformed. */
-json_t *downtime_observe(json_t *snapshot, const json_t *own, const json_t *stored);
+/* Sets down_since_at_ms of the nodes from this process's previous snapshot, which may be NULL, and
+ * from the stored record, which may be empty or malformed. */
+void downtime_observe(struct snapshot *snapshot, const struct snapshot *previous,
+                      const void *record, size_t len);
+/* Returns the record to store, for the caller to free. */
+char *downtime_encode(const struct snapshot *snapshot);
 
 #endif

@@ -1,21 +1,15 @@
 /* rebalance_progress.h: measures the progress of a rebalance for a snapshot. */
-#ifndef KHO_CLIENT_CLI_HEALTH_REBALANCE_PROGRESS_H
-#define KHO_CLIENT_CLI_HEALTH_REBALANCE_PROGRESS_H
+#ifndef KHO_CLIENT_OPS_HEALTH_REBALANCE_PROGRESS_H
+#define KHO_CLIENT_OPS_HEALTH_REBALANCE_PROGRESS_H
 
-#include <jansson.h>
+#include "client/ops/cluster/connection.h"
+#include "client/ops/health/snapshot.h"
 
-#include "client/cli/cluster/connect.h"
-
-/* What was left to copy at one time. Zero means that there is no sample. */
-struct rebalance_sample {
-    uint64_t epoch, at_ms;
-    uint64_t records_left, bytes_left;
-};
-
-/* Adds the member "rebalancing" to a snapshot that has its nodes, if the cluster is rebalancing.
- * The rate is the progress since *sample, which is then replaced. If *sample is of another round
- * and `sample_ms` is not 0, the function waits that long for a second sample. */
-void rebalance_progress_add(struct connection *connection, json_t *snapshot, uint32_t deadline_ms,
-                            uint32_t sample_ms, struct rebalance_sample *sample);
+/* Sets snapshot->rebalance, if the cluster is rebalancing and the query succeeds. The rate is the
+ * progress since `previous`, which may be NULL. If that did not measure the same round and
+ * `sample_ms` is not 0, the function waits that long for a second measurement. */
+void rebalance_progress_add(struct connection *connection, struct snapshot *snapshot,
+                            const struct snapshot *previous, uint32_t deadline_ms,
+                            uint32_t sample_ms);
 
 #endif

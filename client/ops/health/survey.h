@@ -1,16 +1,17 @@
-/* health_report.h: converts the report of kho_health() into the first members of a snapshot. */
-#ifndef KHO_CLIENT_CLI_HEALTH_HEALTH_REPORT_H
-#define KHO_CLIENT_CLI_HEALTH_HEALTH_REPORT_H
+/* survey.h: asks every node for its state, which is the first step of a snapshot. */
+#ifndef KHO_CLIENT_OPS_HEALTH_SURVEY_H
+#define KHO_CLIENT_OPS_HEALTH_SURVEY_H
 
-#include <jansson.h>
-#include <kho/admin.h>
+#include "client/ops/cluster/connection.h"
+#include "client/ops/health/snapshot.h"
 
-/* The values of the member "health", indexed by enum kho_verdict. */
-extern const char *const verdict_names[KHO_UNAVAILABLE + 1];
-
-/* Returns a snapshot with the verdict, the members that describe the map, "availability", "nodes",
- * and the problems that are conditions of nodes. The caller owns it. Returns NULL if the client has
- * no map. */
-json_t *health_report_json(struct kho *client, const struct kho_health_report *report);
+/* Calls kho_health(), and creates a snapshot with what that and the client's map tell: the verdict,
+ * the settings, the availability, the nodes, the collections and the rules. The caller destroys it.
+ * Returns 0, KHO_ENOMAP or an error of kho_health(). */
+int survey_nodes(struct connection *connection, const struct kho_health_options *options,
+                 struct snapshot **ret_snapshot);
+/* Adds the principals that the nodes of a secured cluster know, unless that query fails. */
+void survey_principals(struct connection *connection, struct snapshot *snapshot,
+                       uint32_t deadline_ms);
 
 #endif

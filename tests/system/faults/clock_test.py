@@ -14,7 +14,9 @@ import random
 import struct
 import time
 
-from harness import BIN, connect, hello, path, receive, say
+import pytest
+
+from harness import BIN, STATUS, connect, hello, path, receive, say
 from history import OUTAGE_ERRORS, Story
 from members import free_ports
 
@@ -136,3 +138,50 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     assert -60000 < lead_ms < YEARS / 1e6 + 60000, \
         "a new key's version leads by at most the largest jump: %d ms" % lead_ms
     story.verify()
+
+
+@pytest.mark.parametrize("moved, hours", [("abc", 7), ("abc", 72), ("ab", 72), ("a", 7), ("a", 72)])
+def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, hours):
+    """Nodes restart and give promises while their clocks are ahead. Then the clocks are corrected."""
+    clocks = {name: Clock(name) for name in "abc"}
+    nodes = {name: clusters.member(name, environment=clocks[name].environment) for name in "abc"}
+    cluster = clusters.of(list(nodes.values()), partitions=16)
+
+    def put(key):
+        return cluster.kho("--json", "put", "records", key, "v", expect=None)
+
+    def judge(stage):
+        """The status makes no probe, so the service gets no help from an admin's write."""
+        status = cluster.kho(*STATUS, "--json", expect=None).json()
+        results = [put("old"), put(stage)]
+        say("%s: %s, lead %d ms, puts %s" % (stage, status["health"], status["version_lead_ms"],
+                                            [result.code for result in results]))
+        assert status["health"] != "healthy" or all(result.code == 0 for result in results), \
+            "%s: a service can write to a healthy cluster: %s, %s" % (stage, *results)
+        return status
+
+    assert judge("before")["version_lead_ms"] == 0
+    for name in moved:
+        clocks[name].move(hours * HOUR)
+    assert judge("ahead")["health"] == ("healthy" if moved == "abc" else "degraded")
+    for name in moved:
+        nodes[name].kill()
+        nodes[name].start()
+    judge("restarted")
+    for name in moved:
+        clocks[name].move(0)
+    judge("corrected")
+    status = judge("settled")
+
+    say("status shows the lead that a new record gets")
+    lead_ms = put("new").json()["written_ms"] - time.time() * 1000
+    assert status["version_lead_ms"] > lead_ms - 120000
+    if moved == "abc":
+        assert status["health"] == "healthy" and abs(status["version_lead_ms"] - hours * 3600000) < 120000
+        assert "Warning: New versions are up to" in cluster.kho(*STATUS).text
+    if status["health"] == "healthy":
+        say("the cluster tolerates a failure, as the verdict promises")
+        nodes["c"].kill()
+        assert put("old").code == 0 and put("without c").code == 0
+    else:
+        assert [problem["code"] for problem in status["problems"]] == ["versions_ahead"]

@@ -60,9 +60,9 @@ def check_metrics(port):
     assert response.status == 200 and not result.text.strip(), "the metrics are clean: %s" % result
 
 
-def configure(options):
+def configure(**options):
     with open(path("monitor.conf"), "w", encoding="utf-8") as file:
-        file.write("KHO_MONITOR=%s\n" % options)
+        file.writelines("%s = %s\n" % option for option in options.items())
 
 
 def query(prometheus_port, expression):
@@ -98,7 +98,7 @@ def start_prometheus(prometheus_port, instances):
 
 
 def start_monitor(cluster, port, **environment):
-    configure("--interval 200ms --deadline 2s")
+    configure(interval="200ms", deadline="2s")
     return Program(KHO, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % port, "--json",
                    "--config", path("monitor.conf"), environment=environment)
 
@@ -152,8 +152,8 @@ def test_local_cluster_starts_and_stops_a_monitor(cluster):
     local_port = cluster.port("monitor")
     assert "http://127.0.0.1:%d/" % local_port in printed, "the URL is printed: " + printed
     wait_for_health(local_port, "healthy", 200)
-    for target, name in (("/", "index.html"), ("/page.css", "page.css"), ("/page.js", "page.js")):
-        response = request(local_port, target)
+    for name in os.listdir(os.path.join(ROOT, "client/agent/monitor/page")):
+        response = request(local_port, "/" + name.removesuffix("index.html"))
         assert response.text == source("client/agent/monitor/page/" + name), name + " is served unchanged"
         assert ("default-src 'none'" in response.getheader("Content-Security-Policy") and
                 response.getheader("X-Content-Type-Options") == "nosniff"), "the security headers are set"
@@ -172,7 +172,8 @@ def test_monitor_may_start_before_the_nodes(cluster):
     notifications.bind(path("notify"))
     notifications.settimeout(WAIT)
     monitor = start_monitor(cluster, port, NOTIFY_SOCKET=path("notify"), WATCHDOG_USEC="60000000")
-    assert [notifications.recv(64) for _ in range(2)] == [b"READY=1", b"WATCHDOG=1"], "systemd is notified"
+    assert [notifications.recv(64) for _ in range(3)] == [
+        b"READY=1", b"STATUS=serving on http://127.0.0.1:%d/" % port, b"WATCHDOG=1"], "systemd is notified"
     wait_for_health(port, "unavailable", 503)
     assert 'kho_cluster_health{state="unavailable"} 1\n' in request(port, "/metrics").text
     cluster.start("a", "b", "c")
@@ -203,10 +204,10 @@ def test_reload_applies_only_valid_options_and_events_report_failures(cluster):
     wait_for_health(port, "healthy", 200)
 
     say("a reload applies new options")
-    configure("--interval 250ms --deadline 3s")
+    configure(interval="250ms", deadline="3s")
     monitor.process.send_signal(signal.SIGHUP)
     wait_for("the new interval", lambda: status(port)["interval_ms"] == 250, WAIT)
-    configure("--interval never")
+    configure(interval="never")
     monitor.process.send_signal(signal.SIGHUP)
 
     say("a node hangs")

@@ -21,7 +21,8 @@ from harness import ROOT, add_cleanup, wait_for
 pytestmark = pytest.mark.unsanitized
 
 FILES = {"": ("index.html", "text/html"), "page.css": ("page.css", "text/css"),
-         "page.js": ("page.js", "text/javascript")}
+         **{name: (name, "text/javascript")
+            for name in os.listdir(os.path.join(ROOT, "client/agent/monitor/page")) if name.endswith(".js")}}
 PREFIX = "/behind/a/proxy/"  # only relative URLs work here
 NOW, GIB = int(time.time() * 1000), 1 << 30
 FIVE = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
@@ -318,9 +319,9 @@ def test_every_documented_condition_and_warning_has_strings(strings):
 
 
 def test_page_gives_the_same_advice_as_kho_status(strings):
-    table = source("client/ops/health/problems.c").split("advices[] = {")[1].split("};")[0]
-    advices = re.findall(r'{"(\w+)",\s*((?:"[^"]*"\s*)+)}', table)
-    assert len(advices) > 20, "the advice of kho status was found"
+    sources = "".join(source("client/ops/health/%s.c" % name) for name in ("finding", "problems", "warnings"))
+    advices = re.findall(r'finding_advise\(\s*\w+,\s*"(\w+)",\s*((?:"[^"]*"\s*)+)\)', sources)
+    assert len(advices) > 40, "the advice of kho status was found"
     for code, literals in advices:
         assert strings["next." + code][0] == "".join(re.findall(r'"([^"]*)"', literals)), \
             "the page gives the same advice as kho status for " + code

@@ -180,6 +180,6 @@ def test_https_monitor_withstands_bad_clients_and_uses_a_renewed_certificate(clu
         assert b"HTTP" not in silent[-1].recv(100), "plaintext gets no response"
     second = web_certificate("second")
     wait_for("the new certificate", lambda: fetch(port, "/health", second))
-    assert fetch(port, "/page.js", second).rstrip().endswith(";"), "a long response is complete"
+    assert fetch(port, "/text.js", second).rstrip().endswith(";"), "a long response is complete"
     logged = [json.loads(line)["event"] for line in monitor.stop().out.splitlines()]
     assert "https_reloaded" in logged, "the reload is logged: %s" % logged

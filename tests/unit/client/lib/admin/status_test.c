@@ -3,7 +3,6 @@
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/cli/health/node_table.h"
-#include "client/cli/util/member.h"
 
 /* --- Collection ------------------------------------------------------------------------------- */
 
@@ -85,18 +84,15 @@ static void shown_set(struct shown *shown, const char *name, uint64_t value)
 }
 
 /* Builds a table from the node as a snapshot describes it. */
-static void build(void (*builder)(const json_t *, struct table *), const struct shown *shown,
-                  struct table *ret_table)
+static void build(void (*builder)(const struct snapshot *, struct table *),
+                  const struct shown *shown, struct table *ret_table)
 {
-    const struct kho_node_status *node = &shown->node;
-    json_t *stats = json_object();
-    for (size_t i = 0; i < node->stat_count; i++)
-        member_set_count(stats, node->stat_names[i], node->stats[i]);
-    json_t *nodes = json_pack("[{s:s, s:s, s:i, s:b, s:s, s:o}]", "name", node->name, "address",
-                              node->address, "port", node->port, "reachable", node->status == 0,
-                              "state", node_state(node), "stats", stats);
-    builder(nodes, ret_table);
-    json_decref(nodes);
+    struct snapshot_node node = {.port = shown->node.port, .status = shown->node.status};
+    strcpy(node.name, shown->node.name);
+    strcpy(node.address, shown->node.address);
+    for (size_t i = 0; i < STAT_COUNT; i++)
+        node.stats[i] = node_stat(&shown->node, snapshot_stat_names[i]);
+    builder(&(struct snapshot){.nodes = {&node, 1}}, ret_table);
 }
 
 /* Returns the text of the first row in the column with this title. */

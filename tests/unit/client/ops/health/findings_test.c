@@ -1,68 +1,69 @@
 /* findings_test.c: tests the conclusions that are drawn from a snapshot's measurements. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
+#include <errno.h>
 
 #include "client/ops/health/downtime.h"
 #include "client/ops/health/problems.h"
-#include "client/cli/util/member.h"
+#include "tests/lib/unit.h"
 
 enum { NOW_MS = 100 * DOWNTIME_GAP_MS };
 
 /* Returns the measurements of a healthy cluster of the nodes a, b and c. */
-static json_t *healthy(void)
+static struct snapshot *healthy(void)
 {
-    json_t *snapshot =
-        json_pack("{s:s, s:i, s:s, s:i, s:i, s:i, s:[], s:[], s:{s:{s:b}, s:{}}}", "health",
-                  "healthy", "taken_at_ms", NOW_MS, "authority", "a", "zones", 3, "replicas", 3,
-                  "partitions", 16, "problems", "nodes", "quality", "live", "ok", true, "complete");
-    for (const char *name = "abc"; *name != '\0'; name++)
-        json_array_append_new(json_object_get(snapshot, "nodes"),
-                              json_pack("{s:s#, s:b, s:s, s:s, s:i}", "name", name, 1, "reachable",
-                                        true, "state", "up", "version", "0.2.0", "partitions", 16));
+    struct snapshot *snapshot = malloc(sizeof *snapshot);
+    *snapshot = (struct snapshot){.has_map = true,
+                                  .taken_at_ms = NOW_MS,
+                                  .zones = 3,
+                                  .replicas = 3,
+                                  .partitions = 16,
+                                  .probe.outcome = PROBE_PASSED};
+    for (char name = 'a'; name <= 'c'; name++)
+        *LIST_PUSH(snapshot->nodes) = (struct snapshot_node){.name = {name},
+                                                             .role = "member",
+                                                             .health.partitions = 16,
+                                                             .has_metrics = true,
+                                                             .metrics.version = "0.2.0"};
+    snapshot->authority = snapshot_node(snapshot, "a");
     return snapshot;
 }
 
-static json_t *node_of(const json_t *snapshot, const char *name)
+static struct snapshot *with_stat(struct snapshot *snapshot, const char *name, enum wire_stat stat,
+                                  uint64_t value)
 {
-    return member_find(json_object_get(snapshot, "nodes"), "name", name);
+    snapshot_node(snapshot, name)->stats[stat] = value;
+    return snapshot;
 }
 
-static json_t *quality_of(const json_t *snapshot, const char *name)
+static struct snapshot *fail_node(struct snapshot *snapshot, const char *name, int cause)
 {
-    return json_object_get(json_object_get(snapshot, "quality"), name);
-}
-
-static void fail_node(json_t *snapshot, const char *name, const char *state, const char *code)
-{
-    json_object_set_new(snapshot, "health", json_string("degraded"));
-    json_object_update_new(node_of(snapshot, name),
-                           json_pack("{s:b, s:s, s:s, s:{s:s}}", "reachable", false, "state", state,
-                                     "code", code, "cause", "code", code));
+    struct snapshot_node *node = snapshot_node(snapshot, name);
+    node->status = cause == KHO_EINCARNATION || cause == KHO_ECLUSTER ? cause : KHO_EUNAVAILABLE;
+    node->cause = cause;
+    return snapshot;
 }
 
 /* Draws the conclusions, checks them and frees the snapshot. "" stands for null. */
-static void expect(json_t *snapshot, const char *health, const char *code, const char *command)
+static void expect(struct snapshot *snapshot, const char *health, const char *code,
+                   const char *command)
 {
-    findings_add(snapshot, json_array());
-    assert_string_equal(member_text(snapshot, "health"), health);
-    assert_string_equal(member_text(json_object_get(snapshot, "next"), "code"), code);
-    assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"), command);
-    json_decref(snapshot);
+    problems_conclude(snapshot);
+    const struct finding *next = snapshot->next;
+    assert_string_equal(verdict_names[snapshot->verdict], health);
+    assert_string_equal(next != NULL ? next->code : "", code);
+    assert_string_equal(next != NULL && next->advice.command != NULL ? next->advice.command : "",
+                        command);
+    snapshot_destroy(snapshot);
 }
 
 /* A probe that fails makes the cluster unavailable, but one that did not run does not. */
 static void test_probe(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    json_object_set_new(quality_of(snapshot, "live"), "ok", json_false());
+    struct snapshot *snapshot = healthy();
+    snapshot->probe.outcome = PROBE_FAILED;
     expect(snapshot, "unavailable", "probe_failed", "");
     snapshot = healthy();
-    json_object_set_new(quality_of(snapshot, "live"), "ok", json_null());
+    snapshot->probe.outcome = PROBE_UNTESTED;
     expect(snapshot, "healthy", "", "");
 }
 
@@ -70,16 +71,16 @@ static void test_probe(void **state)
 static void test_rebalance(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    json_object_set_new(snapshot, "rebalancing", json_pack("{s:i}", "records_left", 5));
+    struct snapshot *snapshot = healthy();
+    snapshot->rebalance = (struct snapshot_rebalance){.measured = true, .status.records_left = 5};
     expect(snapshot, "healthy", "rebalancing", "");
     snapshot = healthy();
-    json_object_set_new(snapshot, "rebalancing",
-                        json_pack("{s:i, s:b}", "records_left", 5, "idle", true));
+    snapshot->rebalance =
+        (struct snapshot_rebalance){.measured = true, .status.records_left = 5, .idle = true};
     expect(snapshot, "healthy", "rebalancing", "kho repair");
     snapshot = healthy();
-    json_object_set_new(snapshot, "rebalancing",
-                        json_pack("{s:s, s:s}", "why", "rejects writes", "blocked_node", "b"));
+    snapshot->rebalance =
+        (struct snapshot_rebalance){.measured = true, .blocked_node = snapshot_node(snapshot, "b")};
     expect(snapshot, "degraded", "rebalance_blocked", "kho status --why");
 }
 
@@ -87,217 +88,217 @@ static void test_rebalance(void **state)
 static void test_authority_first(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    fail_node(snapshot, "b", "error", "EINCARNATION");
-    expect(json_deep_copy(snapshot), "degraded", "node_wiped", "kho node readmit b");
-    fail_node(snapshot, "a", "unreachable", "EUNAVAILABLE");
-    expect(snapshot, "degraded", "node_down", "");
+    expect(fail_node(healthy(), "b", KHO_EINCARNATION), "degraded", "node_wiped",
+           "kho node readmit b");
+    expect(fail_node(fail_node(healthy(), "b", KHO_EINCARNATION), "a", -ECONNREFUSED), "degraded",
+           "node_down", "");
 }
 
 /* Draws the conclusions, checks the advice and frees the snapshot. */
-static void expect_advice(json_t *snapshot, const char *advice, const char *command)
+static void expect_advice(struct snapshot *snapshot, const char *advice, const char *command)
 {
-    findings_add(snapshot, json_array());
-    assert_string_equal(member_text(json_object_get(snapshot, "next"), "advice"), advice);
-    assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"), command);
-    json_decref(snapshot);
+    problems_conclude(snapshot);
+    const struct finding *next = snapshot->next;
+    assert_string_equal(next->advice.code, advice);
+    assert_string_equal(next->advice.command != NULL ? next->advice.command : "", command);
+    snapshot_destroy(snapshot);
 }
 
-static json_t *with_down(const char *name, const char *cause)
+static struct snapshot *with_down(const char *name, int cause)
 {
-    json_t *snapshot = healthy();
-    fail_node(snapshot, name, "unreachable", cause);
-    return snapshot;
+    return fail_node(healthy(), name, cause);
 }
 
 /* The advice for a node that is down depends on the cause, on its role and on the cluster. */
 static void test_advice_for_down(void **state)
 {
     (void)state;
-    expect_advice(with_down("a", "ECONNREFUSED"), "start_authority", "");
-    expect_advice(with_down("b", "ETIMEDOUT"), "restart_or_replace",
+    expect_advice(with_down("a", -ECONNREFUSED), "start_authority", "");
+    expect_advice(with_down("b", -ETIMEDOUT), "restart_or_replace",
                   "kho node replace b b HOST:PORT");
-    json_t *snapshot = with_down("b", "ECONNREFUSED");
-    json_object_set_new(node_of(snapshot, "b"), "role", json_string("draining"));
-    expect_advice(json_deep_copy(snapshot), "start_or_replace", "kho node replace b b HOST:PORT");
-    member_set_count(node_of(snapshot, "b"), "partitions", 0);
-    expect_advice(snapshot, "start_or_remove", "kho node remove b");
-    snapshot = with_down("b", "ECONNREFUSED");
-    json_object_set_new(snapshot, "availability", json_pack("{s:i}", "partitions_unreadable", 1));
-    expect_advice(json_deep_copy(snapshot), "start_all", "");
-    json_object_set_new(snapshot, "local_dir", json_string("trial"));
-    expect_advice(snapshot, "start_local", "kho local start b --dir trial");
+    struct snapshot *draining = with_down("b", -ECONNREFUSED),
+                    *drained = with_down("b", -ECONNREFUSED);
+    snapshot_node(draining, "b")->role = snapshot_node(drained, "b")->role = "draining";
+    snapshot_node(drained, "b")->health.partitions = 0;
+    expect_advice(draining, "start_or_replace", "kho node replace b b HOST:PORT");
+    expect_advice(drained, "start_or_remove", "kho node remove b");
+    struct snapshot *remote = with_down("b", -ECONNREFUSED), *local = with_down("b", -ECONNREFUSED);
+    remote->availability.partitions_unreadable = local->availability.partitions_unreadable = 1;
+    local->local_dir = strdup("trial");
+    expect_advice(remote, "start_all", "");
+    expect_advice(local, "start_local", "kho local start b --dir trial");
 }
 
 /* One foreign node has a wrong address. If no other node responds, the cluster was recreated. */
 static void test_other_cluster(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    fail_node(snapshot, "b", "error", "ECLUSTER");
-    expect_advice(json_deep_copy(snapshot), "check_node", "");
-    fail_node(snapshot, "a", "error", "EINCARNATION");
-    fail_node(snapshot, "c", "error", "ECLUSTER");
-    expect_advice(snapshot, "other_cluster", "");
+    expect_advice(with_down("b", KHO_ECLUSTER), "check_node", "");
+    struct snapshot *snapshot = fail_node(with_down("b", KHO_ECLUSTER), "c", KHO_ECLUSTER);
+    expect_advice(fail_node(snapshot, "a", KHO_EINCARNATION), "other_cluster", "");
 }
 
 /* The advice names the zone to enlarge, and what to do if a repair cannot help. */
 static void test_advice_details(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    json_object_set_new(node_of(snapshot, "c"), "zone", json_string("hue"));
-    findings_add(snapshot, json_pack("[{s:s, s:s}]", "code", "zones_unequal", "node", "c"));
-    assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"),
-                        "kho node add NAME HOST:PORT --zone hue");
-    json_array_append_new(json_object_get(snapshot, "problems"),
-                          findings_problem("damaged", "b", NULL, "Damaged."));
-    findings_add_next(snapshot);
-    assert_non_null(
-        strstr(member_text(json_object_get(snapshot, "next"), "message"), "--accept-loss"));
-    json_decref(snapshot);
+    struct snapshot *snapshot = healthy();
+    strcpy(snapshot_node(snapshot, "c")->zone, "hue");
+    snapshot->topology = (struct topology_warning){.code = "zones_unequal", .node.name = "c"};
+    expect_advice(snapshot, "grow_zone", "kho node add NAME HOST:PORT --zone hue");
+    snapshot = with_stat(healthy(), "b", STAT_damage_markers, 1);
+    problems_conclude(snapshot);
+    assert_string_equal(snapshot->next->advice.command, "kho repair");
+    assert_non_null(strstr(snapshot->next->advice.text, "--accept-loss"));
+    snapshot_destroy(snapshot);
+}
+
+/* Versions that lead on several nodes are harmless. A lead of over a day on one node is not. */
+static void test_version_lead(void **state)
+{
+    const uint64_t day_ms = 86400000;
+    (void)state;
+    expect(with_stat(healthy(), "b", STAT_version_lead_ms, day_ms), "healthy", "", "");
+    expect(with_stat(healthy(), "b", STAT_version_lead_ms, day_ms + 1), "degraded",
+           "versions_ahead", "");
+    struct snapshot *snapshot = with_stat(healthy(), "b", STAT_version_lead_ms, 9 * day_ms);
+    expect(with_stat(snapshot, "c", STAT_version_lead_ms, 9 * day_ms), "healthy", "", "");
 }
 
 /* Warnings get a next step, but leave the cluster healthy. */
 static void test_warnings(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    json_object_set_new(node_of(snapshot, "c"), "version", json_null());
+    struct snapshot *snapshot = healthy(), *repaired = healthy();
+    snapshot_node(snapshot, "c")->has_metrics = false;
     expect(snapshot, "healthy", "versions_mixed", "");
+    expect(with_stat(healthy(), "c", STAT_scrub_age, UINT64_C(29) * 86400), "healthy",
+           "scrub_overdue", "");
     snapshot = healthy();
-    json_object_set_new(node_of(snapshot, "c"), "stats",
-                        json_pack("{s:i}", "scrub_age", 29 * 86400));
-    expect(snapshot, "healthy", "scrub_overdue", "");
-    snapshot = healthy();
-    member_set_count(quality_of(snapshot, "complete"), "partitions_differing", 2);
-    expect(json_deep_copy(snapshot), "healthy", "replicas_differ", "kho repair");
-    json_object_set_new(snapshot, "jobs", json_pack("{s:{s:s}}", "repair", "state", "idle"));
-    expect(snapshot, "healthy", "", "");
+    LIST_PUSH(snapshot->collections)->contents.partitions_differing = 2;
+    expect(snapshot, "healthy", "replicas_differ", "kho repair");
+    LIST_PUSH(repaired->collections)->contents.partitions_differing = 2;
+    repaired->has_repair = true;
+    expect(repaired, "healthy", "", "");
 }
 
-/* Returns since when b is down according to a stored observation, which it frees, or 0. */
-static uint64_t down_since(uint64_t age_ms, json_t *down)
+/* Returns since when b is down according to a stored observation, or 0. */
+static uint64_t down_since(int age_ms, const char *down)
 {
-    json_t *snapshot = healthy();
-    json_t *stored =
-        json_pack("{s:I, s:o}", "seen_at_ms", (json_int_t)(NOW_MS - age_ms), "down", down);
-    fail_node(snapshot, "b", "unreachable", "EUNAVAILABLE");
-    json_decref(downtime_observe(snapshot, NULL, stored));
-    uint64_t since_ms = member_count(node_of(snapshot, "b"), "down_since_at_ms");
-    json_decref(stored);
-    json_decref(snapshot);
+    struct snapshot *snapshot = with_down("b", -ECONNREFUSED);
+    char *stored = ops_format("{\"seen_at_ms\":%d,\"down\":%s}", NOW_MS - age_ms, down);
+    downtime_observe(snapshot, NULL, stored, strlen(stored));
+    uint64_t since_ms = snapshot_node(snapshot, "b")->down_since_at_ms;
+    free(stored);
+    snapshot_destroy(snapshot);
     return since_ms;
 }
 
 /* Returns an observation in which b is down since `since_ms`, or up if that is 0. */
-static json_t *observation(uint64_t age_ms, uint64_t since_ms)
+static struct snapshot *observation(uint64_t age_ms, uint64_t since_ms)
 {
-    return json_pack("{s:I, s:o}", "seen_at_ms", (json_int_t)(NOW_MS - age_ms), "down",
-                     since_ms != 0 ? json_pack("{s:I}", "b", (json_int_t)since_ms) : json_object());
+    struct snapshot *snapshot = since_ms != 0 ? with_down("b", -ECONNREFUSED) : healthy();
+    snapshot->taken_at_ms -= age_ms;
+    snapshot_node(snapshot, "b")->down_since_at_ms = since_ms;
+    return snapshot;
 }
 
 /* Checks since when b is down, whichever of the observations is the stored one. Frees both. */
-static void expect_since(json_t *one, json_t *other, uint64_t since_ms)
+static void expect_since(struct snapshot *one, struct snapshot *other, uint64_t since_ms)
 {
     for (int swap = 0; swap < 2; swap++) {
-        json_t *snapshot = healthy();
-        fail_node(snapshot, "b", "unreachable", "EUNAVAILABLE");
-        json_decref(downtime_observe(snapshot, swap ? one : other, swap ? other : one));
-        assert_int_equal(member_count(node_of(snapshot, "b"), "down_since_at_ms"), since_ms);
-        json_decref(snapshot);
+        struct snapshot *snapshot = healthy();
+        fail_node(snapshot, "b", KHO_EUNAVAILABLE);
+        char *stored = downtime_encode(swap ? other : one);
+        downtime_observe(snapshot, swap ? one : other, stored, strlen(stored));
+        free(stored);
+        assert_int_equal(snapshot_node(snapshot, "b")->down_since_at_ms, since_ms);
+        snapshot_destroy(snapshot);
     }
-    json_decref(one);
-    json_decref(other);
+    snapshot_destroy(one);
+    snapshot_destroy(other);
 }
 
 /* A node's downtime is known only if it was seen to begin, and has been observed without gaps. */
 static void test_downtime(void **state)
 {
     (void)state;
-    assert_int_equal(down_since(1000, json_object()), NOW_MS);
-    assert_int_equal(down_since(DOWNTIME_GAP_MS, json_pack("{s:i}", "b", 77)), 77);
-    assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, json_pack("{s:i}", "b", 77)), 0);
-    assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, json_object()), 0);
-    assert_int_equal(down_since(1000, json_pack("{s:n}", "b")), 0);
-    assert_int_equal(down_since(1000, json_string("malformed")), 0);
+    assert_int_equal(down_since(1000, "{}"), NOW_MS);
+    assert_int_equal(down_since(DOWNTIME_GAP_MS, "{\"b\":77}"), 77);
+    assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, "{\"b\":77}"), 0);
+    assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, "{}"), 0);
+    assert_int_equal(down_since(1000, "{\"b\":0}"), 0);
+    assert_int_equal(down_since(1000, "\"malformed\""), 0);
     /* Only one of two observers has seen the node return. */
     expect_since(observation(5000, 77), observation(2000, 0), NOW_MS);
     expect_since(observation(5000, 77), observation(1000, NOW_MS - 1500), NOW_MS - 1500);
     expect_since(observation(5000, 0), observation(1000, NOW_MS - 1500), NOW_MS - 1500);
 }
 
-/* Returns a healthy snapshot whose list `name` in "security" has one element. Takes ownership of
- * the element, which has begun `age_ms` ago and ends in `left_ms`. */
-static json_t *secured(const char *name, json_t *element, json_int_t age_ms, json_int_t left_ms)
+/* Returns a healthy snapshot with a certificate that began 4 s ago. An admin's has signed the map.
+ */
+static struct snapshot *with_certificate(enum kho_role role, int left_ms)
 {
-    json_t *snapshot = healthy();
-    json_object_update_new(element, json_pack("{s:I, s:I}", "begins_at_ms", NOW_MS - age_ms,
-                                              "ends_at_ms", NOW_MS + left_ms));
-    json_object_set_new(snapshot, "security",
-                        json_pack("{s:s, s:[o]}", "level", "enforced", name, element));
+    struct snapshot *snapshot = healthy();
+    *LIST_PUSH(snapshot->security.principals) = (struct snapshot_principal){
+        {.role = role, .name = "lan", .is_signer = role == KHO_ROLE_ADMIN},
+        NOW_MS - 4000,
+        NOW_MS + left_ms};
     return snapshot;
 }
 
-static json_t *principal(const char *role, bool is_signer)
+static struct snapshot *with_grant(uint64_t left_ms)
 {
-    return json_pack("{s:s, s:s, s:b}", "role", role, "name", "lan", "is_signer", is_signer);
+    struct snapshot *snapshot = healthy();
+    *LIST_PUSH(snapshot->security.grants) =
+        (struct snapshot_grant){.grant.service = "tax", .ends_at_ms = NOW_MS + left_ms};
+    return snapshot;
 }
 
 /* A certificate is due in the last fifth of its life, and a grant in its last 14 days. */
 static void test_endings(void **state)
 {
-    const json_int_t notice_ms = INT64_C(14) * 86400 * 1000;
+    const uint64_t notice_ms = INT64_C(14) * 86400 * 1000;
     (void)state;
-    expect(secured("principals", principal("service", false), 4000, 1001), "healthy", "", "");
-    expect(secured("principals", principal("service", false), 4000, 1000), "healthy",
-           "certificate_expiring", "kho cert issue service lan --ca DIR --renew");
-    expect(secured("principals", principal("admin", true), 4000, 1001), "healthy", "", "");
-    expect(secured("principals", principal("admin", true), 4000, -1), "healthy", "signer_expiring",
-           "kho cluster sign");
-    expect(secured("grants", json_pack("{s:s}", "service", "tax"), 0, notice_ms + 1), "healthy", "",
-           "");
-    expect(secured("grants", json_pack("{s:s}", "service", "tax"), 0, notice_ms), "healthy",
-           "grant_ending", "kho grant ls tax");
+    expect(with_certificate(KHO_ROLE_SERVICE, 1001), "healthy", "", "");
+    expect(with_certificate(KHO_ROLE_SERVICE, 1000), "healthy", "certificate_expiring",
+           "kho cert issue service lan --ca DIR --renew");
+    expect(with_certificate(KHO_ROLE_ADMIN, 1001), "healthy", "", "");
+    expect(with_certificate(KHO_ROLE_ADMIN, -1), "healthy", "signer_expiring", "kho cluster sign");
+    expect(with_grant(notice_ms + 1), "healthy", "", "");
+    expect(with_grant(notice_ms), "healthy", "grant_ending", "kho grant ls tax");
 }
 
-/* Returns a secured cluster with an auditor. Each node is encrypted, and node b has one more
+/* Returns a secured cluster with an auditor. Node b has an audit limit of 100 bytes, and one more
  * statistic. */
-static json_t *audited(const char *stat, int value)
+static struct snapshot *audited(enum wire_stat stat, uint64_t value)
 {
-    json_t *snapshot = healthy(), *node;
-    size_t i;
-    json_object_set_new(snapshot, "security",
-                        json_pack("{s:{s:[s]}, s:{s:i}}", "audit", "auditors", "lan", "encryption",
-                                  "encrypted_nodes", 2));
-    json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
-        json_object_set_new(node, "stats",
-                            json_pack("{s:i, s:i}", "encrypted", 1, "audit_limit_bytes", 100));
-    json_object_set_new(json_object_get(node_of(snapshot, "b"), "stats"), stat,
-                        json_integer(value));
-    return snapshot;
+    struct snapshot *snapshot = with_stat(healthy(), "b", STAT_audit_limit_bytes, 100);
+    snapshot->security.enforced = true;
+    strcpy(LIST_PUSH(snapshot->security.auditors)->name, "lan");
+    return with_stat(snapshot, "b", stat, value);
 }
 
 /* The audit log, encryption and erasure cause warnings, which leave the cluster healthy. */
 static void test_privacy(void **state)
 {
     (void)state;
-    expect(audited("audit_backlog_bytes", 24), "healthy", "", "");
-    expect(audited("audit_backlog_bytes", 25), "healthy", "audit_backlog", "kho auditor ls");
-    expect(audited("erasure_pending_bytes", 1), "healthy", "", "");
-    expect(audited("erasure_overdue", 1), "healthy", "erasure_overdue", "");
-    expect(audited("old_key_files", 1), "healthy", "key_rotating", "");
+    expect(audited(STAT_audit_backlog_bytes, 24), "healthy", "", "");
+    expect(audited(STAT_audit_backlog_bytes, 25), "healthy", "audit_backlog", "kho auditor ls");
+    expect(audited(STAT_erasure_pending_bytes, 1), "healthy", "", "");
+    expect(audited(STAT_erasure_overdue, 1), "healthy", "erasure_overdue", "");
+    expect(audited(STAT_old_key_files, 1), "healthy", "key_rotating", "");
 }
 
 /* A node that is refused for its certificate is not one to replace. */
 static void test_expired_node(void **state)
 {
     (void)state;
-    json_t *snapshot = healthy();
-    fail_node(snapshot, "b", "unreachable", "ENODEEXPIRED");
+    struct snapshot *snapshot = healthy();
+    fail_node(snapshot, "b", KHO_ENODEEXPIRED);
     expect(snapshot, "degraded", "node_down", "kho cert issue node b --ca DIR --renew");
     snapshot = healthy();
-    fail_node(snapshot, "b", "unreachable", "ENODENAME");
+    fail_node(snapshot, "b", KHO_ENODENAME);
     expect(snapshot, "degraded", "node_down", "");
 }
 
@@ -309,7 +310,7 @@ int main(void)
         cmocka_unit_test(test_downtime),        cmocka_unit_test(test_advice_for_down),
         cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
         cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
-        cmocka_unit_test(test_privacy),
+        cmocka_unit_test(test_privacy),         cmocka_unit_test(test_version_lead),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,82 +1,86 @@
 /* job_record_test.c: tests that a malformed job record cannot put arbitrary data into a snapshot.
  */
-#include "client/cli/health/job_record.h"
+#include "client/ops/health/snapshot.h"
 #include "tests/lib/unit.h"
 
 enum { NOW_MS = 1000000 };
 
-#define NO_COUNTS                                                                                  \
-    "\"partitions_done\":null,\"records_copied\":null,\"bytes_copied\":null,\"finished_at_ms\":"   \
-    "null,\"expiry_at_ms\":null,\"records_expired\":null,\"expiry_failures\":null"
-
-static void assert_job(const char *record_text, const char *expected_text)
+/* Decodes a valid record to which `members` is appended. The last member of a name counts. */
+static bool decode_with(const char *members, struct repair_record *ret_record)
 {
-    json_t *record = json_loads(record_text, 0, NULL), *job = job_record_json(record, NOW_MS);
-    json_t *expected = json_loads(expected_text, JSON_DECODE_ANY, NULL);
-    assert_non_null(record);
-    assert_true(json_equal(job, expected));
-    json_decref(record);
-    json_decref(job);
-    json_decref(expected);
+    const struct repair_record valid = {
+        .holder = "h:1", .code = "OK", .state = JOB_FAILED, .partitions = 7};
+    char *encoded = repair_record_encode(&valid);
+    char *text = ops_format("%.*s,%s}", (int)strlen(encoded) - 1, encoded, members);
+    bool decoded = repair_record_decode(text, strlen(text), ret_record);
+    free(encoded);
+    free(text);
+    return decoded;
 }
 
-/* Valid members are kept, members of the wrong type become null, and unknown ones are dropped. */
+/* Unknown members and unprintable texts are dropped. Any other defect makes the record invalid. */
 static void test_members(void **state)
 {
+    struct repair_record record;
     (void)state;
-    assert_job("{\"state\":\"idle\",\"updated_at_ms\":999000,\"holder\":\"h:1\",\"code\":\"OK\","
-               "\"partitions\":7}",
-               "{\"state\":\"idle\",\"updated_at_ms\":999000,\"holder\":\"h:1\",\"code\":\"OK\","
-               "\"partitions\":7,\"stale\":false," NO_COUNTS "}");
-    assert_job("{\"state\":\"failed\",\"updated_at_ms\":1,\"holder\":\"a\\u001b[2J\",\"other\":[],"
-               "\"code\":{\"toString\":1},\"partitions\":-1,\"bytes_copied\":\"9\"}",
-               "{\"state\":\"failed\",\"updated_at_ms\":1,\"holder\":null,\"code\":null,"
-               "\"partitions\":null,\"stale\":true," NO_COUNTS "}");
-    assert_job("{\"state\":\"other\",\"updated_at_ms\":999000}", "null");
-    assert_job("{\"state\":\"idle\"}", "null");
+    assert_true(decode_with("\"other\":[]", &record));
+    assert_string_equal(record.holder, "h:1");
+    assert_true(record.state == JOB_FAILED && record.partitions == 7);
+    assert_true(decode_with("\"holder\":\"a\\u001b[2J\"", &record));
+    assert_string_equal(record.holder, "");
+    assert_false(decode_with("\"code\":{\"toString\":1}", &record));
+    assert_false(decode_with("\"partitions\":-1", &record));
+    assert_false(decode_with("\"bytes_copied\":\"9\"", &record));
+    assert_false(decode_with("\"state\":\"other\"", &record));
+    assert_false(repair_record_decode("{\"state\":\"idle\"}", 16, &record));
+    assert_false(repair_record_decode(NULL, 0, &record));
 }
 
 /* A record from the far future does not count as a working daemon. */
 static void test_future(void **state)
 {
     (void)state;
-    assert_job("{\"state\":\"idle\",\"updated_at_ms\":9000000}",
-               "{\"state\":\"idle\",\"updated_at_ms\":9000000,\"holder\":null,\"code\":null,"
-               "\"partitions\":null,\"stale\":true," NO_COUNTS "}");
-}
-
-static void assert_list(json_t *(*convert)(json_t *, uint64_t), const char *reports_text,
-                        const char *expected_text)
-{
-    json_t *reports = json_loads(reports_text, 0, NULL), *list = convert(reports, NOW_MS);
-    json_t *expected = json_loads(expected_text, 0, NULL);
-    assert_true(json_equal(list, expected));
-    json_decref(reports);
-    json_decref(list);
-    json_decref(expected);
+    assert_false(job_is_stale(NOW_MS - HEALTH_JOB_STALE_MS, NOW_MS));
+    assert_true(job_is_stale(NOW_MS - HEALTH_JOB_STALE_MS - 1, NOW_MS));
+    assert_true(job_is_stale(9000000, NOW_MS));
 }
 
 /* The oldest backup comes first, one from the future counts as old, and one without a time is
  * dropped. */
 static void test_backups(void **state)
 {
+    static const struct backup_record records[] = {{1, 999000}, {2, 0}, {3, 1005000}};
+    struct snapshot snapshot = {.taken_at_ms = NOW_MS};
     (void)state;
-    assert_list(job_backups_json,
-                "{\"a\":{\"started_at_ms\":999000,\"point\":2}, \"b\":{\"started_at_ms\":\"1\"},"
-                "\"c\":{\"started_at_ms\":1005000,\"point\":-1}}",
-                "[{\"collection\":\"c\",\"point\":0,\"started_at_ms\":1005000,\"age_seconds\":5},"
-                "{\"collection\":\"a\",\"point\":2,\"started_at_ms\":999000,\"age_seconds\":1}]");
-    assert_list(job_backups_json, "", "[]");
+    for (size_t i = 0; i < KHO_COUNT_OF(records); i++) {
+        struct snapshot_copy copy = {.collection = "a"};
+        char *text = backup_record_encode(&records[i]);
+        assert_true(backup_record_decode(text, strlen(text), &copy.backup));
+        snapshot_add_backup(&snapshot, copy);
+        free(text);
+    }
+    struct snapshot_copy *copies = snapshot.backups.items;
+    assert_int_equal(snapshot.backups.count, 2);
+    assert_true(copies[0].backup.point == 3 && copies[0].age_s == 5);
+    assert_true(copies[1].backup.point == 1 && copies[1].age_s == 1);
+    free(copies);
 }
 
 /* The lag of a mirror that has stopped reporting keeps growing. */
 static void test_mirrors(void **state)
 {
+    struct snapshot snapshot = {.taken_at_ms = NOW_MS};
+    struct snapshot_copy copy = {.collection = "a"};
+    char *text = mirror_record_encode(
+        &(struct mirror_record){.is_target = true, .updated_at_ms = 2000, .copied_until_ms = 1000});
     (void)state;
-    assert_list(job_mirrors_json,
-                "{\"a\":{\"copied_until_ms\":1000,\"updated_at_ms\":2000,\"role\":\"\\u001b\"}}",
-                "[{\"collection\":\"a\",\"role\":\"source\",\"filling\":false,\"stale\":true,"
-                "\"copied_until_ms\":1000,\"lag_seconds\":999}]");
+    assert_true(mirror_record_decode(text, strlen(text), &copy.mirror));
+    snapshot_add_mirror(&snapshot, copy);
+    copy = snapshot.mirrors.items[0];
+    assert_true(copy.mirror.is_target && !copy.mirror.filling && copy.stale);
+    assert_int_equal(copy.age_s, 999);
+    free(snapshot.mirrors.items);
+    free(text);
 }
 
 int main(void)

@@ -1,0 +1,139 @@
+/* activity.js: the capacity forecast, the background jobs and the events. */
+"use strict";
+
+/* A node that already refuses records matters more than any forecast. */
+function forecast({days_left: days, limit, node}, problems) {
+  const full = problems.find(one => ["disk_full", "disk_low", "memory_full"].includes(one.code));
+  if (full || days === 0) return [stateLabel("bad", text("capacity.full", full ?? {node}))];
+  if (days == null) return [html("small", "", text("capacity.steady"))];
+  const tone = days < 7 ? "bad" : days < 30 ? "warn" : "good";
+  const key = days > 3 * 365 ? "capacity.years" : "capacity.left";
+  return [
+    stateLabel(tone, text(key, {duration: duration(days * 86400)})),
+    html("small", "", text("capacity." + limit, {node}, "")),
+  ];
+}
+
+function renderCapacity(capacity, snapshot) {
+  const usage = (key, used, total) =>
+    html("div", "", [
+      row(
+        html("span", "", `${text(key)} ${percent(ratio(used, total))}`),
+        total && html("small", "", text("capacity.used", {used: bytes(used), total: bytes(total)})),
+      ),
+      usageMeter(ratio(used, total)),
+    ]);
+  fill("capacity", [
+    usage("node.disk", capacity.disk_used, capacity.disk_total),
+    usage("node.memory", capacity.memory_used, capacity.memory_total),
+    row(...forecast(capacity, snapshot.problems)),
+  ]);
+}
+
+const jobRow = (key, state) => row(html("span", "", text(key)), state);
+
+function jobProgress(key, state, share, details) {
+  return html("div", "", [
+    jobRow(key, state ?? html("strong", "", percent(share))),
+    meter(share),
+    html("small", "", details.filter(Boolean).join(" · ")),
+  ]);
+}
+
+function rebalanceElement(job) {
+  if (!job) return jobRow("rebalance", html("small", "", text("rebalance.none")));
+  return jobProgress(
+    "rebalance",
+    job.blocked_node
+      ? stateLabel("warn", text("rebalance.blocked", {node: job.blocked_node}))
+      : null,
+    ratio(job.records - job.records_left, job.records) ??
+      ratio(job.partitions_complete, job.partitions),
+    [
+      text("job.partitions", {done: job.partitions_complete, total: job.partitions}),
+      text("rebalance.left", {bytes: bytes(job.bytes_left)}) +
+        (job.seconds_left == null
+          ? ""
+          : " " + text("next.estimate", {duration: duration(job.seconds_left)})),
+    ],
+  );
+}
+
+function repairElement(job) {
+  if (!job) return jobRow("repair", html("small", "", text("repair.none")));
+  if (job.stale)
+    return jobRow(
+      "repair",
+      stateLabel("warn", text("repair.stale", {time: clock(job.updated_at_ms)})),
+    );
+  if (job.state === "failed")
+    return jobRow(
+      "repair",
+      stateLabel("warn", text("repair.failed") + (job.code ? ` (${job.code})` : "")),
+    );
+  if (job.state === "running")
+    return jobProgress("repair", null, ratio(job.partitions_done, job.partitions), [
+      text("job.partitions", {done: job.partitions_done, total: job.partitions}, ""),
+      text("repair.copied", {n: job.records_copied}, ""),
+    ]);
+  return jobRow(
+    "repair",
+    html(
+      "small",
+      "",
+      job.finished_at_ms
+        ? text("repair.finished", {time: clock(job.finished_at_ms)})
+        : text("repair.idle"),
+    ),
+  );
+}
+
+/* Returns the row of the oldest backup or of the slowest mirror, if there is one. The limits are
+ * those of the alert rules. */
+function ageRows(key, ageKey, seconds, limit) {
+  if (seconds == null) return [];
+  const age = text(ageKey, {duration: duration(seconds)});
+  return [jobRow(key, seconds > limit ? stateLabel("warn", age) : html("small", "", age))];
+}
+
+/* Returns the rows of the work for encryption and erasure that the nodes have yet to do. */
+function rewriteRows({encryption = {}, erasure = {}} = {}) {
+  const files = (key, n) => n > 0 && jobRow(key, html("small", "", text("encryption.files", {n})));
+  const pending = text("erasure.pending", {bytes: bytes(erasure.pending_bytes)});
+  return [
+    files("encryption.rotation", encryption.old_key_files),
+    erasure.overdue_shards > 0
+      ? jobRow("erasure", stateLabel("warn", text("erasure.overdue")))
+      : erasure.pending_bytes > 0 && jobRow("erasure", html("small", "", pending)),
+  ];
+}
+
+function renderJobs(snapshot) {
+  fill(
+    "jobs",
+    snapshot.jobs
+      ? [
+          rebalanceElement(snapshot.rebalancing),
+          repairElement(snapshot.jobs.repair),
+          ...ageRows("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, 26 * 3600),
+          ...ageRows("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, 300),
+          ...rewriteRows(snapshot.security),
+        ]
+      : [html("small", "", text("unmeasured"))],
+  );
+}
+
+function eventElement(event) {
+  const tone = {warning: "warn", error: "bad"}[event.level];
+  const detail =
+    event.code === "health_changed"
+      ? text("health." + event.detail, {}, null)?.toLowerCase()
+      : event.code.startsWith("condition_")
+        ? text("state." + event.detail, {}, null)
+        : event.detail;
+  return html("li", tone ?? "none", [
+    html("time", "", clock(event.at_ms, true)),
+    icon(tone ?? "info"),
+    html("span", "", text("event." + event.code, {node: event.node, detail}, event.message)),
+  ]);
+}

@@ -1,0 +1,153 @@
+/* verdict.js: the verdict, its problems and warnings, and the next step. */
+"use strict";
+
+const PROBLEMS_MAX = 4; // problems, and warnings, that are listed next to the verdict
+
+function summary(snapshot) {
+  if (snapshot.health !== "unavailable") return text("summary.available");
+  const {
+    partitions_unreadable: unreadable,
+    partitions_unwritable: unwritable,
+    partitions_unavailable: either,
+    partitions_damaged: damaged,
+  } = snapshot.availability ?? {};
+  const sentence = (key, count) => text(key, {share: percent(count / snapshot.partitions)});
+  if (!either) return text("summary.none");
+  if (damaged === either && !unwritable) return sentence("summary.damaged", damaged);
+  if (unreadable === either && unwritable === either) return sentence("summary.both", either);
+  return [
+    unreadable && sentence("summary.unreadable", unreadable),
+    unwritable && sentence("summary.unwritable", unwritable),
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
+
+const capitalised = words => words[0].toUpperCase() + words.slice(1);
+const causeText = code => (code ? text("cause." + code, {}, code) : null);
+
+/* A full disk is always low on space too, which the page need not repeat. */
+const isImplied = (code, node) => code === "disk_low" && node?.conditions.includes("disk_full");
+
+function problemText(problem) {
+  const sentence = text("problem." + problem.code, problem, null);
+  if (sentence === null) return problem.message;
+  const details = [
+    problem.since_at_ms && text("since", {time: clock(problem.since_at_ms)}),
+    causeText(problem.cause),
+  ].filter(Boolean);
+  return sentence + (details.length > 0 ? ` (${details.join(", ")}).` : ".");
+}
+
+/* Returns sentences on how many copies remain, and on how many more failures they can take. */
+function redundancy({availability, partitions, health, nodes}) {
+  if (!availability) return [];
+  const copies =
+    availability.partitions_short === 0
+      ? text("copies.all")
+      : text("copies.short", {
+          share: percent(availability.partitions_short / partitions),
+          min: availability.copies_min,
+          wanted: availability.copies_wanted,
+        });
+  if (health === "unavailable") return [copies];
+  if (availability.node_failures_tolerated > 0) {
+    const wholeZones = nodes.some(node => node.zone) && availability.zone_failures_tolerated > 0;
+    return [
+      copies,
+      wholeZones
+        ? text("margin.zones", {n: availability.zone_failures_tolerated})
+        : text("margin.nodes", {n: availability.node_failures_tolerated}),
+    ];
+  }
+  const zones = (availability.critical_zones ?? []).filter(Boolean);
+  return [
+    copies,
+    zones.length === 0 || zones.length > 4
+      ? text("margin.none")
+      : text("margin.critical", {
+          zones: new Intl.ListFormat(language, {type: "disjunction"}).format(zones),
+        }),
+  ];
+}
+
+function listed(sentences, classes, tone) {
+  const shown = sentences.slice(0, PROBLEMS_MAX);
+  if (sentences.length > shown.length)
+    shown[shown.length - 1] = text("more", {n: sentences.length - shown.length + 1});
+  return shown.map(sentence =>
+    html("li", classes, [tone && icon(tone), html("span", "", sentence)]),
+  );
+}
+
+const date = atMs => new Date(atMs).toLocaleDateString(language, {dateStyle: "medium"});
+const quotaShare = quota => ratio(quota.used_bytes, quota.quota_bytes);
+
+function warningText(warning, snapshot) {
+  const {subject = {}, others, other_nodes} = warning;
+  const values = {
+    ...warning,
+    ...subject,
+    principal: text("role." + subject.role, subject, null),
+    date: subject.ends_at_ms && date(subject.ends_at_ms),
+    share: percent(quotaShare(subject)),
+    lead: duration((snapshot.version_lead_ms ?? 0) / 1000),
+  };
+  const sentence = text("warning." + warning.code, values, null);
+  if (sentence === null) return warning.message;
+  if (other_nodes) return sentence + " " + text("warning.other_nodes", {n: other_nodes});
+  return others ? sentence + " " + text("warning.others", {n: others}) : sentence;
+}
+
+const nextText = next => text("next." + next.advice, next, next.message);
+
+/* Each word is an element of its own, so that a line does not break after an option's hyphens. */
+const commandElement = command =>
+  html(
+    "code",
+    "",
+    command.split(/(?<= )/).map(word => html("span", "", word)),
+  );
+
+function nextStep(sentence, command, seconds) {
+  return [
+    html("strong", "", text("next")),
+    html("span", "", sentence),
+    command && commandElement(command),
+    seconds != null && html("span", "", text("next.estimate", {duration: duration(seconds)})),
+  ];
+}
+
+/* `snapshot` is null unless it is current. */
+function renderVerdict(snapshot, stale) {
+  const health = snapshot?.health ?? "unknown",
+    word = text("health." + health, {}, health);
+  document.title = word + " · kho";
+  byId("verdict").dataset.health = health;
+  fill("summary", [
+    html("h1", "", [icon(HEALTH_TONES[health] ?? "none"), html("span", "", word)]),
+    html("p", "", snapshot ? summary(snapshot) : text(stale ? "summary.stale" : "summary.waiting")),
+  ]);
+  if (!snapshot) {
+    fill("problems", []);
+    fill("next", stale ? nextStep(text("stale.next"), "kho status") : []);
+    return;
+  }
+  const {warnings = [], next} = snapshot;
+  const problems = snapshot.problems.filter(
+    ({code, node}) =>
+      !isImplied(
+        code,
+        snapshot.nodes.find(one => one.name === node),
+      ),
+  );
+  fill("problems", [
+    html("ul", "", [
+      ...listed(problems.map(problemText), "problem"),
+      snapshot.rebalancing && html("li", "problem", text("rebalancing")),
+      ...listed(redundancy(snapshot), ""),
+      ...listed(warnings.map(warning => warningText(warning, snapshot)), "warning", "info"),
+    ]),
+  ]);
+  fill("next", next ? nextStep(nextText(next), next.command, next.seconds) : []);
+}

@@ -1,0 +1,48 @@
+/* finding.h: one problem or warning of a snapshot, with the advice that addresses it. */
+#ifndef KHO_CLIENT_OPS_HEALTH_FINDING_H
+#define KHO_CLIENT_OPS_HEALTH_FINDING_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+/* A finding owns its message, and the text and command of its advice. Its other pointers are static
+ * or point into its snapshot. */
+struct finding {
+    const char *code; /* a stable name for programs; client/doc/status-json.md lists them */
+    char *message;
+    const struct snapshot_node *node; /* may be NULL */
+    int cause;                        /* the error behind a problem, or 0 */
+    /* What else a warning is about, which determines the valid member of the union. */
+    enum {
+        SUBJECT_NONE,
+        SUBJECT_NODES,
+        SUBJECT_PRINCIPAL,
+        SUBJECT_GRANT,
+        SUBJECT_QUOTA,
+        SUBJECT_DIRECTORY
+    } subject;
+    union {
+        const struct snapshot_principal *principal;
+        const struct snapshot_grant *grant;
+        const struct snapshot_collection *quota;
+        const struct snapshot_directory *directory;
+    };
+    size_t others; /* further subjects to which the warning applies */
+    struct {
+        const char *code; /* by which the status page translates the text; NULL without advice */
+        char *text;
+        char *command;    /* may be NULL */
+        uint64_t seconds; /* how long it takes, or 0 if that is unknown */
+    } advice;
+};
+
+/* Sets the advice, once. "{node}" in `text` stands for the name of the finding's node. */
+void finding_advise(struct finding *finding, const char *code, const char *text);
+/* Adds a command to the advice. */
+void finding_command(struct finding *finding, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Advises to renew the certificate of a principal. */
+void finding_advise_renewal(struct finding *finding, const char *role, const char *name);
+void finding_fini(struct finding *finding);
+
+#endif

@@ -1,0 +1,190 @@
+/* snapshot.h: the state of a cluster at one time, and the conclusions from it. The text and the
+ * JSON of `kho status`, the metrics and the status page are all rendered from this struct, so they
+ * cannot disagree.
+ *
+ * collect.h takes a snapshot. Members named *_at_ms are milliseconds since 1970. */
+#ifndef KHO_CLIENT_OPS_HEALTH_SNAPSHOT_H
+#define KHO_CLIENT_OPS_HEALTH_SNAPSHOT_H
+
+#include <internal/proto/wire_metrics.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/node_conditions.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/health/finding.h"
+#include "client/ops/health/job_record.h"
+
+enum { SNAPSHOT_NAME_SIZE = 65 }; /* fits the name of a node, a zone or a collection */
+
+/* A list is filled completely before anything points to its elements, which move while it grows. */
+#define LIST_OF(type)                                                                              \
+    struct {                                                                                       \
+        type *items;                                                                               \
+        size_t count;                                                                              \
+    }
+#define LIST_PUSH(list) ARRAY_PUSH((list).items, (list).count)
+#define LIST_EACH(element, list)                                                                   \
+    for (__typeof__(&*(list).items) element = (list).items;                                        \
+         (element) != NULL && (element) < (list).items + (list).count; (element)++)
+
+struct snapshot_node {
+    char name[SNAPSHOT_NAME_SIZE], zone[SNAPSHOT_NAME_SIZE], address[KHO_ADDRESS_SIZE];
+    uint16_t port;
+    const char *role; /* static; see struct kho_node_status */
+    struct kho_node_health health;
+    int status; /* 0 if the node responded */
+    /* These are zero if the node responded. */
+    int cause;                       /* the connection's error, such as -ECONNREFUSED */
+    char moved_to[KHO_ADDRESS_SIZE]; /* where the node was found instead, or "" */
+    uint64_t down_since_at_ms;       /* 0 if it is unknown; see downtime.h */
+    /* These are zero if it did not. */
+    char incarnation[33];
+    char key_id[9]; /* the start of its master key's id in hex, or "" */
+    uint64_t epoch;
+    bool map_conflict;
+    uint64_t stats[STAT_COUNT];
+    bool has_metrics;
+    struct wire_metrics metrics;
+};
+
+struct snapshot_collection {
+    char name[SNAPSHOT_NAME_SIZE];
+    unsigned replicas;
+    bool held, unaudited;
+    uint64_t quota_bytes; /* 0 for none */
+    struct collection_contents {
+        uint64_t records, bytes, partitions_differing;
+    } contents; /* zero unless snapshot.has_contents is set */
+};
+
+struct snapshot_rebalance {
+    bool measured; /* a rebalance is in progress, and the other members describe it */
+    struct kho_rebalance_status status; /* without its strings */
+    double measured_s;                  /* seconds_now() at that time */
+    /* These compare two measurements, and are zero without an earlier one. */
+    bool idle; /* nothing was copied */
+    double seconds_left;
+    uint64_t bytes_per_second;
+    const struct snapshot_node *blocked_node; /* NULL unless the rebalance is blocked */
+    char why[256]; /* the rest of a sentence that starts with "node NAME " */
+};
+
+struct probe_result {
+    /* A probe is untested if it did not run, or if its error says nothing about the cluster. */
+    enum { PROBE_UNTESTED, PROBE_PASSED, PROBE_FAILED } outcome;
+    int status;               /* why it failed or is untested; 0 if none was requested */
+    double write_ms, read_ms; /* 0 unless that step succeeded */
+};
+
+struct snapshot_principal {
+    struct kho_principal who;
+    uint64_t begins_at_ms, ends_at_ms; /* both 0 unless its certificate is in use */
+};
+
+struct snapshot_grant {
+    struct kho_grant grant;
+    char collection[SNAPSHOT_NAME_SIZE];
+    uint64_t ends_at_ms;
+};
+
+struct snapshot_directory {
+    char node[KHO_PRINCIPAL_NAME_MAX + 1], incarnation[33];
+    uint64_t since_at_ms;
+};
+
+struct snapshot_security {
+    bool enforced;
+    LIST_OF(struct snapshot_principal) principals; /* empty if they could not be listed */
+    LIST_OF(struct snapshot_grant) grants;         /* those in effect */
+    LIST_OF(struct kho_limit) limits;
+    LIST_OF(struct { char name[KHO_PRINCIPAL_NAME_MAX + 1]; }) auditors;
+    LIST_OF(struct snapshot_directory) lost_directories;
+};
+
+/* A backup or a mirror of one collection. */
+struct snapshot_copy {
+    const char *collection;
+    uint64_t age_s; /* the span of writes that the copy may lack */
+    bool stale;     /* the mirror has stopped reporting */
+    union {
+        struct backup_record backup;
+        struct mirror_record mirror;
+    };
+};
+
+struct snapshot {
+    enum kho_verdict verdict;
+    uint64_t taken_at_ms;
+    LIST_OF(struct finding) problems; /* what lowers the verdict, most serious first */
+    LIST_OF(struct finding) warnings;
+    const struct finding *next; /* the finding whose advice to follow first, or NULL */
+    struct finding rebalancing; /* `next` points here if a rebalance is the next thing to finish */
+
+    bool has_map; /* if no seed has returned the map, all further members are zero */
+    char cluster[33];
+    char *local_dir; /* the directory of a local cluster, or NULL */
+    uint64_t epoch;
+    const struct snapshot_node *authority; /* NULL if etcd is the map authority */
+    unsigned partitions, replicas, zones, partitions_sharing_zone, partitions_rebalancing;
+    struct topology_warning topology;
+    struct kho_health_report availability; /* without its nodes */
+    /* The zones with a node that is not safe to stop. A node without a zone stands for itself. */
+    LIST_OF(const char *) critical_zones;
+    LIST_OF(struct snapshot_node) nodes;
+    LIST_OF(struct snapshot_collection) collections; /* without the reserved ones */
+    bool has_contents;
+    double contents_s; /* seconds_now() when the contents were measured */
+    struct snapshot_rebalance rebalance;
+    struct probe_result probe;
+    struct snapshot_security security;
+    bool has_repair, repair_stale; /* a repair job has reported; it has stopped doing so */
+    struct repair_record repair;
+    LIST_OF(struct snapshot_copy) backups, mirrors; /* the oldest first */
+    /* At most this many records were written and read to take the snapshot. That happens after the
+     * nodes are queried, so the counters in the next snapshot include them. */
+    unsigned own_writes, own_reads;
+};
+
+extern const char *const verdict_names[KHO_UNAVAILABLE + 1];
+extern const char *const request_result_names[KHO_REQUEST_RESULTS];
+extern const char *const snapshot_stat_names[STAT_COUNT];
+
+/* NULL is allowed. */
+void snapshot_destroy(struct snapshot *snapshot);
+
+/* These add a copy that has its collection and its record, unless the record has no time. */
+void snapshot_add_backup(struct snapshot *snapshot, struct snapshot_copy copy);
+void snapshot_add_mirror(struct snapshot *snapshot, struct snapshot_copy copy);
+
+/* These return NULL if there is none of that name, or if `snapshot` is NULL. */
+struct snapshot_node *snapshot_node(const struct snapshot *snapshot, const char *name);
+struct snapshot_collection *snapshot_collection(const struct snapshot *snapshot, const char *name);
+
+/* Returns the name of the map authority, or "etcd". */
+const char *snapshot_authority_name(const struct snapshot *snapshot);
+size_t snapshot_nodes_responding(const struct snapshot *snapshot);
+/* These return the sum and the maximum of a statistic over the nodes that responded. */
+uint64_t snapshot_sum(const struct snapshot *snapshot, enum wire_stat stat);
+uint64_t snapshot_max(const struct snapshot *snapshot, enum wire_stat stat);
+/* Counts the corrupt blocks of the nodes that await a repair. */
+uint64_t snapshot_corrupt_blocks(const struct snapshot *snapshot);
+/* Counts a partition once for each collection in which its replicas differ. */
+uint64_t snapshot_partitions_differing(const struct snapshot *snapshot);
+/* Returns true during a rebalance, even if its progress could not be measured. */
+bool snapshot_is_rebalancing(const struct snapshot *snapshot);
+/* Returns true if no node responds, and one has said that it belongs to another cluster. */
+bool snapshot_finds_other_cluster(const struct snapshot *snapshot);
+
+/* Returns the view of a node that the functions of node_conditions.h need. */
+struct kho_node_status snapshot_node_status(const struct snapshot_node *node);
+bool snapshot_node_has(const struct snapshot_node *node, const struct node_condition *condition);
+/* Returns node_state(), or "moved". */
+const char *snapshot_node_state(const struct snapshot_node *node);
+/* Returns the version of kho-node, or "unknown". */
+const char *snapshot_node_version(const struct snapshot_node *node);
+/* Returns true if nothing answered at the node's address, and it was not found at another. */
+bool snapshot_node_is_down(const struct snapshot_node *node);
+/* Returns true if a node that responded in two snapshots has restarted between them. */
+bool snapshot_node_restarted(const struct snapshot_node *before, const struct snapshot_node *after);
+
+#endif

@@ -1,0 +1,347 @@
+/* warnings.c: see warnings.h. Each warning gets its advice where it is found, as in problems.c. */
+#include "client/ops/health/warnings.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/ops/base/text.h"
+
+enum {
+    /* Twice the default of --scrub-days. Nodes do not report their setting. */
+    SCRUB_OVERDUE_SECONDS = 28 * 86400,
+    /* When the warnings about certificates, grants, quotas and the audit log begin. */
+    CERTIFICATE_LIFE_PARTS = 5,
+    GRANT_NOTICE_MS = 14 * 86400 * 1000,
+    QUOTA_PERCENT = 90,
+    /* Each shard has its own share of the limit, so one may fill long before the sum does. */
+    AUDIT_BACKLOG_PERCENT = 25
+};
+
+/* Takes ownership of `message`. The result is valid until the next warning is added. */
+static struct finding *warn(struct snapshot *snapshot, const char *code,
+                            const struct snapshot_node *node, char *message)
+{
+    struct finding *warning = LIST_PUSH(snapshot->warnings);
+    *warning = (struct finding){.code = code, .message = message, .node = node};
+    return warning;
+}
+
+/* Records that the warning stands for `count` subjects, and says so in its message. */
+static void count_subjects(struct finding *warning, size_t count)
+{
+    char *first = warning->message;
+    warning->others = count - 1;
+    if (warning->others == 0)
+        return;
+    if (warning->subject == SUBJECT_NODES)
+        warning->message = ops_format("%s The same applies to %zu more node%s.", first,
+                                      warning->others, plural(warning->others));
+    else
+        warning->message = ops_format("%s %zu more will follow soon.", first, warning->others);
+    free(first);
+}
+
+static bool audit_lags(const uint64_t *stats)
+{
+    return stats[STAT_audit_full] == 0 &&
+           100 * (double)stats[STAT_audit_backlog_bytes] >=
+               AUDIT_BACKLOG_PERCENT * (double)stats[STAT_audit_limit_bytes];
+}
+
+/* Adds one warning for all nodes whose statistic is not 0, and that pass `filter` unless that is
+ * NULL. It names the first, and counts the others. Returns NULL if there is none. */
+static struct finding *warn_nodes(struct snapshot *snapshot, const char *code, enum wire_stat stat,
+                                  bool (*filter)(const uint64_t *stats), const char *predicate)
+{
+    struct finding *warning = NULL;
+    size_t count = 0;
+    LIST_EACH (node, snapshot->nodes)
+        if (node->stats[stat] > 0 && (filter == NULL || filter(node->stats)) && count++ == 0)
+            warning = warn(snapshot, code, node, ops_format("Node %s %s.", node->name, predicate));
+    if (warning != NULL) {
+        warning->subject = SUBJECT_NODES;
+        count_subjects(warning, count);
+    }
+    return warning;
+}
+
+/* --- Replicas and nodes ----------------------------------------------------------------------- */
+
+/* Writes in flight make replicas differ, so a busy cluster always has some differences. They need
+ * an admin's attention only if no daemon repairs the lasting ones. */
+static void warn_replicas_differ(struct snapshot *snapshot)
+{
+    uint64_t differing = snapshot_partitions_differing(snapshot);
+    bool daemon_works =
+        snapshot->has_repair && !snapshot->repair_stale && snapshot->repair.state != JOB_FAILED;
+    struct small_text count;
+    if (differing == 0 || daemon_works || snapshot_is_rebalancing(snapshot))
+        return;
+    struct finding *warning =
+        warn(snapshot, "replicas_differ", NULL,
+             ops_format("Replicas differ in %s partition%s, and no repair daemon is working.",
+                        human_count(differing, &count), plural(differing)));
+    finding_advise(warning, "repair_differences",
+                   "Unless writes in flight explain the differences, repair them.");
+    finding_command(warning, "kho repair");
+}
+
+static void warn_zones_shared(struct snapshot *snapshot)
+{
+    unsigned zones = snapshot->zones, sharing = snapshot->partitions_sharing_zone;
+    struct small_text count;
+    if (zones < snapshot->replicas) {
+        struct finding *warning = warn(
+            snapshot, "zones_shared", NULL,
+            ops_format("The cluster has %u zone%s for %u replicas, so some replicas share a zone.",
+                       zones, plural(zones), snapshot->replicas));
+        finding_advise(warning, "add_zone",
+                       "Add a node in another zone, or correct the zone of a node.");
+        finding_command(warning, "kho node set-zone NAME ZONE");
+    } else if (sharing > 0) {
+        struct finding *warning = warn(snapshot, "zones_shared", NULL,
+                                       ops_format("Two replicas share a zone in %s partition%s.",
+                                                  human_count(sharing, &count), plural(sharing)));
+        finding_advise(warning, "spread_replicas", "Spread the replicas over the zones.");
+        finding_command(warning, "kho cluster rebalance");
+    }
+}
+
+static void warn_zones_unequal(struct snapshot *snapshot)
+{
+    const struct topology_warning *topology = &snapshot->topology;
+    const struct snapshot_node *node = snapshot_node(snapshot, topology->node.name);
+    if (topology->code == NULL || node == NULL)
+        return;
+    struct finding *warning =
+        warn(snapshot, topology->code, node, ops_format("%s", topology->message));
+    finding_advise(warning, "grow_zone", "Add a node to the zone of node {node}.");
+    finding_command(warning, "kho node add NAME HOST:PORT --zone %s",
+                    node->zone[0] != '\0' ? node->zone : "ZONE");
+}
+
+static void warn_versions_mixed(struct snapshot *snapshot)
+{
+    const struct snapshot_node *first = NULL;
+    LIST_EACH (node, snapshot->nodes) {
+        if (node->status != 0)
+            continue;
+        first = first != NULL ? first : node;
+        if (strcmp(snapshot_node_version(node), snapshot_node_version(first)) == 0)
+            continue;
+        struct finding *warning =
+            warn(snapshot, "versions_mixed", NULL,
+                 ops_format("The nodes run different versions: %s on node %s, %s on node %s.",
+                            snapshot_node_version(first), first->name, snapshot_node_version(node),
+                            node->name));
+        finding_advise(warning, "finish_upgrade", "Finish the upgrade, one node at a time.");
+        return;
+    }
+}
+
+static void warn_scrub_overdue(struct snapshot *snapshot)
+{
+    LIST_EACH (node, snapshot->nodes) {
+        struct small_text age;
+        if (node->stats[STAT_scrub_age] <= SCRUB_OVERDUE_SECONDS)
+            continue;
+        struct finding *warning =
+            warn(snapshot, "scrub_overdue", node,
+                 ops_format("Node %s has data that the scrub has not checked for %s.", node->name,
+                            human_seconds((double)node->stats[STAT_scrub_age], &age)));
+        finding_advise(warning, "check_scrub", "Check the option --scrub-days of node {node}.");
+    }
+}
+
+/* The version clock never goes back (R15), so there is nothing to advise. */
+static void warn_version_lead(struct snapshot *snapshot)
+{
+    uint64_t lead_ms = snapshot_max(snapshot, STAT_version_lead_ms);
+    struct small_text lead;
+    if (lead_ms > 0)
+        warn(snapshot, "version_lead", NULL,
+             ops_format("New versions are up to %s ahead of the nodes' clocks, so new records "
+                        "expire that much later. The lead shrinks by itself.",
+                        human_seconds((double)lead_ms / 1000, &lead)));
+}
+
+/* --- Certificates, grants and quotas ---------------------------------------------------------- */
+
+static bool certificate_is_old(const struct snapshot_principal *principal, uint64_t now_ms)
+{
+    double left_ms = (double)principal->ends_at_ms - (double)now_ms;
+    double life_ms = (double)principal->ends_at_ms - (double)principal->begins_at_ms;
+    return principal->ends_at_ms != 0 && left_ms * CERTIFICATE_LIFE_PARTS <= life_ms;
+}
+
+/* Warns of the certificate that signed the map, or of the others. Certificates that were issued
+ * together also expire together, so they share one warning, which names the first to expire. */
+static void warn_certificates(struct snapshot *snapshot, bool of_signer)
+{
+    const struct snapshot_principal *first = NULL;
+    struct finding *warning;
+    struct small_text end;
+    size_t count = 0;
+    LIST_EACH (one, snapshot->security.principals)
+        if (one->who.is_signer == of_signer && certificate_is_old(one, snapshot->taken_at_ms) &&
+            (count++ == 0 || one->ends_at_ms < first->ends_at_ms))
+            first = one;
+    if (first == NULL)
+        return;
+    const char *name = first->who.name, *role = kho_role_name(first->who.role);
+    clock_time(first->ends_at_ms, true, &end);
+    if (of_signer) {
+        warning =
+            warn(snapshot, "signer_expiring", NULL,
+                 ops_format("The certificate with which admin %s signed the map %s at %s.", name,
+                            first->ends_at_ms > snapshot->taken_at_ms ? "expires" : "expired",
+                            end.text));
+        finding_advise(warning, "sign_map",
+                       "Sign the map with an admin's certificate that lasts longer.");
+        finding_command(warning, "kho cluster sign");
+    } else {
+        warning = warn(snapshot, "certificate_expiring",
+                       first->who.role == KHO_ROLE_NODE ? snapshot_node(snapshot, name) : NULL,
+                       ops_format("The certificate of %s %s expires at %s.", role, name, end.text));
+        finding_advise_renewal(warning, role, name);
+    }
+    warning->subject = SUBJECT_PRINCIPAL;
+    warning->principal = first;
+    count_subjects(warning, count);
+}
+
+static void warn_grants(struct snapshot *snapshot)
+{
+    const struct snapshot_grant *first = NULL;
+    struct small_text end;
+    size_t count = 0;
+    LIST_EACH (one, snapshot->security.grants)
+        if (one->ends_at_ms <= snapshot->taken_at_ms + GRANT_NOTICE_MS &&
+            (count++ == 0 || one->ends_at_ms < first->ends_at_ms))
+            first = one;
+    if (first == NULL)
+        return;
+    struct finding *warning =
+        warn(snapshot, "grant_ending", NULL,
+             ops_format("The grant of %s on %s ends at %s.", first->grant.service,
+                        first->collection, clock_time(first->ends_at_ms, true, &end)));
+    finding_advise(warning, "extend_grant",
+                   "If the service still needs the grant, add it again with a later end.");
+    finding_command(warning, "kho grant ls %s", first->grant.service);
+    warning->subject = SUBJECT_GRANT;
+    warning->grant = first;
+    count_subjects(warning, count);
+}
+
+static void warn_quota(struct snapshot *snapshot, const struct snapshot_collection *collection)
+{
+    double percent = 100 * (double)collection->contents.bytes / (double)collection->quota_bytes;
+    if (percent < QUOTA_PERCENT)
+        return;
+    struct finding *warning =
+        warn(snapshot, "quota_filling", NULL,
+             ops_format("Collection %s uses %.0f %% of its quota.", collection->name, percent));
+    finding_advise(warning, "raise_quota", "Raise the quota, or delete records.");
+    finding_command(warning, "kho collection set %s --quota SIZE", collection->name);
+    warning->subject = SUBJECT_QUOTA;
+    warning->quota = collection;
+}
+
+static void warn_security(struct snapshot *snapshot)
+{
+    struct finding *warning;
+    LIST_EACH (node, snapshot->nodes) {
+        if (node->stats[STAT_certificate_rejected] == 0)
+            continue;
+        warning =
+            warn(snapshot, "certificate_rejected", node,
+                 ops_format(
+                     "Node %s has rejected its new certificate files, and still uses the old ones.",
+                     node->name));
+        finding_advise(warning, "check_node_certificate",
+                       "Check the certificate files and the log of node {node}.");
+    }
+    warn_certificates(snapshot, false);
+    warn_certificates(snapshot, true);
+    warn_grants(snapshot);
+    LIST_EACH (collection, snapshot->collections)
+        if (collection->quota_bytes > 0)
+            warn_quota(snapshot, collection);
+    if (snapshot->probe.status == KHO_EDENIED) {
+        warning =
+            warn(snapshot, "probe_denied", NULL, ops_format("The test write was not allowed."));
+        finding_advise(warning, "allow_probe",
+                       "Run 'kho status' once as an admin, which creates kho.health. An auditor "
+                       "may not write it, and should give --no-probe.");
+    }
+}
+
+/* --- The audit log, encryption and erasure ---------------------------------------------------- */
+
+static void warn_directories_lost(struct snapshot *snapshot)
+{
+    const struct snapshot_directory *first = snapshot->security.lost_directories.items;
+    size_t count = snapshot->security.lost_directories.count;
+    if (count == 0)
+        return;
+    struct finding *warning =
+        warn(snapshot, "directory_lost", NULL,
+             ops_format("%zu data director%s left the cluster without being erased, so no receipt "
+                        "of an erasure can be complete. %s belonged to node %s.",
+                        count, count == 1 ? "y has" : "ies have", count == 1 ? "It" : "The first",
+                        first->node));
+    finding_advise(warning, "destroy_directory",
+                   "Destroy or wipe the old disk, and then declare that you have.");
+    finding_command(warning, "kho node destroyed %.8s", first->incarnation);
+    warning->subject = SUBJECT_DIRECTORY;
+    warning->directory = first;
+}
+
+static void warn_privacy(struct snapshot *snapshot)
+{
+    struct finding *warning = warn_nodes(
+        snapshot, "audit_backlog", STAT_audit_limit_bytes, audit_lags,
+        "has a large backlog of audit entries, and will refuse requests if its log fills up");
+    if (warning != NULL) {
+        finding_advise(warning, "check_collector",
+                       "Check that 'kho audit collect' runs for each listed auditor.");
+        finding_command(warning, "kho auditor ls");
+    }
+    warning = warn_nodes(snapshot, "erasure_overdue", STAT_erasure_overdue, NULL,
+                         "has not completed an erasure within 72 hours");
+    if (warning != NULL)
+        finding_advise(
+            warning, "check_erasure",
+            "Check the free disk space, the option --compact-rate and the log of node {node}.");
+    warn_directories_lost(snapshot);
+    warning = warn_nodes(snapshot, "key_rotating", STAT_old_key_files, NULL,
+                         "still needs an old master key");
+    if (warning != NULL)
+        finding_advise(warning, "keep_old_key",
+                       "Keep the old master key on node {node} until no file needs it.");
+    if (snapshot->security.enforced && snapshot->security.auditors.count == 0) {
+        warning =
+            warn(snapshot, "no_auditor", NULL,
+                 ops_format("No auditor is listed, so the nodes drop their oldest audit entries."));
+        finding_advise(
+            warning, "add_auditor",
+            "Run 'kho audit collect' with an auditor's certificate, and list that auditor.");
+        finding_command(warning, "kho auditor add NAME");
+    }
+}
+
+void warnings_add(struct snapshot *snapshot)
+{
+    warn_replicas_differ(snapshot);
+    warn_zones_shared(snapshot);
+    warn_versions_mixed(snapshot);
+    warn_scrub_overdue(snapshot);
+    warn_security(snapshot);
+    warn_privacy(snapshot);
+    warn_nodes(snapshot, "uring_refused", STAT_uring_refused, NULL,
+               "uses the slower posix I/O engine, because its kernel refuses io_uring. Allow "
+               "io_uring in the container's seccomp profile, or with the sysctl "
+               "kernel.io_uring_disabled=0, and restart the node");
+    warn_zones_unequal(snapshot);
+    warn_version_lead(snapshot);
+}

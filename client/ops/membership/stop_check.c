@@ -1,0 +1,133 @@
+/* stop_check.c: see stop_check.h. A node does not notice that an idle disk hangs, so its own report
+ * is not enough. */
+#include "client/ops/membership/stop_check.h"
+
+#include <stdlib.h>
+
+#include "client/ops/base/text.h"
+#include "client/ops/health/probe.h"
+#include "client/ops/health/survey.h"
+
+enum { POLL_MS = 100 };
+
+bool stop_check_names(const struct stop_check *check, const struct snapshot_node *node)
+{
+    for (size_t i = 0; node != NULL && i < check->count; i++)
+        if (strcmp(check->names[i], node->name) == 0)
+            return true;
+    return false;
+}
+
+/* Asks what would happen without the named nodes and the unproven ones. */
+static int query(const struct stop_check *check, struct snapshot **ret_snapshot)
+{
+    char *stopping = NULL;
+    for (size_t i = 0; i < check->count; i++)
+        name_list_add(&stopping, check->names[i]);
+    if (check->unproven != NULL)
+        name_list_add(&stopping, check->unproven);
+    const struct kho_health_options options = {.struct_size = sizeof options, .stopping = stopping};
+    int rc = survey_nodes(check->connection, &options, ret_snapshot);
+    free(stopping);
+    return rc;
+}
+
+static bool keeps_quorums(const struct snapshot *snapshot)
+{
+    return snapshot->availability.partitions_lost_if_stopped == 0 &&
+           snapshot->availability.partitions_unavailable == 0;
+}
+
+/* A node counts a write as successful once it is durable. */
+static uint64_t writes_committed(const struct snapshot_node *node)
+{
+    return node != NULL ? node->metrics.operations[WIRE_OPERATION_WRITE].requests[KHO_REQUEST_OK]
+                        : 0;
+}
+
+/* Surveys the nodes again. Those that remain and claim to accept writes, but have committed none
+ * since `before`, are unproven, unless the others are enough. A flush that succeeds is proof for
+ * all nodes. */
+static int find_unproven(struct stop_check *check, const struct snapshot *before)
+{
+    struct snapshot *without = NULL;
+    stop_check_fini(check);
+    int rc = query(check, &check->snapshot);
+    if (rc != 0)
+        return rc;
+    LIST_EACH (node, check->snapshot->nodes)
+        if (!stop_check_names(check, node) && node->health.can_write &&
+            node->health.partitions > 0 &&
+            writes_committed(node) <= writes_committed(snapshot_node(before, node->name)))
+            name_list_add(&check->unproven, node->name);
+    if (check->unproven == NULL || !keeps_quorums(check->snapshot))
+        return 0;
+    rc = query(check, &without);
+    if (rc == 0 && (keeps_quorums(without) || (check->flush.done && check->flush.status == 0))) {
+        free(check->unproven);
+        check->unproven = NULL;
+    }
+    snapshot_destroy(without);
+    return rc;
+}
+
+/* Probes, and waits until enough nodes have committed the probe, or until the deadline. */
+static int prove_writes(struct stop_check *check)
+{
+    struct connection *connection = check->connection;
+    struct snapshot *before = check->snapshot;
+    if (!connection_has_collection(connection, HEALTH_COLLECTION) &&
+        connection_create_collection(connection, HEALTH_COLLECTION) != 0 &&
+        !connection_has_collection(connection, HEALTH_COLLECTION)) {
+        check->probe_failed = true;
+        return 0;
+    }
+    probe_run(connection, before, connection->deadline_ms);
+    check->probe_failed = before->probe.outcome != PROBE_PASSED;
+    check->snapshot = NULL;
+    uint64_t until_ms = uv_now(&connection->loop) + connection->deadline_ms;
+    int rc =
+        kho_flush(connection->client, connection->deadline_ms, waited_status_cb, &check->flush);
+    for (; rc == 0; connection_sleep(connection, POLL_MS)) {
+        rc = find_unproven(check, before);
+        if (rc != 0 || check->unproven == NULL || !keeps_quorums(check->snapshot) ||
+            uv_now(&connection->loop) >= until_ms)
+            break;
+    }
+    snapshot_destroy(before);
+    return rc;
+}
+
+/* Returns true if the reserved collection exists, or if the map can be changed to create it. */
+static bool can_probe(const struct stop_check *check)
+{
+    const struct snapshot_node *authority = check->snapshot->authority;
+    return connection_has_collection(check->connection, HEALTH_COLLECTION) ||
+           (authority != NULL && authority->health.can_write);
+}
+
+int stop_check_run(struct stop_check *check, struct connection *connection,
+                   const char *const *names, size_t count, bool probe, struct ops_error *error)
+{
+    *check = (struct stop_check){.connection = connection, .names = names, .count = count};
+    int rc = query(check, &check->snapshot);
+    /* The query has brought the client's map up to date, so the names are checked after it. */
+    for (size_t i = 0; i < count; i++)
+        if (!topology_has_node(connection->client, names[i]))
+            return ops_no_node(error, names[i]);
+    check->probed = rc == 0 && probe && keeps_quorums(check->snapshot) && can_probe(check);
+    if (check->probed)
+        rc = prove_writes(check);
+    if (rc != 0)
+        return ops_fail(error, rc, "%s", kho_strerror(rc));
+    check->ok = keeps_quorums(check->snapshot) && check->unproven == NULL && !check->probe_failed;
+    return 0;
+}
+
+void stop_check_fini(struct stop_check *check)
+{
+    snapshot_destroy(check->snapshot);
+    free(check->unproven);
+    check->snapshot = NULL;
+    check->unproven = NULL;
+}

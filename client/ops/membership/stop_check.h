@@ -1,0 +1,32 @@
+/* stop_check.h: finds out whether every partition would still have its quorums if some nodes
+ * stopped. It writes only the probe, and reserves nothing. */
+#ifndef KHO_CLIENT_OPS_MEMBERSHIP_STOP_CHECK_H
+#define KHO_CLIENT_OPS_MEMBERSHIP_STOP_CHECK_H
+
+#include "client/ops/cluster/connection.h"
+#include "client/ops/health/snapshot.h"
+
+/* It must stay in place until the connection is closed, because a flush may still refer to it. */
+struct stop_check {
+    bool ok;
+    struct snapshot
+        *snapshot; /* the latest survey, whose availability counts the nodes as stopping */
+    bool probed, probe_failed;
+    char *unproven; /* the needed nodes that did not commit the probe, as "a,b", or NULL */
+    /* The rest is private. */
+    struct connection *connection;
+    const char *const *names;
+    size_t count;
+    struct waited_status flush;
+};
+
+/* Checks the `count` named nodes. If `probe` is set, the other nodes must also commit a test write.
+ * Returns 0 if there is an answer, OPS_ENONODE, or an error of kho_health(). In every case, call
+ * stop_check_fini(). */
+int stop_check_run(struct stop_check *check, struct connection *connection,
+                   const char *const *names, size_t count, bool probe, struct ops_error *error);
+/* Returns true if the node, which may be NULL, is one of the named ones. */
+bool stop_check_names(const struct stop_check *check, const struct snapshot_node *node);
+void stop_check_fini(struct stop_check *check);
+
+#endif
