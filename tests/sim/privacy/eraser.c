@@ -499,7 +499,7 @@ void eraser_verdict(struct workload *w)
         erasure_check_disks(w);
     /* The one permitted kind of loss (ledger.h) may have hit any record. */
     for (uint32_t marker = 0;
-         marker < e->put_count && w->cluster->window_hits == 0 && !w->sim->failed; marker++)
+         marker < e->put_count && w->checked.window_hits == 0 && !w->sim->failed; marker++)
         kept_key_check(e, marker);
 }
 

@@ -351,7 +351,6 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     }
     if (w->injectors[SIM_FAULT_bad_request].enabled && !w->plan.unsurvivable && !sim->failed)
         buggy_client_final_check(w, &w->cluster->clients[w->cluster->client_count - 1]);
-    w->checked.window_hits = w->cluster->window_hits;
     w->checked.memory = w->cluster->memory_checks;
     for (uint32_t i = 0; i < options.nodes; i++) {
         w->compacted += node_stat(&w->cluster->nodes[i], STAT_compacted_segments);
@@ -362,7 +361,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     if (!sim->failed && !w->plan.unsurvivable && !w->limits.keep_running)
         map_loss_check(w);
     w->exempted[EXEMPT_unsurvivable] = w->plan.unsurvivable;
-    w->exempted[EXEMPT_crash_window] = w->cluster->window_hits > 0;
+    w->exempted[EXEMPT_crash_window] = w->checked.window_hits > 0;
     w->exempted[EXEMPT_search_gave_up] = w->history.gave_up > 0;
 }
 

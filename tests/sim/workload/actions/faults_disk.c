@@ -139,6 +139,10 @@ void exempt_ops_in_loss_window(void *workload, const struct node_shard *s, uint6
                                uint64_t until_ns)
 {
     struct workload *w = workload;
+    /* A suspect does not vote (R3), so its loss is harmless unless a second node shares it. */
+    if (shard_stat(s->shard, STAT_suspect) != 0 && w->second_weak_node < 0)
+        return;
+    w->checked.window_hits++;
     w->history.exempt_until_ns = kho_max(w->history.exempt_until_ns, until_ns + 1);
     for (size_t i = 0; i < w->history.count; i++) {
         const struct history_op *op = &w->history.ops[i];
