@@ -140,13 +140,25 @@ static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
     return time_ms != 0 ? time_ms : now.wall_ms;
 }
 
+/* Chooses a time above the versions of earlier writes (R15.4). The limit clock is read as of the
+ * call's start, because a shard that is told late adopts only the time in the statement. */
+static void claim_choose_time(const struct client *client, struct erasure_call *call,
+                              struct kho_now now)
+{
+    uint64_t wall_ms = cluster_time_ms(client, now);
+    uint64_t limit_ms =
+        clock_relay_read(client, LOGICAL_LIMIT, wall_ms, call->base.call.started_ns);
+    call->request.time_ms = kho_max(wall_ms, limit_ms);
+    call->clock_serial = limit_ms > wall_ms && call->groups.count > 0 ? client->clocks.serial : 0;
+}
+
 /* Creates the receipt of a new erasure, which has no keys yet. */
 static int receipt_begin(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     struct receipt_claim *claim = &call->request;
     int status = claim_resolve(client, call);
     if (!call->has_time_limit)
-        claim->time_ms = clock_relay_time(client, cluster_time_ms(client, now), now);
+        claim_choose_time(client, call, now);
     struct key_list groups = {0};
     for (uint32_t i = 0; i < call->groups.count && status == 0; i++) {
         struct kho_receipt_key given = call->groups.entries[i], *entry;
@@ -339,7 +351,9 @@ static bool boundaries_plan(const struct client *client, struct erasure_call *ca
     bool needed = false;
     for (uint32_t i = 0; i < call->shard_count; i++) {
         struct erasure_shard *shard = &call->shards[i];
-        shard->needs_boundary = receipt_needs_boundary(shard_slot(call, shard));
+        /* In an earlier attempt, the shard may have signed before it was told the time. */
+        shard->needs_boundary = receipt_needs_boundary(shard_slot(call, shard)) ||
+                                (call->clock_serial != 0 && !shard->has_new_boundary);
         needed |= shard->needs_boundary && shard_is_asked(client, call, shard);
     }
     return needed;
@@ -402,6 +416,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     case ERASE_BOUNDARIES:
         if (boundaries_plan(client, call))
             return ERASE_BOUNDARIES;
+        if (erasure_groups_are_fenced(client, call))
+            call->clock_serial = 0;
         status = receipt_bind(client->crypto, call->receipt);
         return status != 0 ? status : ERASE_PROGRESS;
     default:
@@ -444,11 +460,13 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
                    (call->has_deleted && some_shard_has(call, KHO_ENOTDELETED));
     uint64_t retry_ns = now.mono_ns + (call->outdated ? 0 : RETRY_NS << call->retries);
     bool retry = status == 0 && call->outdated;
+    lagging |= status == 0 && !retry && call->clock_serial != 0;
     if ((status == 0 || status == KHO_EUNAVAILABLE) && lagging && call->retries < RETRIES_MAX) {
         retry = true;
         call->retries++;
     }
-    if (status == 0 && !retry && !is_authentic(call->receipt, &call->receipt->map))
+    if (status == 0 && !retry &&
+        (call->clock_serial != 0 || !is_authentic(call->receipt, &call->receipt->map)))
         status = missing_signatures_error(call);
     attempt_stop(client, call);
     if (retry)
@@ -520,7 +538,7 @@ static void erasure_start(struct client *client, struct admin_call *base, struct
         count += client->endpoints[i]->shards;
     int status = erasure_admit(client, call);
     /* Each shard reports its clocks before it responds to the request of ERASE_CONNECT. */
-    if (status == 0 && !call->started && !call->has_time_limit)
+    if (status == 0 && (!call->started || call->clock_serial != 0) && !call->has_time_limit)
         status = clock_relay_start_all(client, cluster_time_ms(client, now), now);
     if (status == 0) {
         call->shards = client_allocate_zeroed(client, count * sizeof *call->shards);
@@ -566,7 +584,8 @@ static void erasure_finish(struct client *client, struct admin_call *base, int s
     const char *reason;
     (void)status, (void)now;
     attempt_stop(client, call);
-    if (call->started && call->authentic && is_authentic(call->receipt, &call->receipt->map) &&
+    if (call->started && call->authentic && call->clock_serial == 0 &&
+        is_authentic(call->receipt, &call->receipt->map) &&
         receipt_judge(client->crypto, call->receipt, &reason) != KHO_ERECEIPT)
         base->call.done.receipt = &call->receipt->view;
 }

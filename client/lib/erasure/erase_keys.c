@@ -150,9 +150,10 @@ void erasure_list_continue(struct erasure_shard *shard)
     }
 }
 
-/* Returns true if a read quorum has listed the group, so that no acknowledged write was missed. */
+/* Returns true if a read quorum has listed the group, so that no acknowledged write was missed. A
+ * shard counts only if it has accepted the statements of `clock_serial`. */
 static bool group_has_quorum(const struct client *client, const struct erasure_call *call,
-                             uint32_t group)
+                             uint32_t group, uint64_t clock_serial)
 {
     uint32_t partition = group_partition(&call->receipt->claim, group);
     uint32_t replicas = collection_of(call->receipt).replicas;
@@ -164,10 +165,21 @@ static bool group_has_quorum(const struct client *client, const struct erasure_c
     uint32_t count = placements_nodes(&client->map, partition, replicas, nodes, &placements);
     for (uint32_t k = 0; k < count; k++) {
         size_t first = (size_t)(receipt_slots(call->receipt, nodes[k]) - call->receipt->slots);
-        if (call->shards[first + routing_shard(client, nodes[k], partition)].status == 0)
+        uint32_t shard = routing_shard(client, nodes[k], partition);
+        const struct session *session = client->endpoints[nodes[k]]->sessions[shard];
+        if (call->shards[first + shard].status == 0 &&
+            (session != NULL ? session->clock_serial : 0) >= clock_serial)
             listed |= replica_bit(k);
     }
     return placements_have_quorum(placements, listed, quorum_of(replicas));
+}
+
+bool erasure_groups_are_fenced(const struct client *client, const struct erasure_call *call)
+{
+    for (uint32_t group = 0; group < call->receipt->claim.group_count; group++)
+        if (call->clock_serial != 0 && !group_has_quorum(client, call, group, call->clock_serial))
+            return false;
+    return true;
 }
 
 int erasure_list_end(struct client *client, struct erasure_call *call)
@@ -175,7 +187,7 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
     const struct receipt_claim *claim = &call->receipt->claim;
     struct key_list *keys = &call->keys;
     for (uint32_t group = 0; group < claim->group_count; group++)
-        if (!group_has_quorum(client, call, group))
+        if (!group_has_quorum(client, call, group, 0))
             return KHO_EUNAVAILABLE;
     if (!call->started && claim->group_count > 0 && keys->count > FIRST_KEYS_MAX)
         return -E2BIG;

@@ -176,6 +176,7 @@ struct session {
     uint8_t report_body[WIRE_HEALTH_REPORT];
     bool skew_reported;           /* a report was sent on this connection */
     bool clock_answered;          /* `clock_request` has succeeded */
+    uint64_t clock_serial;        /* of the latest statements that the shard has accepted */
     struct request clock_request; /* see clock_relay.h */
 
     struct client_op connect_op;

@@ -120,12 +120,12 @@ static int log_request(const struct request *request, const struct erasure_reque
     return 0;
 }
 
-/* If the version clock leads, the receipt has its time (R15). A fence keeps later writes above that
+/* If the limit clock leads, the receipt has its time (R15). A fence keeps later writes above that
  * time, even if their clients know only the wall clocks. The receipt would otherwise erase them. */
 static int fence_later_writes(struct server *server, uint32_t collection)
 {
     struct kho_now now = server->shared.now;
-    uint64_t time_ms = store_clock(server->store, LOGICAL_VERSION, now);
+    uint64_t time_ms = store_clock(server->store, LOGICAL_LIMIT, now);
     if (time_ms <= now.wall_ms || map_collection_by_id(store_map(server->store), collection) < 0)
         return 0;
     return store_fence_collection(server->store, collection, version_counter_at(time_ms), now);

@@ -2,7 +2,10 @@
  * hostile service cannot move the logical clocks (R15). */
 #include "tests/scenario/lib/story.h"
 
+#include <internal/proto/erasure.h>
+
 #include "client/lib/feed/cursor.h"
+#include "client/lib/rpc/clock_relay.h"
 
 static const int64_t HOUR_MS = 3600 * 1000, DECADE_MS = 10 * KHO_YEAR_MS;
 
@@ -128,7 +131,9 @@ static void test_lead_ends(void **state)
     uint64_t retries = writer->client->observed.cas_retries;
     assert_in_range(put("during", "3"), HOUR_MS / 2 - 10000, HOUR_MS / 2 + 10000);
     assert_int_equal(writer->client->observed.cas_retries, retries);
+    assert_true(node_stat(&s->nodes[0], STAT_version_lead_ms) > (uint64_t)HOUR_MS / 2 - 10000);
     story_run_ms(s, HOUR_MS + 20000);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_version_lead_ms), 0);
     assert_in_range(put("during", "4") + 1000, 0, 2000);
     story_end(s);
 }
@@ -189,7 +194,8 @@ static int request(unsigned node, uint8_t type, const uint8_t *body, size_t len,
     const uint8_t *response;
     struct raw raw;
     assert_int_equal(raw_open(&raw, &s->nodes[node], NULL, 0), 0);
-    raw_send(&raw, type, 0, len > 0, raw.hello.epoch, raw.hello.map_hash, body, len);
+    uint16_t count = type == WIRE_CLOCK && len > WIRE_CLOCK_STATEMENT ? 2 : len > 0;
+    raw_send(&raw, type, 0, count, raw.hello.epoch, raw.hello.map_hash, body, len);
     assert_int_equal(raw_receive(&raw, &header, &response), 0);
     if (ret_body != NULL)
         memcpy(ret_body, response, header.length - KHO_FRAME_HEADER);
@@ -262,22 +268,169 @@ static int sign_wrongly(const struct crypto *crypto, struct crypto_bytes message
     return 0;
 }
 
-/* One node claims a time in 50 years. Writes succeed, and follow that time only if it is signed. */
+/* Puts the logical clocks and a fence of one node ahead. */
+static void lead_alone(unsigned node, int64_t lead_ms)
+{
+    s->nodes[node].skew_ms = lead_ms;
+    highest_fence(node);
+    s->nodes[node].skew_ms = 0;
+}
+
+/* Writes follow a single node only if its time is signed, and is at most a day ahead. */
 static void test_hostile_node(void **state)
 {
     (void)state;
-    for (int is_signed = 0; is_signed < 2; is_signed++) {
+    for (int i = 0; i < 4; i++) {
+        bool is_signed = i % 2 == 0, is_near = i < 2;
         begin();
-        s->nodes[0].skew_ms = 5 * DECADE_MS;
-        highest_fence(0);
-        s->nodes[0].skew_ms = 0;
+        lead_alone(0, is_near ? 7 * HOUR_MS : 5 * DECADE_MS);
         if (!is_signed)
             s->nodes[0].credentials.crypto.node_sign = sign_wrongly;
         for (char key[] = "a"; key[0] < 'z'; key[0]++)
             put(key, "2");
-        assert_int_equal(put("new", "2") > 1000, is_signed);
+        assert_int_equal(put("new", "2") > 1000, is_signed && is_near);
         story_end(s);
     }
+}
+
+/* Returns how far the limit clock of a node's first shard is ahead, and copies its statement. */
+static int64_t limit_lead(unsigned node, uint8_t *ret_statement)
+{
+    assert_int_equal(request(node, WIRE_CLOCK, NULL, 0, ret_statement), 0);
+    return (int64_t)(wire_clock_time(ret_statement, LOGICAL_LIMIT) -
+                     node_now(&s->nodes[node]).wall_ms);
+}
+
+/* A shard adopts a distant time only as far as two different nodes have signed it. */
+static void test_second_signer(void **state)
+{
+    (void)state;
+    uint8_t both[2 * WIRE_CLOCK_STATEMENT], *second = both + WIRE_CLOCK_STATEMENT;
+    begin();
+    lead_alone(0, 5 * DECADE_MS);
+    lead_alone(1, DECADE_MS);
+    limit_lead(0, both);
+    limit_lead(0, second);
+    assert_int_equal(request(2, WIRE_CLOCK, both, sizeof both, NULL), 0);
+    second[WIRE_CLOCK_TIMES] = 1; /* the signer */
+    assert_int_equal(request(2, WIRE_CLOCK, both, sizeof both, NULL), KHO_ESIGNATURE);
+    assert_true(limit_lead(2, second) <= 0);
+    limit_lead(1, second);
+    assert_int_equal(request(2, WIRE_CLOCK, both, sizeof both, NULL), 0);
+    assert_in_range(limit_lead(2, second), DECADE_MS - 10000, DECADE_MS);
+    story_end(s);
+}
+
+/* An admin's ballots may go far ahead. After a lost ballot, they still ignore a single replica's
+ * distant promise, unless no quorum exists without that replica. */
+static void test_admin_ignores_single_replica(void **state)
+{
+    (void)state;
+    uint8_t statement[WIRE_CLOCK_STATEMENT];
+    begin();
+    writer = s->client;
+    for (char key[] = "a"; key[0] < 'i'; key[0]++)
+        put(key, "1");
+    lead_alone(0, 5 * DECADE_MS);
+    node_kill(&s->nodes[1]); /* its promise mark then refuses each first ballot */
+    story_start(s, 1);
+    story_run_ms(s, 3000);
+    for (char key[] = "a"; key[0] < 'i'; key[0]++)
+        assert_true(put(key, "2") < LOGICAL_LEAD_MIN_MS);
+    assert_true(limit_lead(2, statement) < LOGICAL_LEAD_MIN_MS);
+    node_kill(&s->nodes[1]);
+    for (char key[] = "a"; key[0] < 'i'; key[0]++)
+        story_put(s, key, "3");
+    story_end(s);
+}
+
+/* A relay starts while the only shard that leads still has a request of the previous one. It is not
+ * asked again, so the client must keep its statement. */
+static void test_overlapping_relays(void **state)
+{
+    (void)state;
+    begin();
+    lead_alone(0, HOUR_MS);
+    struct client *client = writer->client;
+    node_pause(&s->nodes[1], 100 * SIM_MS);
+    node_pause(&s->nodes[2], 100 * SIM_MS);
+    struct kho_now now = sim_client_now(writer);
+    struct call_result result = {0};
+    const struct kho_item item = {.key = "old", .key_len = 3};
+    assert_int_equal(clock_relay_start_all(client, now.wall_ms, now), 0);
+    /* The call makes the simulator run the client. */
+    assert_int_equal(submit_records(&result, writer, CLIENT_GET, "records", &item, 1, 0), 0);
+    for (unsigned i = 0; i < 50000 && clock_relay_time(client, now.wall_ms, now) == now.wall_ms;
+         i++)
+        cluster_run(s->cluster, 1000);
+    node_pause(&s->nodes[0], 500 * SIM_MS);
+    assert_int_equal(clock_relay_start_all(client, now.wall_ms, sim_client_now(writer)), 0);
+    story_run_ms(s, 300);
+    assert_in_range(clock_relay_time(client, now.wall_ms, now) - now.wall_ms, HOUR_MS - 10000,
+                    HOUR_MS);
+    assert_true(call_result_wait(&result, writer, 60 * SIM_S));
+    call_result_fini(&result);
+    story_end(s);
+}
+
+/* While the clocks lead, each erasure boundary raises the collection's fence. A service asks for
+ * boundaries several times per round trip of a writer, whose puts must still succeed. */
+static void test_boundaries_starve_no_writer(void **state)
+{
+    (void)state;
+    uint8_t body[ERASURE_REQUEST_SIZE];
+    const struct kho_item item = {.key = "during", .key_len = 6};
+    erasure_request_encode(&(struct erasure_request){ERASURE_BOUNDARY, .collection = 1}, body);
+    for (int64_t lead_ms = 0; lead_ms <= HOUR_MS; lead_ms += HOUR_MS) {
+        struct raw raws[3];
+        begin();
+        story_grant(s, "reader", 1, KHO_RIGHT_ERASE);
+        s->cluster->raw_crypto = &reader_crypto.crypto;
+        set_clocks(lead_ms);
+        put("during", "1");
+        put("during", "2");
+        set_clocks(0);
+        for (unsigned i = 0; i < 3; i++) {
+            node_kill(&s->nodes[i]);
+            story_start(s, i);
+            assert_int_equal(raw_open_shard(&raws[i], &s->nodes[i],
+                                            raw_partition(s->cluster, "during") % 2, NULL, 0),
+                             0);
+        }
+        sim_client_restart_as(writer, &writer_crypto.crypto);
+        vnet_options(s->cluster->net)->distance_ns = 3 * SIM_MS;
+        for (unsigned puts = 0; puts < 5; puts++) {
+            struct call_result result = {0};
+            assert_int_equal(submit_records(&result, writer, CLIENT_PUT, "records", &item, 1, 2000),
+                             0);
+            while (!call_result_wait(&result, writer, 2 * SIM_MS))
+                for (struct raw *raw = raws; raw < raws + 3; raw++)
+                    raw_send(raw, WIRE_ERASE, 0, 0, raw->hello.epoch, raw->hello.map_hash, body,
+                             sizeof body);
+            assert_int_equal(result.results[0].status, 0);
+            call_result_fini(&result);
+        }
+        for (unsigned i = 0; i < 3; i++)
+            raw_close(&raws[i]);
+        story_end(s);
+    }
+}
+
+/* A lead does not delay the purge of an earlier tombstone, and delays a later one by its size. */
+static void test_purge(void **state)
+{
+    (void)state;
+    struct kho_repair_result repaired;
+    begin();
+    assert_int_equal(story_write(s, writer, CLIENT_DEL, "before", NULL, NULL, 0).status, 0);
+    fault(HOUR_MS, 2);
+    assert_int_equal(story_write(s, writer, CLIENT_DEL, "during", NULL, NULL, 0).status, 0);
+    for (unsigned hours = 0; hours < 3; hours++) {
+        story_run_ms(s, hours == 0 ? 300000 : HOUR_MS);
+        assert_int_equal(story_repair(s, &repaired), 0);
+        assert_int_equal(repaired.tombstones_purged, hours > 0);
+    }
+    story_end(s);
 }
 
 /* An append collects promises if its ballot is ahead of the wall clocks. */
@@ -314,7 +467,8 @@ static int put_newer(struct sim_client *client, const char *key, int64_t lead_ms
     return status;
 }
 
-/* Another cluster's versions may lead by 30 s for a service, and by a day for an admin. */
+/* Another cluster's versions may lead by 30 s for a service, and by as much as a copy for an admin,
+ * so that a lead stops no mirror and no restore. */
 static void test_versions_of_another_cluster(void **state)
 {
     (void)state;
@@ -322,7 +476,10 @@ static void test_versions_of_another_cluster(void **state)
     assert_int_equal(put_newer(writer, "a", 29000), 0);
     assert_int_equal(put_newer(writer, "b", 40000), KHO_ETOOFAR);
     assert_int_equal(put_newer(s->client, "c", 23 * HOUR_MS), 0);
-    assert_int_equal(put_newer(s->client, "d", 25 * HOUR_MS), KHO_ETOOFAR);
+    assert_int_equal(put_newer(s->client, "d", DECADE_MS), 0);
+    assert_int_equal(put_newer(s->client, "e", 11 * DECADE_MS), KHO_ETOOFAR);
+    assert_in_range(put("d", "2"), DECADE_MS - 10000, DECADE_MS);
+    assert_in_range(put("new", "2") + 1000, 0, 2000);
     story_end(s);
 }
 
@@ -337,6 +494,11 @@ int main(void)
         cmocka_unit_test(test_hostile_service),
         cmocka_unit_test(test_fence_after_crash),
         cmocka_unit_test(test_hostile_node),
+        cmocka_unit_test(test_second_signer),
+        cmocka_unit_test(test_admin_ignores_single_replica),
+        cmocka_unit_test(test_overlapping_relays),
+        cmocka_unit_test(test_boundaries_starve_no_writer),
+        cmocka_unit_test(test_purge),
         cmocka_unit_test(test_append),
         cmocka_unit_test(test_versions_of_another_cluster),
     };

@@ -84,7 +84,7 @@ static void test_if_newer(void **state)
     expect_version(expect_get(s, 0, ALL_NODES, "new"), newer);
     expect_version(expect_applied(write_item(s, 0, item_if(NULL, KHO_IF_NEWER, future))), future);
     expect_changed(write_item(s, 0, item_if("new", KHO_IF_NEWER, newer)), no_version);
-    future.counter = counter_in(s, 3 * KHO_COUNTER_AHEAD_MS);
+    future.counter = counter_in(s, KHO_COUNTER_COPY_AHEAD_MS + KHO_YEAR_MS);
     expect_result(write_item(s, 0, item_if("x", KHO_IF_NEWER, future)), KHO_ETOOFAR,
                   KHO_NOT_APPLIED);
     expect_get(s, 0, ALL_NODES, NULL);

@@ -205,21 +205,23 @@ static void keys_that_only_the_absent_node_had_are_added(void **state)
     end();
 }
 
-/* The versions are an hour ahead of the corrected clocks, and no client knows that yet (R15). */
-static void the_time_of_an_erasure_follows_the_versions(void **state)
+/* A record that only an absent node has is ahead of the corrected clocks, and no client knows that
+ * yet (R15). The receipt must erase it, and must keep a record that is written later. */
+static void erase_after_clock_fault(int64_t lead_ms, bool restart)
 {
-    (void)state;
     begin(3);
     for (unsigned i = 0; i < 3; i++)
-        s->nodes[i].skew_ms = 3600 * 1000;
+        s->nodes[i].skew_ms = lead_ms;
     story_put(s, "42/name", "An");
     plant("42/late");
-    for (unsigned i = 0; i < 3; i++) {
-        node_kill(&s->nodes[i]);
+    story_put(s, "42/name", "An"); /* a real write in doubt would have had promises too */
+    for (unsigned i = 0; i < 3; i++)
         s->nodes[i].skew_ms = 0;
+    node_kill(&s->nodes[2]);
+    for (unsigned i = 0; restart && i < 2; i++) {
+        node_kill(&s->nodes[i]);
+        bring_back(i);
     }
-    bring_back(0);
-    bring_back(1);
     sim_client_restart_as(officer, &officer_keys.crypto);
     assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
     sim_client_restart_as(s->client, &s->cluster->admin.crypto);
@@ -234,6 +236,25 @@ static void the_time_of_an_erasure_follows_the_versions(void **state)
     story_expect(s, "42/late", NULL);
     story_expect(s, "42/new", "new");
     end();
+}
+
+static void the_time_of_an_erasure_follows_the_versions(void **state)
+{
+    (void)state;
+    erase_after_clock_fault(3600 * 1000, true);
+    erase_after_clock_fault(10 * KHO_YEAR_MS, true);
+}
+
+static void the_time_of_an_erasure_follows_single_keys(void **state)
+{
+    (void)state;
+    erase_after_clock_fault(3600 * 1000, false);
+}
+
+static void the_time_of_an_erasure_follows_a_small_lead(void **state)
+{
+    (void)state;
+    erase_after_clock_fault(5000, false);
 }
 
 /* The other nodes get the old record after they have signed their boundaries, and no listing shows
@@ -675,6 +696,8 @@ int main(void)
         cmocka_unit_test(a_complete_receipt_needs_no_node),
         cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
         cmocka_unit_test(the_time_of_an_erasure_follows_the_versions),
+        cmocka_unit_test(the_time_of_an_erasure_follows_single_keys),
+        cmocka_unit_test(the_time_of_an_erasure_follows_a_small_lead),
         cmocka_unit_test(a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries),
         cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),

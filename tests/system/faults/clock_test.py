@@ -11,11 +11,14 @@ A preloaded library (clock_shift.c) shifts the clocks by replacing the C library
 
 import os
 import random
+import ssl
 import struct
 import time
+from unittest import mock
 
 import pytest
 
+from certs import CA
 from harness import BIN, STATUS, connect, hello, path, receive, say
 from history import OUTAGE_ERRORS, Story
 from members import free_ports
@@ -50,7 +53,10 @@ class Clock:
 
 def node_time_ms(member):
     """Returns the wall time in the node's HELLO (wire.h), in milliseconds."""
-    connection = connect(int(member.address.split(":")[1]))
+    context = ssl.create_default_context(cafile=os.path.join(os.environ["KHO_CERTS"], "ca.pem"))
+    context.check_hostname = False
+    context.load_cert_chain(*(os.path.join(os.environ["KHO_CERTS"], name) for name in ("cert.pem", "key.pem")))
+    connection = context.wrap_socket(connect(member.port))
     connection.sendall(hello())
     response = receive(connection, 128)
     connection.close()
@@ -65,16 +71,52 @@ def check_node_clock(member, clock):
         "node %s follows the shifted clock, but differs by %d ms" % (member.name, error_ms)
 
 
+def secured_cluster(clusters, clocks):
+    """Returns a cluster whose certificates and grants stay valid across all jumps."""
+    issuer = Clock("issuer")
+    issuer.move(-YEARS - 24 * HOUR)
+    with mock.patch.dict(os.environ, issuer.environment):
+        ca = CA(lifetime="22y")
+        admin, service = ca.issue("admin", "tester", "21y"), ca.issue("service", "application", "21y")
+        certs = {name: ca.issue("node", name, "21y") for name in clocks}
+    os.environ["KHO_CERTS"] = admin
+    members = clusters.of([
+        clusters.member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2, certs=certs[name])
+        for name, port in zip(clocks, free_ports(3))])
+    members.kho("collection", "create", "others")
+    members.service, members.admitted = service, {"records", "others"}
+    for collection in members.admitted:
+        members.grant("application", collection, "list,write", until="11y")
+    return members
+
+
+def test_versions_lead_only_as_far_as_most_clocks_did(clusters):
+    """One clock is ten years ahead throughout, and the other two are an hour ahead for a while."""
+    clocks = {name: Clock(name) for name in "abc"}
+    members = secured_cluster(clusters, clocks)
+    clocks["a"].move(YEARS)
+    for jump_ns in (0, HOUR):
+        clocks["b"].move(jump_ns)
+        clocks["c"].move(jump_ns)
+        time.sleep(0.2)
+        during_ms = members.kho("--json", "put", "others", "key", "v").json()["written_ms"]
+        assert abs(during_ms - time.time() * 1000 - jump_ns / 1e6) < 15000, "the version has the majority's time"
+        clocks["b"].move(0)
+        clocks["c"].move(0)
+        for member in members:
+            member.kill()
+            member.start()
+        after_ms = members.kho("--json", "put", "others", "key", "w").json()["written_ms"]
+        assert during_ms <= after_ms < time.time() * 1000 + jump_ns / 1e6 + 15000, \
+            "a crash adds only the lead of the promise mark"
+
+
 def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     opts = settings(jumps=20, seed=1, json="")
     random.seed(opts.seed)
     assert os.path.exists(LIBRARY), "libclock_shift.so is built"
     clocks = {name: Clock(name) for name in "abc"}
-    # No certificate is valid across these jumps.
-    members = clusters.of([
-        clusters.member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2, secure=False)
-        for name, port in zip("abc", free_ports(3))])
-    members.kho("collection", "create", "others")
+    members = secured_cluster(clusters, clocks)
     client_clock = Clock("client")
     # A node whose clock is more than a day behind the others refuses versions that are based on their
     # time (R6).

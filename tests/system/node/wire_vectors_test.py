@@ -117,6 +117,12 @@ def prepare_entries():
     }
 
 
+def clock_statement():
+    WIRE.says("{ version_ms 8, limit_ms 8, attestation 100 } x count")
+    WIRE.says("the attestation is zero except for the node's index")
+    return numbers((8, WALL_MS), (8, WALL_MS + 1)) + Description("attestation.h").pack(100, (0, 2, "node", 2))
+
+
 def changes_entries():
     WIRE.says("{ the request of LIST with mode 0 32, after 8, fence 8 }, count 1")
     WIRE.says("{ the header of a LIST response 16, fence 8 }")
@@ -191,6 +197,7 @@ def test_descriptions_give_the_golden_vectors(golden):
         **changes_entries(),
         "fence_request": frame(22, 1, numbers((8, WALL_MS << 20)), *map_fields,
                                (40, 16, "cluster", CLUSTER)),
+        "clock_request": frame(27, 1, clock_statement(), *map_fields, (40, 16, "cluster", CLUSTER)),
         "status_metrics": status_metrics(),
         "map_request": frame(12, 0, b""),
         "write_request": frame(2, 1, record(b"key", b"value"), *map_fields,

@@ -138,7 +138,8 @@ static void changes(void **state)
     expect_vector("changes_header", bytes, WIRE_CHANGES_HEADER);
 }
 
-/* A record with a lineage, the entries of PREPARE and a FENCE encode to the golden bytes. */
+/* A record with a lineage, the entries of PREPARE, a FENCE and a CLOCK encode to the golden bytes.
+ */
 static void promises(void **state)
 {
     (void)state;
@@ -175,6 +176,18 @@ static void promises(void **state)
     kho_store64(bytes + KHO_FRAME_HEADER, WALL_MS << 20);
     wire_frame_seal(bytes, &header, false);
     expect_vector("fence_request", bytes, header.length);
+
+    uint8_t clock[KHO_FRAME_HEADER + WIRE_CLOCK_STATEMENT] = {0};
+    uint8_t *statement = clock + KHO_FRAME_HEADER;
+    header.type = WIRE_CLOCK;
+    header.length = sizeof clock;
+    kho_store64(statement, WALL_MS);
+    kho_store64(statement + 8, WALL_MS + 1);
+    kho_store16(statement + WIRE_CLOCK_TIMES, 2);
+    wire_frame_seal(clock, &header, false);
+    expect_vector("clock_request", clock, sizeof clock);
+    assert_int_equal(wire_clock_time(statement, LOGICAL_VERSION), WALL_MS);
+    assert_int_equal(wire_clock_time(statement, LOGICAL_LIMIT), WALL_MS + 1);
 }
 
 /* The golden map decodes to the expected fields. */
