@@ -11,14 +11,13 @@ A preloaded library (clock_shift.c) shifts the clocks by replacing the C library
 
 import os
 import random
-import ssl
 import struct
 import time
 from unittest import mock
 
 import pytest
 
-from certs import CA
+from certs import CA, tls_context
 from harness import BIN, STATUS, connect, hello, path, receive, say
 from history import OUTAGE_ERRORS, Story
 from members import free_ports
@@ -53,10 +52,7 @@ class Clock:
 
 def node_time_ms(member):
     """Returns the wall time in the node's HELLO (wire.h), in milliseconds."""
-    context = ssl.create_default_context(cafile=os.path.join(os.environ["KHO_CERTS"], "ca.pem"))
-    context.check_hostname = False
-    context.load_cert_chain(*(os.path.join(os.environ["KHO_CERTS"], name) for name in ("cert.pem", "key.pem")))
-    connection = context.wrap_socket(connect(member.port))
+    connection = tls_context(os.environ["KHO_CERTS"]).wrap_socket(connect(member.port))
     connection.sendall(hello())
     response = receive(connection, 128)
     connection.close()

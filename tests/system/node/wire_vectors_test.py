@@ -44,7 +44,7 @@ class Description:
     def __init__(self, name):
         self.name = name
         self.text = " ".join(
-            read("include", "proto", name).split("*/")[0].replace("\n *", " ").split())
+            read("include", "internal", "proto", name).split("*/")[0].replace("\n *", " ").split())
 
     def says(self, sentence):
         assert sentence in self.text, "%s says: %s" % (self.name, sentence)
