@@ -3,6 +3,7 @@
 
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/disk/damage.h"
+#include "tests/sim/disk/ledger.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/faults_node.h"
 
@@ -139,8 +140,14 @@ void exempt_ops_in_loss_window(void *workload, const struct node_shard *s, uint6
                                uint64_t until_ns)
 {
     struct workload *w = workload;
-    /* A suspect does not vote (R3), so its loss is harmless unless a second node shares it. */
-    if (shard_stat(s->shard, STAT_suspect) != 0 && w->second_weak_node < 0)
+    /* A shard has noticed the loss if it is suspect, or has marked damage within a log that is
+     * otherwise complete. It then does not vote (R2, R3), which is enough if no other node is weak.
+     */
+    bool complete =
+        shard_stat(s->shard, STAT_durable_sequence) >= vdisk_ledger(s->disk)->acknowledged_sequence;
+    bool noticed = shard_stat(s->shard, STAT_suspect) != 0 ||
+                   (complete && shard_stat(s->shard, STAT_damage_markers) != 0);
+    if (noticed && w->second_weak_node < 0)
         return;
     w->checked.window_hits++;
     w->history.exempt_until_ns = kho_max(w->history.exempt_until_ns, until_ns + 1);
