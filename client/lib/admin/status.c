@@ -52,6 +52,36 @@ void status_free_result(struct client *client, struct admin_call *base)
     status->node_count = 0;
 }
 
+/* Returns true if a grant is in effect by the client's clock, but not by one that is `ahead_ms`
+ * ahead. */
+static bool ends_a_grant(const struct client *client, uint64_t ahead_ms, struct kho_now now)
+{
+    for (uint32_t i = 0; i < client->map.security.grant_count; i++) {
+        struct kho_grant grant;
+        map_grant(&client->map.security, i, &grant);
+        if (grant.until_s > now.wall_ms / 1000 && grant.until_s <= (now.wall_ms + ahead_ms) / 1000)
+            return true;
+    }
+    return false;
+}
+
+/* Clocks that agree with each other are normally trusted. But if they end a grant early, a service
+ * is denied, so they are reported as ahead. The nodes are not told, because the client's clock may
+ * be the wrong one. */
+static void status_note_common_skew(const struct client *client, struct status *status,
+                                    struct kho_now now)
+{
+    struct skew_reference reference = skew_reference(client, now);
+    if ((int64_t)reference.offset_ms <= (int64_t)KHO_CLOCK_SKEW_MAX_MS ||
+        !ends_a_grant(client, reference.offset_ms, now))
+        return;
+    for (uint32_t i = 0; i < status->node_count; i++) {
+        uint64_t *stats = status->nodes[i].stats;
+        if (stats[STAT_clock_behind_ms] == 0)
+            stats[STAT_clock_ahead_ms] += reference.offset_ms;
+    }
+}
+
 /* Updates the statistics on clock skew and epoch lag. Nodes never talk to each other, so a node
  * knows these only from earlier reports of clients. This call has just compared all nodes, so it
  * replaces the values with its own. It also sends the new values to each node whose clock or epoch
@@ -92,8 +122,10 @@ void status_finish(struct client *client, struct admin_call *base, int code, str
             if (status->shard_queries[i].requested &&
                 status->results[status->shard_queries[i].node].status == 0)
                 status->results[status->shard_queries[i].node].status = KHO_EDEADLINE;
-    if (code == 0)
+    if (code == 0) {
         status_update_skew_and_lag(client, status, now);
+        status_note_common_skew(client, status, now);
+    }
     for (uint32_t i = 0; i < status->node_count; i++)
         if (status->results[i].status != 0)
             status->results[i].stat_count = 0;

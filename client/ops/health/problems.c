@@ -303,9 +303,10 @@ static void add_lone_lead(struct snapshot *snapshot, const struct snapshot_node 
         add(snapshot, "versions_ahead", node,
             ops_format("The versions of node %s alone are %s ahead, so it refuses new writes.",
                        node->name, lead.text));
-    finding_advise(problem, "reinitialise",
-                   "If this persists, run 'kho repair'. Then start node {node} on a new data "
-                   "directory from 'kho-node init', and run 'kho status' again.");
+    finding_advise(
+        problem, "reinitialise",
+        "The next write usually ends this. Only if it persists after writes, run 'kho repair', and "
+        "then start node {node} on a new data directory from 'kho-node init'.");
 }
 
 static void add_probe_failure(struct snapshot *snapshot)

@@ -178,8 +178,10 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     story.verify()
 
 
-@pytest.mark.parametrize("moved, hours", [("abc", 7), ("abc", 72), ("ab", 72), ("a", 7), ("a", 72)])
-def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, hours):
+@pytest.mark.parametrize("moved, restarted, hours", [
+    ("abc", "abc", 7), ("abc", "abc", 72), ("abc", "a", 72), ("abc", "", 72), ("ab", "ab", 72), ("ab", "a", 72),
+    ("a", "a", 72)])
+def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, restarted, hours):
     """Nodes restart and give promises while their clocks are ahead. Then the clocks are corrected."""
     clocks = {name: Clock(name) for name in "abc"}
     nodes = {name: clusters.member(name, environment=clocks[name].environment) for name in "abc"}
@@ -202,7 +204,7 @@ def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, hours):
     for name in moved:
         clocks[name].move(hours * HOUR)
     assert judge("ahead")["health"] == ("healthy" if moved == "abc" else "degraded")
-    for name in moved:
+    for name in restarted:
         nodes[name].kill()
         nodes[name].start()
     judge("restarted")
@@ -214,7 +216,7 @@ def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, hours):
     say("status shows the lead that a new record gets")
     lead_ms = put("new").json()["written_ms"] - time.time() * 1000
     assert status["version_lead_ms"] > lead_ms - 120000
-    if moved == "abc":
+    if restarted == "abc":
         assert status["health"] == "healthy" and abs(status["version_lead_ms"] - hours * 3600000) < 120000
         assert "Warning: New versions are up to" in cluster.kho(*STATUS).text
     if status["health"] == "healthy":
@@ -223,3 +225,15 @@ def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, hours):
         assert put("old").code == 0 and put("without c").code == 0
     else:
         assert [problem["code"] for problem in status["problems"]] == ["versions_ahead"]
+
+
+def test_status_is_not_healthy_if_clocks_that_agree_end_a_grant_early(clusters):
+    clock = Clock("all")
+    cluster = clusters.loopback(environment=clock.environment)
+    cluster.grant(cluster.SERVICE, "records", "list,write", until="1d")
+    clock.move(72 * HOUR)
+    assert cluster.kho("--json", "put", "records", "key", "v", expect=None).json()["code"] == "EDENIED"
+    assert cluster.kho(*STATUS, "--json", expect=8).json()["next"]["code"] == "clock_ahead"
+    clock.move(0)
+    cluster.kho("put", "records", "key", "v")
+    cluster.kho(*STATUS, expect=0)

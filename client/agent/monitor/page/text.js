@@ -227,10 +227,11 @@ const TEXT = {
       "lại sang mọi bản sao, hãy chấp nhận mất mát. Lệnh sẽ sửa những gì sửa được, liệt kê " +
       "phần còn lại rồi hỏi xác nhận."],
   "next.reinitialise": [
-    "If this persists, run 'kho repair'. Then start node {node} on a new data directory " +
-      "from 'kho-node init', and run 'kho status' again.",
-    "Nếu tình trạng kéo dài, chạy 'kho repair'. Sau đó chạy nút {node} trên thư mục dữ liệu " +
-      "mới do 'kho-node init' tạo, rồi chạy lại 'kho status'."],
+    "The next write usually ends this. Only if it persists after writes, run 'kho repair', " +
+      "and then start node {node} on a new data directory from 'kho-node init'.",
+    "Lần ghi tiếp theo thường chấm dứt tình trạng này. Chỉ khi nó vẫn còn sau các lần ghi, " +
+      "hãy chạy 'kho repair', rồi chạy nút {node} trên thư mục dữ liệu mới do 'kho-node init' " +
+      "tạo."],
   "next.check_node": [
     "Check the address and the log of node {node}.",
     "Kiểm tra địa chỉ và nhật ký của nút {node}."],
