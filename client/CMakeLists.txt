@@ -82,29 +82,25 @@ if(KHO_CLI)
   kho_man_page(dist/man/kho.conf.5.scd kho_cli)
   install(FILES dist/kho.bash-completion RENAME kho
     DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
-  # The systemd unit of the repair daemon.
-  configure_file(dist/kho-repair.service.in kho-repair.service @ONLY)
-  install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-repair.service DESTINATION lib/systemd/system)
-  kho_install_conf(kho-repair.conf)
-  # The units of the audit collector, of the backup and of the mirrors.
-  foreach(unit kho-audit.service kho-backup.service kho-mirror@.service)
-    configure_file(dist/${unit}.in ${unit} @ONLY)
-    install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${unit} DESTINATION lib/systemd/system)
-  endforeach()
-  install(FILES dist/kho-backup.timer DESTINATION lib/systemd/system)
-  kho_install_conf(kho-audit.conf)
-  kho_install_conf(kho-backup.conf)
-  kho_install_conf(kho-mirror.conf)
-  # The monitor's unit, and the files for Prometheus and Grafana.
-  configure_file(dist/kho-monitor.service.in kho-monitor.service @ONLY)
-  install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-monitor.service DESTINATION lib/systemd/system)
-  kho_install_conf(kho-monitor.conf)
-  install(FILES dist/prometheus-alerts.yml dist/grafana-dashboard.json
-    DESTINATION ${CMAKE_INSTALL_DATADIR}/kho)
 endif()
 
+# kho-agent, its unit, and the files for Prometheus and Grafana.
 add_executable(kho-agent agent/main.c)
 target_link_libraries(kho-agent PRIVATE kho_flags kho_agent)
+install(TARGETS kho-agent RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+kho_man_page(dist/man/kho-agent.8.scd kho-agent)
+install(FILES dist/kho-agent.bash-completion RENAME kho-agent
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
+configure_file(dist/kho-agent@.service.in kho-agent@.service @ONLY)
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-agent@.service DESTINATION lib/systemd/system)
+foreach(job audit backup)
+  install(FILES dist/kho-agent-state.conf DESTINATION lib/systemd/system/kho-agent@${job}.service.d)
+endforeach()
+foreach(job audit backup mirror monitor repair)
+  kho_install_conf(kho-${job}.conf)
+endforeach()
+install(FILES dist/prometheus-alerts.yml dist/grafana-dashboard.json
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/kho)
 
 # Example services, which the tests run.
 file(GLOB KHO_EXAMPLES RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/examples CONFIGURE_DEPENDS examples/*.c)

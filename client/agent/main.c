@@ -7,6 +7,7 @@
 #include <internal/base/std_fds.h>
 #include <internal/program/help.h>
 
+#include "client/agent/audit/audit_job.h"
 #include "client/agent/backup/backup_job.h"
 #include "client/agent/common/exit_code.h"
 #include "client/agent/common/kho_conf.h"
@@ -15,7 +16,8 @@
 #include "client/agent/repair/repair.h"
 
 static const struct program program = {.name = "kho-agent", .globals = args_globals};
-static const struct job_type *const jobs[] = {&repair_job, &monitor_job, &backup_job, &mirror_job};
+static const struct job_type *const jobs[] = {&repair_job, &monitor_job, &backup_job, &mirror_job,
+                                              &audit_job};
 
 enum { SUMMARY_COLUMN = 12 };
 
@@ -31,7 +33,7 @@ static void print_overview(void)
         "that all jobs accept. The exit codes are those of kho.\n\n"
         "A job logs to standard error, or with --json to standard output, one object per line. "
         "SIGHUP reloads its configuration and its certificate.\n\n"
-        "The unit kho-agent@JOB runs a job with the file /etc/kho/agent/JOB.conf. To run a job "
+        "The unit kho-agent@JOB runs a job with the file /etc/kho/kho-JOB.conf. To run a job "
         "several times, append a hyphen and any name to JOB, as in mirror-notes.");
 }
 

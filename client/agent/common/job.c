@@ -242,6 +242,8 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
     }
     if (rc == 0)
         job->connections[0] = ret_connection;
+    if (rc == 0 && job->failure != 0)
+        job_report(job, LEVEL_INFO, "connected", 0, NULL, "connected to %s", target.seeds);
     target_fini(&target);
     return rc;
 }

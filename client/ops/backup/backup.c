@@ -132,7 +132,7 @@ static int write_point(struct backup *backup, struct point *point, struct ops_er
 static int continue_chain(const struct backup *backup, const struct catalog_entry *last,
                           struct point *point, struct ops_error *error)
 {
-    struct chain chain;
+    struct point_chain chain;
     int rc = catalog_chain(&backup->catalog, last, &chain, error);
     if (rc != 0) {
         ops_detail(error, "%s was not backed up; %s", point->collection,

@@ -303,17 +303,17 @@ int catalog_previous(const struct catalog *catalog, const struct catalog_entry *
 }
 
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
-                  struct chain *ret_chain, struct ops_error *error)
+                  struct point_chain *ret_chain, struct ops_error *error)
 {
     struct point point;
     int rc = read_header(last, &point, error);
     if (rc != 0)
         return rc;
-    struct chain chain = {.first = last,
-                          .last = last,
-                          .point = point,
-                          .records = point.records,
-                          .encrypted = point.encrypted};
+    struct point_chain chain = {.first = last,
+                                .last = last,
+                                .point = point,
+                                .records = point.records,
+                                .encrypted = point.encrypted};
     for (; !chain.first->full; chain.first--) {
         rc = catalog_previous(catalog, chain.first, &point, &point, error);
         if (rc != 0)

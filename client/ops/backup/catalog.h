@@ -72,7 +72,7 @@ int catalog_previous(const struct catalog *catalog, const struct catalog_entry *
                      const struct point *point, struct point *ret_previous,
                      struct ops_error *error);
 
-struct chain {
+struct point_chain {
     const struct catalog_entry *first, *last; /* `first` is a full point */
     struct point point;                       /* the header of `last` */
     uint64_t full_started_ms;                 /* when `first` began */
@@ -82,6 +82,6 @@ struct chain {
 /* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does
  * not read their blocks. */
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
-                  struct chain *ret_chain, struct ops_error *error);
+                  struct point_chain *ret_chain, struct ops_error *error);
 
 #endif

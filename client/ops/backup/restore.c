@@ -123,7 +123,7 @@ static int copy_point(struct restore *restore, const struct catalog_entry *entry
  * collection could purge a deletion before the older record of the same key arrived. */
 static int copy_chain(struct restore *restore)
 {
-    const struct chain *chain = &restore->options->chain;
+    const struct point_chain *chain = &restore->options->chain;
     int rc = 0;
     restore->progress = (struct ops_progress){.what = "restore", .total = chain->records};
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
@@ -187,7 +187,7 @@ static int build_collection(struct restore *restore)
 /* Refuses an existing collection, and then a damaged file, which takes longer to find. */
 static int check_before_writing(struct restore *restore)
 {
-    const struct chain *chain = &restore->options->chain;
+    const struct point_chain *chain = &restore->options->chain;
     struct kho_collection_info existing;
     struct point point;
     int rc = remote_find(&restore->remote, restore->options->name, &existing);
@@ -210,7 +210,7 @@ static int check_before_writing(struct restore *restore)
 }
 
 int restore_find_chain(const struct catalog *catalog, const char *collection, uint32_t number,
-                       struct chain *ret_chain, struct ops_error *error)
+                       struct point_chain *ret_chain, struct ops_error *error)
 {
     const struct catalog_entry *last = catalog_find(catalog, collection, number);
     if (last == NULL)

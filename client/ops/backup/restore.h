@@ -10,10 +10,10 @@
  * the catalog. If the catalog has a master key, a chain that is not encrypted fails with
  * KHO_ECHECKSUM. */
 int restore_find_chain(const struct catalog *catalog, const char *collection, uint32_t number,
-                       struct chain *ret_chain, struct ops_error *error);
+                       struct point_chain *ret_chain, struct ops_error *error);
 
 struct restore_options {
-    struct chain chain;
+    struct point_chain chain;
     const char *name; /* the name that the collection gets; see remote_check_name() */
     bool take_over;   /* rename a collection that has the name, instead of failing */
     /* Returns true for a record that was erased and must be left out. */

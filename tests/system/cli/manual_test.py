@@ -10,7 +10,7 @@ import shutil
 
 import pytest
 
-from harness import KHO, NODE, ROOT, path, run
+from harness import AGENT, KHO, NODE, ROOT, path, run
 
 KHO_COMPLETION = ("client/dist/kho.bash-completion", "_kho", KHO)
 NODE_COMPLETION = ("node/dist/kho-node.bash-completion", "_kho_node", NODE)
@@ -85,6 +85,18 @@ def test_bash_completes_every_command_and_option_of_kho(commands):
         text = help_of(command)
         assert complete(*KHO_COMPLETION, *command.split(), "--") == options_in(text) | options_in(overview), \
             "bash completes every option of kho " + command
+
+
+def test_page_and_completion_of_kho_agent_have_every_job_and_option():
+    jobs = {entry.name for entry in os.scandir(ROOT + "/client/agent") if entry.is_dir()} - {"common"}
+    page = man_page("client/dist/man/kho-agent.8.scd", AGENT)
+    completion = ("client/dist/kho-agent.bash-completion", "_kho_agent", AGENT)
+    assert complete(*completion, "") == jobs | {"help", "version"}, "bash completes every job"
+    for job in jobs:
+        text = run(AGENT, "help", job).text + run(AGENT, "help", "options").text
+        assert max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: " + text
+        check_page(page, text, "kho-agent(8)")
+        assert complete(*completion, job, "--") == options_in(text), "bash completes the options of " + job
 
 
 def test_page_of_kho_node_has_its_whole_help():

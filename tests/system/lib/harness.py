@@ -228,6 +228,29 @@ def wait_for(what, condition, within=30):
     fail("timed out after %d s waiting for: %s" % (within, what))
 
 
+class Manager:
+    """Receives the notifications of a service, as systemd does."""
+
+    def __init__(self, name):
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        add_cleanup(self.socket.close)
+        self.socket.bind(path(name))
+        self.socket.setblocking(False)
+        self.environment = {"NOTIFY_SOCKET": path(name), "WATCHDOG_USEC": "1000000"}
+        self.received = []
+
+    def count(self, state):
+        try:
+            while True:
+                self.received.append(self.socket.recv(200))
+        except BlockingIOError:
+            return sum(state in one for one in self.received)
+
+    def await_watchdog(self, times):
+        goal = self.count(b"WATCHDOG=1") + times
+        wait_for("watchdog notifications", lambda: self.count(b"WATCHDOG=1") >= goal, 90)
+
+
 class Node:
     """A standalone kho-node process that is not part of a local cluster."""
 

@@ -109,7 +109,9 @@ def test_node_and_daemon_survive_and_log_other_signals(clusters):
     names = sorted([number.name for number in IGNORED] + ["signal %d" % (signal.SIGRTMIN + 1)])
     wait_for("the node logs them",
              lambda: all("warning %s ignored" % name in a.log() for name in names))
-    wait_for("the daemon logs them", lambda: sorted(events("signal_ignored", "signal")) == names)
+    wait_for("the daemon reloads on SIGHUP", lambda: events("reloaded", "event"))
+    names.remove("SIGHUP")
+    wait_for("the daemon logs the others", lambda: sorted(events("signal_ignored", "signal")) == names)
     members.kho(*STATUS, expect=0)
     daemon.terminate()
     assert daemon.wait(20) == 0, "the daemon stops cleanly"

@@ -4,40 +4,16 @@ watchdog, and the node logs its version, each map change and its recovery once f
 import json
 import os
 import signal
-import socket
 import subprocess
 
 import pytest
 
-from harness import BIN, KHO, add_cleanup, path, run, start_subprocess, wait_for
+from harness import BIN, KHO, Manager, path, run, start_subprocess, wait_for
 
 
 def write(name, text):
     with open(path(name), "w") as file:
         file.write(text)
-
-
-class Manager:
-    """Receives the notifications of a service, as systemd does."""
-
-    def __init__(self, name):
-        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        add_cleanup(self.socket.close)
-        self.socket.bind(path(name))
-        self.socket.setblocking(False)
-        self.environment = {"NOTIFY_SOCKET": path(name), "WATCHDOG_USEC": "1000000"}
-        self.received = []
-
-    def count(self, state):
-        try:
-            while True:
-                self.received.append(self.socket.recv(200))
-        except BlockingIOError:
-            return sum(state in one for one in self.received)
-
-    def await_watchdog(self, times):
-        goal = self.count(b"WATCHDOG=1") + times
-        wait_for("watchdog notifications", lambda: self.count(b"WATCHDOG=1") >= goal, 90)
 
 
 def await_log(node, manager, text):

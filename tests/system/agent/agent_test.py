@@ -1,0 +1,133 @@
+"""Every job of kho-agent starts as the unit starts it, from the shipped configuration file, and treats
+its configuration, signals, certificate and systemd in the same way."""
+
+import json
+import os
+import pathlib
+import re
+import signal
+
+import pytest
+
+from clusters import issue
+from harness import AGENT, BIN, ROOT, Manager, path, run, start_subprocess, wait_for
+from members import free_ports
+
+DIST = pathlib.Path(ROOT, "client/dist")
+ROLES = {"repair": "admin", "monitor": "monitor", "backup": "service", "mirror": "service", "audit": "auditor"}
+NOWHERE = "127.0.0.1:1"
+
+
+class Instance:
+    """An instance of kho-agent@.service, whose file is the shipped one with `settings` appended."""
+
+    def __init__(self, name, settings):
+        self.file, self.log = pathlib.Path(path("kho-%s.conf" % name)), pathlib.Path(path(name + ".log"))
+        shipped = (DIST / ("kho-%s.conf" % name.split("-")[0])).read_text().replace("/var/lib", path())
+        self.file.write_text(shipped + "json = yes\n" + settings)
+        command = re.search(r"^ExecStart=(.*)", (DIST / "kho-agent@.service.in").read_text(), re.M).group(1)
+        words = [word.replace("%i", name).replace("@CMAKE_INSTALL_FULL_BINDIR@", BIN)
+                 .replace("@CMAKE_INSTALL_FULL_SYSCONFDIR@/kho", path()) for word in command.split()]
+        self.manager = Manager(name + ".notify")
+        with open(self.log, "wb") as log:
+            self.process = start_subprocess(words, stdout=log, env=dict(os.environ, **self.manager.environment))
+        self.wait_for("the job to be ready", lambda: self.manager.count(b"READY=1"))
+
+    def wait_for(self, what, condition):
+        def reached():
+            assert self.process.poll() is None, "the job keeps running: " + self.log.read_text()
+            self.manager.count(b"")  # empties the socket
+            return condition()
+        wait_for(what, reached, 90)
+
+    def messages(self, event):
+        lines = map(json.loads, self.log.read_text().split("\n")[:-1])
+        return [line["message"] for line in lines if line["event"] == event]
+
+    def await_event(self, event):
+        self.wait_for("the event " + event, lambda: self.messages(event))
+        return self.messages(event)[-1]
+
+    def reload(self, settings=""):
+        self.file.write_text(self.file.read_text() + settings)
+        self.process.send_signal(signal.SIGHUP)
+
+    def stop(self):
+        self.manager.count(b"")
+        self.process.terminate()
+        assert self.process.wait(60) == 0 and self.messages("stopped"), "the job stops cleanly"
+        assert self.manager.count(b"STOPPING=1") == 1
+
+
+def settings_of(job, seeds, certs):
+    settings = "cluster = %s\ncerts = %s\n" % (seeds, certs)
+    if job == "monitor":
+        settings += "listen = 127.0.0.1:%d\n" % free_ports(1)[0]
+    if job == "mirror":
+        settings += "arguments = records\nto = 127.0.0.1:2\nto-certs = %s\n" % issue("admin", "target")
+    return settings
+
+
+@pytest.mark.parametrize("job", ROLES)
+def test_job_is_a_good_service_even_if_no_node_responds(job):
+    instance = Instance(job, settings_of(job, NOWHERE, issue(ROLES[job], job)) + "deadline = 200ms\n")
+    instance.manager.await_watchdog(2)
+    instance.wait_for("a status for systemctl", lambda: instance.manager.count(b"STATUS="))
+    instance.process.send_signal(signal.SIGUSR1)
+    assert "SIGUSR1" in instance.await_event("signal_ignored")
+    instance.reload("log-level = info\netcd = http://secret.invalid\n")
+    assert "--log-level from unset to info" in instance.await_event("reloaded")
+    instance.reload("dedline = 1s\n")
+    line = instance.file.read_text().count("\n")
+    assert instance.await_event("reload_failed").endswith(
+        "%s, line %d: unknown option 'dedline'; did you mean 'deadline'?" % (instance.file, line))
+    changes = " ".join(instance.messages("reloaded") + instance.messages("restart_needed"))
+    assert "--etcd" in changes and "secret" not in changes, "a value that may hold a password is not logged"
+    instance.stop()
+
+
+def test_jobs_work_side_by_side_with_their_own_certificates(clusters, cluster):
+    spare = clusters.local(collection=None, directory="spare", service=False)
+    cluster.kho("collection", "create", "notes")
+    certs = {job: cluster.issue(role, job) for job, role in ROLES.items()}
+    for collection in "records", "notes":
+        cluster.kho("put", collection, "key", "value")
+        cluster.grant("backup", collection, "list")
+        cluster.grant("mirror", collection, "list")
+    jobs = {job: Instance(job, settings_of(job, cluster.seeds(), certs[job])) for job in ROLES if job != "mirror"}
+    for collection in "records", "notes":
+        jobs[collection] = Instance(
+            "mirror-" + collection, "cluster = %s\ncerts = %s\narguments = %s\nto = %s\nto-certs = %s\n"
+            % (cluster.seeds(), certs["mirror"], collection, spare.seeds(), spare.admin))
+        jobs[collection].wait_for("the copy", lambda: spare.kho("get", collection, "key", expect=None).code == 0)
+    jobs["backup"].wait_for("both backups", lambda: len(jobs["backup"].messages("backed_up")) == 2)
+    jobs["repair"].wait_for("the repair job in the status",
+                            lambda: cluster.kho("status", "--json", expect=None).json()["jobs"]["repair"])
+    jobs["audit"].wait_for("the mirror's read in the archive", lambda: "mirror" in cluster.kho(
+        "audit", "who", path("kho-audit"), "notes", "key", "--certs", certs["audit"], expect=None).text)
+    for job in "repair", "monitor":
+        cluster.issue(ROLES[job], job)
+        jobs[job].reload()
+        jobs[job].await_event("certificate_reloaded")
+    for instance in jobs.values():
+        instance.stop()
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("job, settings, message", [
+    ("sweep", "", "unknown job 'sweep'"),
+    ("backup", "", "too few arguments: kho-agent backup DIR"),
+    ("repair", "arguments = a\narguments = b", "too many arguments"),
+    ("repair", "\ninterval = 5", "job.conf, line 2: interval: '5' has no unit"),
+    ("repair", "json = maybe", "job.conf, line 1: json takes yes or no"),
+    ("repair", "config = other.conf", "cannot be set in a file"),
+    ("monitor", "certs = missing", "/missing")])
+def test_invalid_settings_have_the_exit_code_that_prevents_a_restart(job, settings, message):
+    pathlib.Path(path("job.conf")).write_text(settings + "\n")
+    assert message in run(AGENT, job, "--cluster", NOWHERE, "--config", path("job.conf"), expect=2).text
+
+
+def test_job_refuses_a_certificate_with_the_wrong_role():
+    refusal = run(AGENT, "repair", "--cluster", NOWHERE, "--certs", issue("monitor", "main"), "--json",
+                  expect=10).json()
+    assert (refusal["event"], refusal["code"]) == ("failed", "EDENIED") and "an admin" in refusal["message"]
