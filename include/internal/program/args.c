@@ -301,8 +301,9 @@ static const char *limit_text(uint64_t ms, char text[UNITS_TEXT_SIZE])
     return text;
 }
 
-bool args_duration_within(const struct args *args, const char *name, uint64_t minimum_ms,
-                          uint64_t maximum_ms, uint64_t *ret_ms)
+/* `what` describes the allowed values in an error. */
+static bool convert_duration(const struct args *args, const char *name, const char *what,
+                             uint64_t minimum_ms, uint64_t maximum_ms, uint64_t *ret_ms)
 {
     const char *text = args_text(args, name);
     char from[UNITS_TEXT_SIZE], to[UNITS_TEXT_SIZE];
@@ -311,14 +312,20 @@ bool args_duration_within(const struct args *args, const char *name, uint64_t mi
     if (*text != '\0' && text[strspn(text, "0123456789")] == '\0')
         return args_fail(args, "%s: '%s' has no unit; write for example %ss or %sm",
                          args_source(args, name), text, text, text);
-    return refuse(args, name, "a duration from %s to %s", limit_text(minimum_ms, from),
+    return refuse(args, name, "%s from %s to %s", what, limit_text(minimum_ms, from),
                   limit_text(maximum_ms, to));
+}
+
+bool args_duration_within(const struct args *args, const char *name, uint64_t minimum_ms,
+                          uint64_t maximum_ms, uint64_t *ret_ms)
+{
+    return convert_duration(args, name, "a duration", minimum_ms, maximum_ms, ret_ms);
 }
 
 bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
 {
     uint64_t ms = 0;
-    if (!args_duration_within(args, name, 1, HOUR_MS, &ms))
+    if (!convert_duration(args, name, "a duration such as 500ms or 10s,", 1, HOUR_MS, &ms))
         return false;
     if (args_flag(args, name))
         *ret_ms = (uint32_t)ms;
@@ -327,13 +334,14 @@ bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
 
 bool args_long_duration(const struct args *args, const char *name, uint64_t *ret_ms)
 {
-    return args_duration_within(args, name, 1, 30 * DAY_MS, ret_ms);
+    return convert_duration(args, name, "a duration such as 90m or 12h,", 1, 30 * DAY_MS, ret_ms);
 }
 
 bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s)
 {
     uint64_t ms = 0;
-    if (!args_duration_within(args, name, minimum_s * UINT64_C(1000), 100 * YEAR_MS, &ms))
+    if (!convert_duration(args, name, "a duration such as 30d or 5y,", minimum_s * UINT64_C(1000),
+                          100 * YEAR_MS, &ms))
         return false;
     if (ms % 1000 != 0)
         return refuse(args, name, "a duration in whole seconds");
