@@ -84,7 +84,7 @@ def test_seccomp_filter_is_named_as_the_cause(io_engine):
 
 
 def test_unknown_engine_is_refused():
-    assert '--io-engine: "aio" is not auto, uring or posix' in run(
+    assert "--io-engine takes auto, uring or posix, not 'aio'" in run(
         NODE, "run", path("data"), "--io-engine", "aio", expect=2).text
     os.environ["KHO_IO_ENGINE"] = "aio"
     assert "KHO_IO_ENGINE takes auto, uring or posix, not 'aio'" in \
