@@ -153,10 +153,11 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
         .deadline_ms = CONNECT_DEADLINE_MS,
         .on_event = event_cb,
     };
-    /* The parser reports the cause itself. */
-    if (!args_duration(args, "deadline", &ret_target->deadline_ms))
-        return ops_fail(error, OPS_EUSAGE, "%s is not a valid duration",
-                        args_source(args, "deadline"));
+    char problem[ARGS_ERROR_MAX];
+    struct args quiet = *args;
+    quiet.error = problem;
+    if (!args_duration(&quiet, "deadline", &ret_target->deadline_ms))
+        return ops_fail(error, OPS_EUSAGE, "%s", problem);
     int rc = check_option(args, "certs", error);
     if (rc == 0)
         rc = check_option(args, "purpose", error);

@@ -61,20 +61,6 @@ void connect_init(void)
     connection_set_hooks((struct connection_hooks){.slow = slow_cb, .closing = closing_cb});
 }
 
-bool certs_options(const struct args *args, struct kho_options *options)
-{
-    static const char *const names[] = {"certs", "purpose"};
-    for (size_t i = 0; args != NULL && i < KHO_COUNT_OF(names); i++) {
-        int rc = kho_options_set(options, names[i], args_text(args, names[i]));
-        if (rc != 0) {
-            report_error(rc == -EINVAL ? OPS_EUSAGE : rc, "%s: %s", args_source(args, names[i]),
-                         kho_options_error(options));
-            return false;
-        }
-    }
-    return true;
-}
-
 bool certs_role_check(const struct args *args, const char *option, unsigned roles)
 {
     struct ops_error error;
@@ -154,25 +140,19 @@ static void note_limit(const struct args *args, struct kho *client)
 
 struct connection *connection_open(const struct args *args, int *ret_exit)
 {
-    uint32_t deadline_ms = CONNECT_DEADLINE_MS;
-    int status = 0;
+    struct connection *connection = NULL;
+    struct target target;
+    struct ops_error error;
     *ret_exit = EXIT_USAGE;
-    if (!args_duration(args, "deadline", &deadline_ms))
+    if (target_from_args(args, &target, &error) != 0) {
+        report_failure(&error);
         return NULL;
-    const char *dir;
-    char *addresses = cluster_addresses(args, &dir);
-    if (addresses == NULL)
-        return NULL;
-    struct connection *connection = connection_open_at(args, addresses, dir, deadline_ms, &status);
-    if (connection == NULL && status != -EPERM) {
-        report_open_failure(addresses, dir != NULL, deadline_ms, status);
-        *ret_exit = exit_code_for_status(status);
     }
-    if (connection != NULL) {
-        connection->explicit_seeds = dir == NULL;
+    if (connection_create(&target, &connection, &error) != 0)
+        *ret_exit = report_failure(&error);
+    else
         note_limit(args, connection->client);
-    }
-    free(addresses);
+    target_fini(&target);
     return connection;
 }
 
@@ -182,16 +162,6 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
     if (connection != NULL)
         connection_refresh(connection);
     return connection;
-}
-
-int connection_plan_status(const struct connection *connection)
-{
-    if (connection->refresh_error == KHO_EAUTHORITYUNREACHABLE)
-        return connection->refresh_error;
-    if (connection->refresh_error != 0)
-        report_message("the map authority did not confirm the map, so the change may fail: %s",
-                       kho_strerror(connection->refresh_error));
-    return 0;
 }
 
 void report_unchanged(void)

@@ -34,9 +34,6 @@ struct connection *connection_open_at(const struct args *args, const char *addre
  * certificate and the purpose from `args`. */
 struct connection *connection_open_briefly(const struct args *args, const char *addresses,
                                            const char *dir, uint32_t deadline_ms, int *ret_status);
-/* Sets the options for --certs and --purpose; `args` may be NULL. Returns false after printing an
- * error. */
-bool certs_options(const struct args *args, struct kho_options *options);
 /* Returns false after printing an error if `option` names a certificate whose role is not among
  * `roles`. It only explains early what the nodes would deny, so it accepts unreadable files. */
 bool certs_role_check(const struct args *args, const char *option, unsigned roles);
@@ -51,9 +48,6 @@ void report_open_failure(const char *addresses, bool local, uint32_t deadline_ms
  * may hold an outdated map, so this also fetches the committed one from the map authority. If that
  * fails, the command continues with the newest map of the nodes, and `refresh_error` says why. */
 struct connection *connection_open_admin(const struct args *args, int *ret_exit);
-/* Returns the status of a plan that has succeeded: KHO_EAUTHORITYUNREACHABLE if the change itself
- * would fail with it, else 0. It prints a warning if the map is unconfirmed for another reason. */
-int connection_plan_status(const struct connection *connection);
 /* Prints that there is nothing to do, because the cluster map already contains the change. */
 void report_unchanged(void);
 

@@ -14,7 +14,12 @@
 enum { LOCATE_MS = 2000 };
 
 static struct peers saved;
-static bool saved_may_have_moved;
+static bool saved_may_have_moved, suppressed;
+
+void peers_suppress(void)
+{
+    suppressed = true;
+}
 
 void peers_forget_saved(void)
 {
@@ -26,6 +31,8 @@ void peers_forget_saved(void)
 void peers_save(const struct connection *connection)
 {
     peers_forget_saved();
+    if (!connection->opened)
+        return; /* The error of connection_create() has named the seeds. */
     saved = peers_get(connection->client);
     saved_may_have_moved = peers_may_have_moved(connection);
 }
@@ -54,7 +61,7 @@ void peers_explain_exit_code(const struct args *args, int code)
     for (size_t i = 0; i < saved.count; i++)
         errors_are_relevant |= (code == EXIT_OTHER || code == EXIT_DENIED) &&
                                exit_code_for_status(saved.errors[i].cause) == code;
-    if (errors_are_relevant)
+    if (errors_are_relevant && !suppressed)
         report_saved(args);
     peers_forget_saved();
 }

@@ -50,7 +50,7 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
 static json_t *show_damaged_nodes(struct connection *connection, bool in_json)
 {
     static const char *const titles[] = {"DAMAGED NODE", ">DAMAGE MARKERS", ">PARTITIONS"};
-    struct damaged damaged = {.json = exit_if_null(json_array())};
+    struct damaged damaged = {.json = abort_if_null(json_array())};
     table_init(&damaged.table, titles, sizeof titles / sizeof titles[0]);
     if (kho_status(connection->client, connection->deadline_ms, on_status, &damaged) == 0)
         connection_wait(connection, &damaged.done);
@@ -112,10 +112,10 @@ static void show_losses(struct connection *connection, const struct kho_repair_r
 
 static json_t *losses_json(const struct kho_repair_result *r)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (size_t i = 0; i < r->loss_count; i++) {
         const struct kho_loss *loss = &r->losses[i];
-        json_t *one = exit_if_null(
+        json_t *one = abort_if_null(
             json_pack("{s:s, s:I, s:I, s:I, s:I, s:I}", "collection", loss->collection, "partition",
                       (json_int_t)loss->partition, "replicas", (json_int_t)loss->replicas,
                       "replicas_damaged", (json_int_t)loss->replicas_damaged, "records",

@@ -1,25 +1,21 @@
 /* cluster.c: `cluster init` creates a cluster from running nodes that have no map yet, and saves a
- * copy of its first map. `cluster set-authority` chooses the node, or etcd, that commits map
- * changes.
+ * copy of its first map.
  *
  * With --etcd, `cluster init` creates the cluster as usual and then moves the authority to etcd. If
  * it is interrupted in between, the cluster works, and `cluster set-authority etcd` finishes the
  * job. */
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <internal/base/address.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/create.h"
-#include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/zone_warning.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/commands/node.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
-#include "client/ops/cluster/topology.h"
+#include "client/ops/membership/authority.h"
+#include "client/ops/membership/create.h"
 
 /* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
  * its canonical form. An invalid or empty one is kept, so that the library reports it. */
@@ -27,7 +23,7 @@ static char *join_addresses(const struct args *args)
 {
     char *joined = NULL;
     size_t size = 0;
-    FILE *out = exit_if_null(open_memstream(&joined, &size));
+    FILE *out = abort_if_null(open_memstream(&joined, &size));
     const char *separator = "";
     for (size_t i = 0; i < args->word_count; i++) {
         const char *word = args->words[i];
@@ -43,47 +39,106 @@ static char *join_addresses(const struct args *args)
                         list.len == 0 ? "," : "");
         }
     }
-    return exit_if_null(fclose(out) == 0 ? joined : NULL);
+    return abort_if_null(fclose(out) == 0 ? joined : NULL);
 }
 
-static int move_authority_to_etcd(const struct args *args, const char *addresses,
-                                  uint32_t deadline_ms)
+static json_t *preview_json(const struct kho_map *map, const struct preview *preview,
+                            struct topology_warning warning)
 {
-    const struct kho_set_authority to_etcd = {.struct_size = sizeof to_etcd};
-    int status = 0;
-    struct connection *connection = connection_open_at(args, addresses, NULL, deadline_ms, &status);
-    if (connection != NULL)
-        status = etcd_set_authority(connection, &to_etcd);
+    json_t *nodes = abort_if_null(json_array());
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct preview_node *entry = &preview->nodes[i];
+        struct address_text text;
+        json_array_append_new(
+            nodes, json_pack("{s:s, s:s, s:s, s:i, s:f}", "name", entry->node.name, "zone",
+                             entry->node.zone, "address",
+                             address_format(entry->node.address, entry->node.port, &text),
+                             "partitions", (int)entry->partitions, "share",
+                             (double)entry->partitions / map->partitions));
+    }
+    return json_pack("{s:i, s:i, s:i, s:i, s:i, s:o, s:o}", "partitions", (int)map->partitions,
+                     "replicas", map->replicas, "zones", preview->zones, "node_failures_tolerated",
+                     preview->node_failures, "zone_failures_tolerated", preview->zone_failures,
+                     "nodes", nodes, "warnings", zone_warning_json(warning));
+}
+
+static void print_preview_nodes(const struct kho_map *map, const struct preview *preview)
+{
+    static const char *const titles[] = {"ZONE", "NODE", "ADDRESS", ">PARTITIONS", ">RECORDS"};
+    struct table table;
+    table_init(&table, titles, KHO_COUNT_OF(titles));
+    for (uint32_t zone = 0; zone < map->node_count; zone++) {
+        for (uint32_t i = zone; i < map->node_count; i++) {
+            const struct preview_node *entry = &preview->nodes[i];
+            struct address_text address;
+            struct small_text count;
+            if (entry->zone != zone)
+                continue;
+            table_add(&table, i != zone ? "" : *entry->node.zone != '\0' ? entry->node.zone : "-");
+            table_add(&table, entry->node.name);
+            table_add(&table, address_format(entry->node.address, entry->node.port, &address));
+            table_add(&table, human_count(entry->partitions, &count));
+            table_addf(&table, "%.0f %%", 100.0 * entry->partitions / map->partitions);
+        }
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+static void print_tolerance(unsigned failures, const char *unit)
+{
+    if (failures == 0)
+        printf("The failure of one %s can make records unavailable.\n", unit);
+    else if (failures == 1)
+        printf("All records stay readable and writable if any one %s fails.\n", unit);
     else
-        report_error(status, "cannot change the map authority: %s", kho_strerror(status));
-    connection_close(connection);
-    if (status != 0)
-        report_message(
+        printf("All records stay readable and writable if any %u %ss fail.\n", failures, unit);
+}
+
+static void print_preview(const struct args *args, const struct preview *preview)
+{
+    const struct kho_map *map = &preview->map;
+    struct topology_warning warning = topology_check_map(map, NULL);
+    struct small_text count;
+    if (args_flag(args, "json")) {
+        print_json_result(preview_json(map, preview, warning), true);
+    } else {
+        printf("nodes %u  zones %u  partitions %s  replicas %u\n\n", map->node_count,
+               preview->zones, human_count(map->partitions, &count), map->replicas);
+        print_preview_nodes(map, preview);
+        putchar('\n');
+        print_tolerance(preview->node_failures, "node");
+        print_tolerance(preview->zone_failures, "zone");
+        puts("No node was contacted. To create the cluster, run the command without --plan.");
+        print_flush();
+    }
+    zone_warning_report(warning);
+}
+
+/* Creates the cluster and prints the result. */
+static int create_cluster(const struct args *args, const struct target *target,
+                          struct kho_cluster_plan plan, struct topology_warning warning,
+                          struct ops_error *error)
+{
+    const char *addresses = target->seeds;
+    const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
+    int rc = cluster_initialise(target, plan, map, &terminal_observer, error);
+    if (rc < 0)
+        return rc;
+    bool map_saved = rc > 0;
+    topology_warn_loopback_names(addresses, addresses, &terminal_observer);
+    zone_warning_report(warning);
+    rc = args_given(args, "etcd") ? authority_move_to_etcd(target, error) : 0;
+    if (rc != 0)
+        ops_detail(
+            error,
             "the cluster was created, but etcd could not be made its map authority; do not repeat "
             "'kho cluster init', but run 'kho cluster set-authority etcd --etcd URL --cluster %s'",
             addresses);
-    return status;
-}
-
-/* Creates the cluster and prints the result. Returns 0, or an error code after printing it. */
-static int create_cluster(const struct args *args, const struct kho_cluster_plan *plan,
-                          uint32_t deadline_ms, struct topology_warning warning, json_t *warnings)
-{
-    const char *addresses = plan->addresses;
-    const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
-    bool map_saved = false;
-    int rc = cluster_init_at(plan, deadline_ms, map, &map_saved);
-    bool created = rc == 0;
-    if (created) {
-        topology_warn_loopback_names(addresses, addresses, &terminal_observer);
-        zone_warning_report(warning);
-    }
-    if (rc == 0 && args_given(args, "etcd"))
-        rc = move_authority_to_etcd(args, addresses, deadline_ms);
-    if (created && args_flag(args, "json"))
-        print_json_result(json_pack("{s:s, s:o, s:O}", "addresses", addresses, "map",
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s, s:o, s:o}", "addresses", addresses, "map",
                                     map_saved ? text_json(map, strlen(map)) : json_null(),
-                                    "warnings", warnings),
+                                    "warnings", zone_warning_json(warning)),
                           false);
     else if (rc == 0)
         printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n",
@@ -94,45 +149,30 @@ static int create_cluster(const struct args *args, const struct kho_cluster_plan
 static int init_run(const struct args *args)
 {
     uint64_t partitions = 0, replicas = 0;
-    uint32_t deadline_ms = 10000;
+    struct preview preview = {.nodes = NULL};
+    struct target target;
+    struct ops_error error;
     if (!args_number(args, "partitions", 1, 8192, &partitions) ||
-        !args_number(args, "replicas", 1, 7, &replicas) ||
-        !args_duration(args, "deadline", &deadline_ms))
+        !args_number(args, "replicas", 1, 7, &replicas))
         return EXIT_USAGE;
-    /* Check the etcd options first, so that a mistake in them creates no cluster. */
-    if (args_given(args, "etcd") && !etcd_options_check(args, NULL))
-        return EXIT_USAGE;
-    struct kho_options *options = exit_if_null(kho_options_create());
-    if (!certs_options(args, options)) {
-        kho_options_destroy(options);
+    /* This checks the etcd options too, so that a mistake in them creates no cluster. */
+    if (target_from_args_at(args, NULL, NULL, &target, &error) != 0) {
+        report_failure(&error);
         return EXIT_USAGE;
     }
-    char *addresses = join_addresses(args);
-    struct kho_cluster_plan plan = {
-        .struct_size = sizeof plan,
-        .addresses = addresses,
-        .names = args_text(args, "names"),
-        .zones = args_text(args, "zones"),
-        .partitions = (uint32_t)partitions,
-        .replicas = (unsigned)replicas,
-        .options = options,
-    };
-    struct kho_map preview;
-    int rc = cluster_preview(&plan, &preview);
-    if (rc == 0) {
-        struct topology_warning warning = topology_check_map(&preview, NULL);
-        json_t *warnings = zone_warning_json(warning);
-        if (args_flag(args, "plan")) {
-            cluster_print_preview(&preview, warnings, args_flag(args, "json"));
-            zone_warning_report(warning);
-        } else {
-            rc = create_cluster(args, &plan, deadline_ms, warning, warnings);
-        }
-        json_decref(warnings);
-    }
-    free(addresses);
-    kho_options_destroy(options);
-    return exit_code_for_status(rc);
+    target.seeds = target.owned_seeds = join_addresses(args);
+    const struct kho_cluster_plan plan = {.names = args_text(args, "names"),
+                                          .zones = args_text(args, "zones"),
+                                          .partitions = (uint32_t)partitions,
+                                          .replicas = (unsigned)replicas};
+    int rc = cluster_preview(&target, plan, &preview, &error);
+    if (rc == 0 && args_flag(args, "plan"))
+        print_preview(args, &preview);
+    else if (rc == 0)
+        rc = create_cluster(args, &target, plan, topology_check_map(&preview.map, NULL), &error);
+    free(preview.nodes);
+    target_fini(&target);
+    return rc == 0 ? EXIT_OK : report_failure(&error);
 }
 
 static const struct option_spec init_options[] = {
@@ -168,136 +208,4 @@ const struct command command_cluster_init = {
     .words_min = 1,
     .words_max = -1,
     .run = init_run,
-};
-
-/* Moves the map authority from etcd to `node`, or to etcd if `node` is NULL. Returns an exit code.
- */
-static int set_authority_with_etcd(const struct args *args, struct connection *connection,
-                                   const char *node)
-{
-    const struct kho_set_authority move = {
-        .struct_size = sizeof move, .node = node, .force = args_flag(args, "force")};
-    if (move.force)
-        report_message(
-            "--force: the data of the previous etcd must be permanently lost; if any client still "
-            "uses it, the two authorities can commit different maps, and their nodes will reject "
-            "each other");
-    struct kho_cluster_info info = {0};
-    uint64_t epoch_before = kho_cluster(connection->client, &info) == 0 ? info.epoch : 0;
-    int rc = etcd_set_authority(connection, &move);
-    if (rc == 0)
-        rc = kho_cluster(connection->client, &info);
-    if (rc != 0)
-        return exit_code_for_status(rc);
-    if (info.epoch == epoch_before)
-        report_unchanged();
-    if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:b, s:I, s:s, s:b}", "changed", info.epoch != epoch_before,
-                                    "epoch", (json_int_t)info.epoch, "authority",
-                                    info.in_etcd ? "etcd" : info.authority, "in_etcd",
-                                    info.in_etcd),
-                          false);
-    else
-        printf("%s%s is the map authority, epoch %llu\n", info.in_etcd ? "" : "node ",
-               info.in_etcd ? "etcd" : info.authority, (unsigned long long)info.epoch);
-    return EXIT_OK;
-}
-
-/* Returns true if making `node` the map authority involves etcd: either etcd is the authority, or
- * the command may be the repetition of an interrupted move from etcd to that node. */
-static bool involves_etcd(const struct args *args, struct kho *client, const char *node)
-{
-    struct kho_cluster_info info;
-    const char *etcd = args_flag(args, "etcd") ? args_text(args, "etcd") : getenv("KHO_ETCD");
-    if (kho_cluster(client, &info) != 0)
-        return false;
-    return info.in_etcd || (etcd != NULL && *etcd != '\0' && !args_flag(args, "force") &&
-                            strcmp(info.authority, node) == 0);
-}
-
-/* Checks that each name in --lost is in the map. Returns 0, or an exit code after printing an
- * error. */
-static int check_lost_names(const struct args *args, struct kho *client)
-{
-    struct kho_map map;
-    const void *bytes;
-    size_t size;
-    const char *name = args_text(args, "lost");
-    if (name == NULL)
-        return 0;
-    int rc = kho_map_export(client, &bytes, &size);
-    if (rc == 0)
-        rc = kho_map_decode(bytes, size, &map);
-    if (rc != 0) {
-        report_error(rc, "%s", kho_strerror(rc));
-        return exit_code_for_status(rc);
-    }
-    for (name += strspn(name, ","); *name != '\0'; name += strspn(name, ",")) {
-        size_t len = strcspn(name, ",");
-        bool found = false;
-        for (uint32_t i = 0; i < map.node_count && !found; i++) {
-            struct kho_map_node node;
-            kho_map_node(&map, i, &node);
-            found = strlen(node.name) == len && memcmp(node.name, name, len) == 0;
-        }
-        if (!found)
-            return report_error(CLI_ENONODE, "--lost: the cluster has no node named '%.*s'",
-                                (int)len, name);
-        name += len;
-    }
-    return 0;
-}
-
-static int set_authority_run(const struct args *args)
-{
-    bool to_etcd = strcmp(args->words[0], "etcd") == 0 && !args_flag(args, "node");
-    const char *node = to_etcd ? NULL : args->words[0];
-    int code;
-    if (args_flag(args, "lost") && !args_flag(args, "force"))
-        return report_error(CLI_EUSAGE, "--lost requires --force");
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection == NULL)
-        return code;
-    if (!to_etcd && !involves_etcd(args, connection->client, node)) {
-        code = check_lost_names(args, connection->client);
-        if (code == 0)
-            return node_hand_over_authority(args, connection);
-    } else if (args_flag(args, "lost")) {
-        code = report_error(
-            CLI_EUSAGE,
-            "--lost applies only to a handover from one node to another, not to or from etcd");
-    } else {
-        code = set_authority_with_etcd(args, connection, node);
-    }
-    connection_close(connection);
-    return code;
-}
-
-static const struct option_spec set_authority_options[] = {
-    {"force", NULL, "Proceed without the current authority, which is permanently lost."},
-    {"lost", "NAME,...",
-     "With --force: all nodes that are permanently lost. This is needed if too few nodes are left "
-     "to commit the change."},
-    {"node", NULL, "Treat the argument as a node's name, even if it is 'etcd'."},
-    {NULL, NULL, NULL},
-};
-
-const struct command command_cluster_set_authority = {
-    .words = "cluster set-authority",
-    .arguments = "NODE|etcd",
-    .summary = "Choose the node, or etcd, that commits map changes.",
-    .details = "The map authority commits every change of the cluster map. Reads and writes never "
-               "wait for it. While etcd is the authority, every command that changes the cluster "
-               "needs --etcd or KHO_ETCD. If this command is interrupted, run it again.\n\n"
-               "Use --force only if the current authority, or the data in etcd, is permanently "
-               "lost. An authority that still runs somewhere could commit a different map of the "
-               "same epoch, and the two sides would reject each other. If the authority is a node "
-               "that responds and is healthy, --force without --lost is ignored.",
-    .examples = "kho cluster set-authority b\n"
-                "kho cluster set-authority etcd --etcd http://10.0.0.9:2379\n"
-                "kho cluster set-authority b --force",
-    .options = set_authority_options,
-    .words_min = 1,
-    .words_max = 1,
-    .run = set_authority_run,
 };

@@ -4,29 +4,15 @@
  * cannot be changed. Instead, the admin copies the records to a new collection, which then takes
  * over the name with `rename --take-over`. */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/print.h"
-#include "client/ops/cluster/topology.h"
-
-/* Returns true if a majority of the nodes responded when the map was refreshed. Every completed map
- * change is on a majority, so at least one of those nodes had it, and the client's map now has it
- * too. */
-static bool majority_responded(struct kho *client)
-{
-    struct peers peers = peers_get(client);
-    size_t failed = 0;
-    for (size_t i = 0; i < peers.count; i++)
-        failed += peers.errors[i].kind == KHO_PEER_NODE;
-    free(peers.errors);
-    return 2 * failed < topology_node_count(client);
-}
+#include "client/cli/util/progress.h"
+#include "client/ops/cluster/collection.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
 
@@ -115,17 +101,6 @@ static bool parse_layout(const struct args *args, struct kho_collection_info *se
     return true;
 }
 
-static void report_create_error(int rc, const struct kho_collection_info *settings)
-{
-    const char *name = settings->name;
-    if (rc == -EINVAL && settings->replicas > 0)
-        report_error(
-            rc, "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
-            name, settings->replicas);
-    else
-        report_error(rc, "%s: %s", name, kho_strerror(rc));
-}
-
 static int create_run(const struct args *args)
 {
     struct kho_collection_info settings = {.name = args->words[0]};
@@ -137,24 +112,13 @@ static int create_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
-                                        waited_status_cb, &waited);
-    if (rc == 0) {
-        connection_wait(connection, &waited.done);
-        rc = waited.status;
-    }
-    if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing") &&
-        (connection->refresh_error == 0 || majority_responded(connection->client)))
-        rc = 0;
-    else if (rc == KHO_ECOLLECTIONEXISTS)
-        rc = connection_final_status(connection, rc);
+    struct ops_error error;
+    int rc = collection_create(connection, &settings, args_flag(args, "if-missing"), &error);
     connection_close(connection);
     if (rc != 0)
-        report_create_error(rc, &settings);
-    else if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s}", "collection", settings.name), false);
-    return exit_code_for_status(rc);
+        return report_failure(&error);
+    print_json_result(json_pack("{s:s}", "collection", settings.name), false);
+    return EXIT_OK;
 }
 
 static int set_run(const struct args *args)
@@ -174,53 +138,16 @@ static int set_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_set(connection->client, &settings, which, connection->deadline_ms,
-                                waited_status_cb, &waited);
-    if (rc == 0) {
-        connection_wait(connection, &waited.done);
-        rc = waited.status;
-    }
-    rc = connection_final_status(connection, rc);
+    struct ops_error error;
+    int rc = collection_set(connection, &settings, which, &error);
     connection_close(connection);
     if (rc != 0)
-        return report_error(rc, "%s: %s", settings.name, cli_strerror(rc));
-    if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s}", "collection", settings.name), false);
+        return report_failure(&error);
+    print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return EXIT_OK;
 }
 
 /* --- Rename ----------------------------------------------------------------------------------- */
-
-static int rename_collection(struct connection *connection, const char *name, const char *to,
-                             bool take_over)
-{
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_rename(connection->client, name, to, take_over, connection->deadline_ms,
-                                   waited_status_cb, &waited);
-    if (rc != 0)
-        return rc;
-    connection_wait(connection, &waited.done);
-    return waited.status;
-}
-
-/* Returns true if the collection `name` got its name through `rename --take-over`. The evidence is
- * an older collection called NAME.ID, where ID is that older collection's id. */
-static bool was_taken_over(struct connection *connection, const char *name)
-{
-    struct kho_cluster_info info;
-    uint32_t id = connection_collection_id(connection, name);
-    if (kho_cluster(connection->client, &info) != 0)
-        return false;
-    for (size_t i = 0; i < info.collection_count; i++) {
-        const struct kho_collection_info *older = &info.collections[i];
-        char displaced[128];
-        snprintf(displaced, sizeof displaced, "%s.%u", name, older->id);
-        if (older->id < id && strcmp(older->name, displaced) == 0)
-            return true;
-    }
-    return false;
-}
 
 static int rename_run(const struct args *args)
 {
@@ -231,68 +158,32 @@ static int rename_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    int rc = rename_collection(connection, name, to, args_flag(args, "take-over"));
-    rc = connection_final_status(connection, rc);
-    bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to) &&
-                   (!args_flag(args, "take-over") || was_taken_over(connection, to));
-    if (renamed)
-        report_message(
-            "collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
-            name, to);
-    bool unchanged = renamed || (rc == 0 && strcmp(name, to) == 0);
-    if (unchanged) {
-        report_unchanged();
-        rc = 0;
-    }
+    struct ops_error error;
+    int rc = collection_rename(connection, name, to, args_flag(args, "take-over"), &error);
     connection_close(connection);
-    if (rc == KHO_ENOCOLLECTION)
-        report_no_collection(name);
-    else if (rc == KHO_ECOLLECTIONEXISTS)
-        report_error(
-            rc,
-            "a collection named %s already exists; add --take-over to rename that one out of "
-            "the way",
-            to);
+    if (rc == -EALREADY)
+        report_message("%s", error.message);
     else if (rc != 0)
-        report_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME || rc == KHO_EHELD ? to : name,
-                     kho_strerror(rc));
-    else if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", !unchanged), false);
-    return exit_code_for_status(rc);
+        return report_failure(&error);
+    bool changed = rc == 0 && strcmp(name, to) != 0;
+    if (!changed)
+        report_unchanged();
+    print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changed), false);
+    return EXIT_OK;
 }
 
 /* --- Drop ------------------------------------------------------------------------------------- */
 
-/* The size of a collection that is about to be dropped, according to the reachable replicas. */
-struct collection_size {
-    bool done;
-    int status;
-    uint64_t records, bytes;
-};
-
-static void size_cb(struct kho *client, int status, const struct kho_verify_result *results,
-                    size_t count, void *arg)
-{
-    struct collection_size *collection_size = arg;
-    (void)client;
-    collection_size->done = true;
-    collection_size->status = status;
-    for (size_t i = 0; i < count; i++) {
-        collection_size->records += results[i].records;
-        collection_size->bytes += results[i].bytes;
-    }
-}
-
 /* Returns true if the user confirms at the terminal, or has given --yes. */
 static bool confirm_drop(const struct args *args, const char *name,
-                         const struct collection_size *collection_size)
+                         const struct collection_size *size)
 {
     struct small_text records, bytes;
     char reply[8];
     if (args_flag(args, "yes"))
         return true;
-    human_count(collection_size->records, &records);
-    human_bytes(collection_size->bytes, &bytes);
+    human_count(size->records, &records);
+    human_bytes(size->bytes, &bytes);
     if (!isatty(STDIN_FILENO)) {
         report_message("%s has %s records (including tombstones) and a total size of %s, which "
                        "would be permanently deleted; add --yes to drop it",
@@ -309,37 +200,26 @@ static bool confirm_drop(const struct args *args, const char *name,
     return false;
 }
 
-static int drop_collection(struct connection *connection, const char *name)
-{
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_drop(connection->client, name, connection->deadline_ms,
-                                 waited_status_cb, &waited);
-    if (rc != 0)
-        return rc;
-    connection_wait(connection, &waited.done);
-    return waited.status;
-}
-
 static void print_dropped(const struct args *args, const char *name,
-                          const struct collection_size *collection_size)
+                          const struct collection_size *size)
 {
     bool plan = args_flag(args, "plan");
     struct small_text records, bytes;
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s, s:b, s:I, s:I}", "collection", name, "planned", plan,
-                                    "records", (json_int_t)collection_size->records, "bytes",
-                                    (json_int_t)collection_size->bytes),
+                                    "records", (json_int_t)size->records, "bytes",
+                                    (json_int_t)size->bytes),
                           false);
     else
         printf("%s: %s records (including tombstones), %s in total\n",
-               plan ? "would drop" : "dropped", human_count(collection_size->records, &records),
-               human_bytes(collection_size->bytes, &bytes));
+               plan ? "would drop" : "dropped", human_count(size->records, &records),
+               human_bytes(size->bytes, &bytes));
 }
 
 static int drop_run(const struct args *args)
 {
     const char *name = args->words[0];
-    struct collection_size collection_size = {.done = false};
+    struct collection_size size = {.records = 0};
     int code;
     if (refuse_reserved_collection(name))
         return EXIT_USAGE;
@@ -349,21 +229,14 @@ static int drop_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    int rc = connection_collection_held(connection, name)
-                 ? KHO_EHELD
-                 : kho_verify(connection->client, name, connection->deadline_ms, size_cb,
-                              &collection_size);
-    if (rc == 0) {
-        connection_wait(connection, &collection_size.done);
-        rc = collection_size.status;
-    }
+    struct ops_error error;
+    int rc = collection_plan_drop(connection, name, &size, &error);
     bool plan = args_flag(args, "plan");
-    if (rc == 0 && plan)
-        rc = connection_plan_status(connection);
-    bool proceed = rc == 0 && (plan || confirm_drop(args, name, &collection_size));
+    if (rc == 0 && plan && (rc = connection_plan_status(connection, &terminal_observer)) != 0)
+        ops_fail(&error, rc, "%s: %s", name, kho_strerror(rc));
+    bool proceed = rc == 0 && (plan || confirm_drop(args, name, &size));
     if (proceed && !plan)
-        rc = drop_collection(connection, name);
-    rc = connection_final_status(connection, rc);
+        rc = collection_drop(connection, name, &error);
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION) {
         if (!args_flag(args, "if-exists")) {
@@ -371,18 +244,12 @@ static int drop_run(const struct args *args)
             report_unchanged();
         }
         if (args_flag(args, "json"))
-            print_dropped(args, name, &collection_size);
+            print_dropped(args, name, &size);
         return EXIT_OK;
     }
-    if (rc == KHO_EMAP)
-        report_error(
-            rc, "%s: the nodes hold conflicting maps; run 'kho repair', and then drop it again",
-            name);
-    else if (rc != 0)
-        report_error(rc, "%s: %s", name, kho_strerror(rc));
     if (rc != 0 || !proceed)
-        return rc != 0 ? exit_code_for_status(rc) : EXIT_USAGE;
-    print_dropped(args, name, &collection_size);
+        return rc != 0 ? report_failure(&error) : EXIT_USAGE;
+    print_dropped(args, name, &size);
     return EXIT_OK;
 }
 
@@ -396,7 +263,7 @@ static uint32_t keep_deletes_s(const struct kho_collection_info *info)
 static json_t *collection_json(const struct kho_collection_info *info)
 {
     char separator[2] = {(char)info->separator, '\0'};
-    json_t *json = exit_if_null(json_object());
+    json_t *json = abort_if_null(json_object());
     json_object_set_new(json, "name", json_string(info->name));
     json_object_set_new(json, "id", json_integer(info->id));
     json_object_set_new(json, "replicas", json_integer(info->replicas));
@@ -472,7 +339,7 @@ static void table_add_collection(struct table *table, const struct kho_collectio
 
 static void print_collections(const struct kho_cluster_info *info, bool json)
 {
-    json_t *list = json ? exit_if_null(json_array()) : NULL;
+    json_t *list = json ? abort_if_null(json_array()) : NULL;
     struct table table;
     struct optional_columns shown = collection_table_init(&table, info);
     for (size_t i = 0; i < info->collection_count; i++) {
@@ -507,7 +374,10 @@ static int collection_ls_run(const struct args *args)
     return exit_code_for_status(rc);
 }
 
+/* `collection set` has the same options, apart from the first ones. */
+enum { CREATE_ONLY_OPTIONS = 3 };
 static const struct option_spec create_options[] = {
+    {"if-missing", NULL, "Succeed if the collection already exists."},
     {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},
@@ -527,7 +397,6 @@ static const struct option_spec create_options[] = {
     {"compression", "lz4|zstd",
      "How small records are compressed in the background (default: lz4). With zstd they take less "
      "disk space, and reading them from the disk takes more CPU time."},
-    {"if-missing", NULL, "Succeed if the collection already exists."},
     {NULL, NULL, NULL},
 };
 
@@ -546,26 +415,6 @@ const struct command command_collection_create = {
     .run = create_run,
 };
 
-static const struct option_spec set_options[] = {
-    {"quota", "SIZE",
-     "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
-     "uncompressed and once, however many replicas there are."},
-    {"audit", "on|off", "Whether a secured cluster logs each access to the records (default: on)."},
-    {"hold", "on|off",
-     "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
-     "expires, and the collection cannot be dropped."},
-    {"compression", "lz4|zstd",
-     "How small records are compressed in the background (default: lz4). With zstd they take less "
-     "disk space, and reading them from the disk takes more CPU time."},
-    {"retention", "TIME",
-     "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
-    {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
-    {"keep-deletes", "TIME",
-     "How long deletions are remembered, and so how long a feed cursor stays valid (default and "
-     "minimum: 1d)."},
-    {NULL, NULL, NULL},
-};
-
 const struct command command_collection_set = {
     .words = "collection set",
     .arguments = "NAME",
@@ -580,7 +429,7 @@ const struct command command_collection_set = {
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"
                 "kho collection set notes --quota 20G\n"
                 "kho collection set permits --hold on",
-    .options = set_options,
+    .options = create_options + CREATE_ONLY_OPTIONS,
     .words_min = 1,
     .words_max = 1,
     .run = set_run,

@@ -117,7 +117,7 @@ static int ls_run(const struct args *args)
             break;
     }
     if (listing.status != 0) {
-        report_error(listing.status, "%s: %s", args->words[0], cli_strerror(listing.status));
+        report_error(listing.status, "%s: %s", args->words[0], ops_strerror(listing.status));
         listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
     }
     connection_close(connection);

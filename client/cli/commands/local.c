@@ -1,34 +1,16 @@
 /* local.c: the commands `local up`, `down`, `status`, `stop`, `kill` and `start`. They manage a
- * cluster of node processes on this machine, for trying kho out.
- *
- * `up` creates only what is missing: the directory, the certificates, the master keys, the data
- * directories, the processes and the map. It can therefore be run again at any time, even after a
- * failure. */
+ * cluster of node processes on this machine, for trying kho out. */
 #include <errno.h>
-#include <fcntl.h>
-#include <ftw.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include <internal/security/credentials.h>
-
-#include "client/agent/common/kho_conf.h"
-#include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/create.h"
-#include "client/cli/cluster/etcd.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/health/health_store.h"
-#include "client/cli/local/local_process.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
-#include "client/ops/cluster/local_dir.h"
-#include "client/ops/encryption/key_file.h"
-#include "client/ops/pki/ca.h"
+#include "client/ops/local/lifecycle.h"
+#include "client/ops/local/process.h"
 
-enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };
+enum { NODES_DEFAULT = 3, MEMORY_SHARD_MB = 256 };
 #define SEGMENT_SIZE_DEFAULT "32M"
 #define MONITOR_URL_FORMAT   "http://127.0.0.1:%u/"
 
@@ -38,51 +20,23 @@ static const char *local_dir_option(const struct args *args)
     return dir != NULL ? dir : LOCAL_DIR;
 }
 
-static int load(const char *dir, struct local *local)
+/* Like report_failure(), but an invalid file in the directory is not a usage error. */
+static int report_local(const struct ops_error *error)
 {
-    struct ops_error error;
-    int rc = local_load(dir, local, &error);
-    if (rc != 0 && rc != -ENOENT)
-        report_failure(&error);
-    return rc;
-}
-
-static int save(const struct local *local)
-{
-    struct ops_error error;
-    return local_save(local, &error) == 0 ? 0 : report_failure(&error);
+    int code = report_failure(error);
+    return code == EXIT_USAGE ? EXIT_OTHER : code;
 }
 
 /* Reads the local cluster's settings and locks its directory. Returns 0 or an exit code. */
 static int load_cluster(const struct args *args, struct local *local)
 {
-    int rc = load(local_dir_option(args), local);
+    struct ops_error error;
+    int rc = local_load(local_dir_option(args), local, &error);
     if (rc == -ENOENT)
-        report_error(CLI_ENOLOCAL, "there is no local cluster in %s; 'kho local up' creates one",
-                     local_dir_option(args));
-    return rc == 0 ? 0 : rc == -ENOENT ? EXIT_NO_TARGET : EXIT_OTHER;
-}
-
-static void format_addresses(const struct local *local, char *list, size_t size)
-{
-    size_t at = 0;
-    for (size_t i = 0; i < local->count; i++)
-        at += (size_t)snprintf(list + at, size - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
-                               local->nodes[i].port);
-}
-
-/* Stores the nodes, then etcd and the monitor if the cluster has them, in `ret_all`, whether or not
- * they are running. Returns their number. */
-static size_t list_processes(const struct local *local, const struct local_node *ret_all[])
-{
-    size_t count = local->count;
-    for (size_t i = 0; i < count; i++)
-        ret_all[i] = &local->nodes[i];
-    if (local->etcd.port != 0)
-        ret_all[count++] = &local->etcd;
-    if (local->monitor.port != 0)
-        ret_all[count++] = &local->monitor;
-    return count;
+        return report_error(OPS_ENOLOCAL,
+                            "there is no local cluster in %s; 'kho local up' creates one",
+                            local_dir_option(args));
+    return rc == 0 ? 0 : report_local(&error);
 }
 
 /* --- Status ----------------------------------------------------------------------------------- */
@@ -95,13 +49,13 @@ static json_t *path_json(const char *path)
 static void print_local_json(const struct local *local)
 {
     char path[PATH_MAX];
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     const struct local_node *all[LOCAL_PROCESSES_MAX];
-    size_t count = list_processes(local, all);
+    size_t count = local_processes(local, all);
     for (size_t i = 0; i < count; i++) {
         const struct local_node *node = all[i];
         pid_t pid = local_pid(local, node, NULL);
-        json_t *one = exit_if_null(json_object());
+        json_t *one = abort_if_null(json_object());
         json_object_set_new(one, "name", json_string(node->name));
         json_object_set_new(one, "running", json_boolean(pid != 0));
         json_object_set_new(one, "pid", pid != 0 ? json_integer(pid) : json_null());
@@ -113,8 +67,8 @@ static void print_local_json(const struct local *local)
         json_object_set_new(one, "log", path_json(local_path(local, node, "log", path)));
         json_array_append_new(list, one);
     }
-    char addresses[32 * LOCAL_NODES_MAX];
-    format_addresses(local, addresses, sizeof addresses);
+    char addresses[LOCAL_SEEDS_SIZE];
+    local_seeds(local, addresses);
     json_t *url =
         local->monitor.port != 0 ? json_sprintf(MONITOR_URL_FORMAT, local->monitor.port) : NULL;
     json_t *ca = local->secure ? path_json(local_path(local, NULL, LOCAL_CA, path)) : NULL;
@@ -133,7 +87,7 @@ static void print_local(const struct local *local, const char *dir)
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     const struct local_node *all[LOCAL_PROCESSES_MAX];
-    size_t count = list_processes(local, all);
+    size_t count = local_processes(local, all);
     for (size_t i = 0; i < count; i++) {
         const struct local_node *node = all[i];
         pid_t pid = local_pid(local, node, NULL);
@@ -171,7 +125,7 @@ static int status_run(const struct args *args)
         return code;
     print_processes(args, &local);
     const struct local_node *all[LOCAL_PROCESSES_MAX];
-    size_t count = list_processes(&local, all);
+    size_t count = local_processes(&local, all);
     for (size_t i = 0; i < count; i++)
         if (local_pid(&local, all[i], NULL) == 0)
             code = EXIT_UNAVAILABLE;
@@ -194,10 +148,8 @@ static int create_directory(const struct args *args, struct local *local)
         !args_size(args, "memory", &size) || !args_size(args, "segment-size", &size))
         return EXIT_USAGE;
     struct ops_error error;
-    if (local_create(local_dir_option(args), nodes, local, &error) != 0) {
-        report_failure(&error);
-        return EXIT_OTHER;
-    }
+    if (local_create(local_dir_option(args), nodes, local, &error) != 0)
+        return report_local(&error);
     local->shards = (unsigned)shards;
     local->secure = args_flag(args, "secure");
     if (memory != NULL)
@@ -206,7 +158,7 @@ static int create_directory(const struct args *args, struct local *local)
         snprintf(local->memory, sizeof local->memory, "%uM", MEMORY_SHARD_MB * (1 + local->shards));
     snprintf(local->segment_size, sizeof local->segment_size, "%s",
              segment_size != NULL ? segment_size : SEGMENT_SIZE_DEFAULT);
-    return save(local) == 0 ? 0 : EXIT_OTHER;
+    return local_save(local, &error) == 0 ? 0 : report_local(&error);
 }
 
 /* Rejects options that contradict the fixed settings of an existing cluster. Returns 0 or an exit
@@ -239,104 +191,6 @@ static int check_directory(const struct args *args, const struct local *local)
     return EXIT_USAGE;
 }
 
-/* Creates the CA and the certificates that a secured cluster lacks. Returns 0 or an exit code. */
-static int create_certificates(const struct local *local)
-{
-    char directory[PATH_MAX];
-    struct ops_error error;
-    local_path(local, NULL, LOCAL_CA, directory);
-    int rc = ca_ensure(directory, KHO_ROLE_ADMIN, LOCAL_PRINCIPAL, &terminal_observer, &error);
-    if (rc == 0)
-        rc = ca_ensure(directory, KHO_ROLE_MONITOR, LOCAL_PRINCIPAL, &terminal_observer, &error);
-    for (size_t i = 0; rc == 0 && i < local->count; i++)
-        rc = ca_ensure(directory, KHO_ROLE_NODE, local->nodes[i].name, &terminal_observer, &error);
-    if (rc != 0)
-        report_failure(&error);
-    return rc == 0 ? 0 : EXIT_OTHER;
-}
-
-/* Creates a master key for each node that has neither one nor any data. Returns 0 or an exit code.
- */
-static int create_master_keys(const struct local *local)
-{
-    char path[PATH_MAX], key_file[PATH_MAX];
-    for (size_t i = 0; i < local->count; i++) {
-        const struct local_node *node = &local->nodes[i];
-        if (access(local_path(local, node, LOCAL_KEY_FILE, key_file), F_OK) == 0 ||
-            access(local_path(local, node, "data", path), F_OK) == 0)
-            continue;
-        (void)mkdir(local_path(local, node, "", path), 0755); /* The next call reports a failure. */
-        struct ops_error error;
-        if (key_file_add(key_file, &error) != 0)
-            return report_failure(&error);
-    }
-    return 0;
-}
-
-/* Gives the nodes their first map, unless that was done before. Returns 0 or an exit code. */
-static int init_cluster_once(const struct local *local)
-{
-    char map[PATH_MAX], addresses[32 * LOCAL_NODES_MAX];
-    if (access(local_path(local, NULL, "map", map), F_OK) == 0)
-        return 0;
-    format_addresses(local, addresses, sizeof addresses);
-    struct kho_options *options = exit_if_null(kho_options_create());
-    struct kho_cluster_plan plan = {
-        .struct_size = sizeof plan, .addresses = addresses, .options = options};
-    bool kept;
-    int rc = kho_options_set(options, "certs", local_certs(local->dir));
-    if (rc != 0)
-        report_error(rc, "cannot create the cluster: %s", kho_options_error(options));
-    else
-        rc = cluster_init_at(&plan, DEADLINE_MS, map, &kept);
-    kho_options_destroy(options);
-    return exit_code_for_status(rc);
-}
-
-/* Sends the map to nodes that missed a change while they were stopped. An unreachable node is not
- * an error here. */
-static void push_map(const struct local *local)
-{
-    char addresses[32 * LOCAL_NODES_MAX];
-    struct waited_status waited = {.done = false};
-    int status = 0;
-    format_addresses(local, addresses, sizeof addresses);
-    struct connection *connection =
-        connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
-    if (connection == NULL) {
-        report_message("the nodes are running, but their map cannot be updated: %s",
-                       kho_strerror(status));
-        return;
-    }
-    if (kho_map_push(connection->client, connection->deadline_ms, waited_status_cb, &waited) == 0)
-        connection_wait(connection, &waited.done);
-    if (waited.status != 0 && waited.status != KHO_EUNAVAILABLE)
-        report_message("the nodes are running, but their map cannot be updated: %s",
-                       kho_strerror(waited.status));
-    connection_close(connection);
-}
-
-/* Makes the cluster's etcd, if it has one, the map authority. Returns 0 or an exit code. */
-static int move_to_etcd(const struct local *local)
-{
-    const struct kho_set_authority to_etcd = {.struct_size = sizeof to_etcd};
-    char addresses[32 * LOCAL_NODES_MAX];
-    int status = 0;
-    if (local->etcd.port == 0)
-        return 0;
-    format_addresses(local, addresses, sizeof addresses);
-    struct connection *connection =
-        connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
-    if (connection == NULL)
-        report_error(status,
-                     "the nodes are running, but etcd cannot be made their map authority: %s",
-                     kho_strerror(status));
-    else
-        status = etcd_set_authority(connection, &to_etcd);
-    connection_close(connection);
-    return exit_code_for_status(status);
-}
-
 /* Tells a user whose machine belongs to another cluster which commands reach the local one. */
 static void report_other_cluster(const struct args *args)
 {
@@ -349,20 +203,6 @@ static void report_other_cluster(const struct args *args)
         report_message("%s names another cluster, which commands use outside this directory and "
                        "after 'kho local down --destroy'",
                        args->cluster_file);
-}
-
-/* Creates the collection of the monitor's probe, which only an admin may do. If this fails, the
- * status page says that the probe is not measured. */
-static void create_health_collection(const struct local *local)
-{
-    char addresses[32 * LOCAL_NODES_MAX];
-    int status = 0;
-    format_addresses(local, addresses, sizeof addresses);
-    struct connection *connection =
-        connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
-    if (connection != NULL && !connection_has_collection(connection, HEALTH_COLLECTION))
-        (void)connection_create_collection(connection, HEALTH_COLLECTION);
-    connection_close(connection);
 }
 
 static void print_secure_hints(const struct args *args)
@@ -379,60 +219,23 @@ static void print_secure_hints(const struct args *args)
     printf("  kho%s%s ls people --certs %s/" LOCAL_CA "/service/tax\n", option, value, dir);
 }
 
-/* Starts the monitor if the cluster has one, or is to get one. Returns 0 or an exit code. */
-static int start_monitor(const struct args *args, struct local *local)
-{
-    const struct local_node *monitor = &local->monitor;
-    if (args_flag(args, "monitor") && monitor->port == 0) {
-        local_add_monitor(local);
-        if (save(local) != 0)
-            return EXIT_OTHER;
-    }
-    if (monitor->port != 0 && local->secure)
-        create_health_collection(local);
-    return monitor->port == 0 || local_start(local, &monitor, 1) == 0 ? 0 : EXIT_OTHER;
-}
-
 static int up_run(const struct args *args)
 {
     struct local local;
-    char map[PATH_MAX];
-    int rc = load(local_dir_option(args), &local);
+    struct ops_error error;
+    int rc = local_load(local_dir_option(args), &local, &error);
     int code = rc == 0         ? check_directory(args, &local)
                : rc == -ENOENT ? create_directory(args, &local)
-                               : EXIT_OTHER;
-    if (code != 0)
-        return code;
-    const struct local_node *all[LOCAL_PROCESSES_MAX];
-    bool initialised = access(local_path(&local, NULL, "map", map), F_OK) == 0;
-    if (args_flag(args, "etcd") && local.etcd.port == 0) {
-        local_add_etcd(&local);
-        code = save(&local) == 0 ? 0 : EXIT_OTHER;
-    }
-    if (code == 0 && local.secure)
-        code = create_certificates(&local);
-    if (code == 0 && local.secure)
-        code = create_master_keys(&local);
-    /* The monitor starts last, so that it does not report the start as an outage. */
-    size_t count = list_processes(&local, all) - (local.monitor.port != 0);
-    if (code != 0)
-        ;
-    else if (local_start(&local, all, count) != 0)
-        code = EXIT_OTHER;
-    else if (initialised)
-        push_map(&local);
-    else
-        code = init_cluster_once(&local);
-    if (code == 0)
-        code = move_to_etcd(&local);
-    if (code == 0)
-        code = start_monitor(args, &local);
-    if (code == 0)
+                               : report_local(&error);
+    if (code == 0 && local_up(&local, args_flag(args, "etcd"), args_flag(args, "monitor"),
+                              &terminal_observer, &error) != 0)
+        code = report_local(&error);
+    if (code == 0) {
         report_other_cluster(args);
-    if (code == 0)
         print_processes(args, &local);
-    if (code == 0 && local.secure && !args_flag(args, "json"))
-        print_secure_hints(args);
+        if (local.secure && !args_flag(args, "json"))
+            print_secure_hints(args);
+    }
     local_fini(&local);
     return code;
 }
@@ -446,7 +249,7 @@ static int load_node(const struct args *args, struct local *local, const struct 
     *node = local_find(local, args->words[0]);
     if (*node != NULL)
         return 0;
-    report_error(CLI_ENONODE,
+    report_error(OPS_ENONODE,
                  "the local cluster in %s has no node '%s'; 'kho local status' lists the nodes",
                  local_dir_option(args), args->words[0]);
     local_fini(local);
@@ -460,10 +263,9 @@ static int start_run(const struct args *args)
     int code = load_node(args, &local, &node);
     if (code != 0)
         return code;
-    if (local_start(&local, &node, 1) != 0)
-        code = EXIT_OTHER;
-    else if (node != &local.etcd && node != &local.monitor)
-        push_map(&local);
+    struct ops_error error;
+    if (local_start_one(&local, node, &terminal_observer, &error) != 0)
+        code = report_local(&error);
     if (code == 0 && args_flag(args, "json"))
         print_local_json(&local);
     local_fini(&local);
@@ -479,11 +281,12 @@ static int signal_run(const struct args *args, int signal_number)
     int code = load_node(args, &local, &node);
     if (code != 0)
         return code;
-    int rc = local_signal(&local, node, signal_number);
+    struct ops_error error;
+    int rc = local_signal(&local, node, signal_number, &error);
     if (rc == -ESRCH)
-        report_message("node %s is not running", node->name);
+        report_message("%s", error.message);
     else if (rc != 0)
-        code = EXIT_OTHER;
+        code = report_local(&error);
     if (code == 0 && args_flag(args, "json"))
         print_local_json(&local);
     local_fini(&local);
@@ -500,63 +303,18 @@ static int kill_run(const struct args *args)
     return signal_run(args, SIGKILL);
 }
 
-static int remove_entry_cb(const char *path, const struct stat *stat, int flag, struct FTW *ftw)
-{
-    (void)stat;
-    (void)flag;
-    (void)ftw;
-    return remove(path) == 0 || errno == ENOENT ? 0 : -1;
-}
-
-/* Returns false after printing an error. */
-static bool remove_tree(const char *path)
-{
-    if (nftw(path, remove_entry_cb, 16, FTW_DEPTH | FTW_PHYS) == 0 || errno == ENOENT)
-        return true;
-    report_error(-errno, "cannot remove %s: %s", path, strerror(errno));
-    return false;
-}
-
-/* Removes the files of a local cluster, and its directory if nothing else is in it. */
-static int remove_cluster_files(const struct local *local)
-{
-    static const char *const files[] = {"map", "map.part", "cluster", "cluster.part"};
-    char path[PATH_MAX];
-    const struct local_node *all[LOCAL_PROCESSES_MAX];
-    size_t count = list_processes(local, all);
-    for (size_t i = 0; i < count; i++)
-        if (!remove_tree(local_path(local, all[i], "", path)))
-            return EXIT_OTHER;
-    if (local->secure && !remove_tree(local_path(local, NULL, LOCAL_CA, path)))
-        return EXIT_OTHER;
-    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++)
-        unlink(local_path(local, NULL, files[i], path));
-    if (rmdir(local->dir) != 0)
-        report_message("the directory %s was not removed: %s", local->dir, strerror(errno));
-    return 0;
-}
-
 static int down_run(const struct args *args)
 {
     struct local local;
-    int rc = load(local_dir_option(args), &local), code = 0;
-    if (args_flag(args, "json"))
-        print_json_result(json_object(), false);
+    struct ops_error error;
+    int rc = local_load(local_dir_option(args), &local, &error);
+    print_json_result(json_object(), false);
     if (rc == -ENOENT)
-        return 0;
-    if (rc != 0)
-        return EXIT_OTHER;
-    const struct local_node *all[LOCAL_PROCESSES_MAX];
-    size_t count = list_processes(&local, all);
-    for (size_t i = count; i-- > 0;) { /* the monitor first */
-        rc = local_signal(&local, all[i], args_flag(args, "destroy") ? SIGKILL : SIGTERM);
-        if (rc != 0 && rc != -ESRCH)
-            code = EXIT_OTHER;
-    }
-    if (code == 0 && args_flag(args, "destroy"))
-        code = remove_cluster_files(&local);
+        return EXIT_OK;
+    if (rc == 0)
+        rc = local_down(&local, args_flag(args, "destroy"), &terminal_observer, &error);
     local_fini(&local);
-    return code;
+    return rc == 0 ? EXIT_OK : report_local(&error);
 }
 
 static const struct option_spec up_options[] = {

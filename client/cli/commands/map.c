@@ -11,7 +11,6 @@
 #include <internal/base/address.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/create.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"
@@ -129,7 +128,7 @@ static void print_map(const struct kho_map *map)
 
 static json_t *nodes_json(const struct kho_map *map)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct kho_map_node node;
         char incarnation[33];
@@ -137,7 +136,7 @@ static json_t *nodes_json(const struct kho_map *map)
         hex_encode(node.incarnation, sizeof node.incarnation, incarnation);
         json_array_append_new(
             list,
-            exit_if_null(json_pack(
+            abort_if_null(json_pack(
                 "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name", node.name,
                 "incarnation", incarnation, "address", node.address, "port", node.port, "zone",
                 node.zone, "weight", (json_int_t)node.weight, "shards", node.shards, "state",
@@ -149,13 +148,13 @@ static json_t *nodes_json(const struct kho_map *map)
 
 static json_t *collections_json(const struct kho_map *map)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection collection;
         kho_map_collection(map, i, &collection);
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
-            list, exit_if_null(json_pack(
+            list, abort_if_null(json_pack(
                       "{s:s, s:I, s:i, s:o, s:I, s:b, s:b}", "name", collection.name, "id",
                       (json_int_t)collection.id, "replicas", collection.replicas, "separator",
                       collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
@@ -169,9 +168,9 @@ static json_t *collections_json(const struct kho_map *map)
  * replicas of the previous placement follow those of the new one. */
 static json_t *partitions_json(const struct kho_map *map)
 {
-    json_t *list = exit_if_null(json_array());
+    json_t *list = abort_if_null(json_array());
     for (uint32_t p = 0; p < map->partitions; p++) {
-        json_t *row = exit_if_null(json_array());
+        json_t *row = abort_if_null(json_array());
         struct kho_map_partition partition;
         kho_map_partition(map, p, &partition);
         for (uint32_t k = 0; k < partition.count; k++)
@@ -189,7 +188,7 @@ json_t *map_json(const struct kho_map *map)
     char cluster[33];
     struct kho_map_node authority;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
-    return exit_if_null(
+    return abort_if_null(
         json_pack("{s:s, s:I, s:I, s:s, s:b, s:i, s:I, s:o, s:o, s:o, s:o}", "cluster", cluster,
                   "epoch", (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms,
                   "authority", authority_name(map, &authority), "in_etcd", map->in_etcd, "replicas",

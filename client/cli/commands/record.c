@@ -86,7 +86,7 @@ static void explain_failure(struct request *request, const struct kho_result *re
     else if (result->status == KHO_EDENIED && result->detail != NULL)
         report_message("%s/%s: access denied: %s", request->collection, key, result->detail);
     else
-        report_message("%s/%s: %s", request->collection, key, cli_strerror(result->status));
+        report_message("%s/%s: %s", request->collection, key, ops_strerror(result->status));
 }
 
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
@@ -189,13 +189,13 @@ static int resolve_key(struct connection *connection, struct request *request, c
     if (rc == 0 && lookup.text_exists && lookup.bytes_status != KHO_ENOTFOUND)
         rc = lookup.bytes_status;
     if (rc != 0) {
-        report_error(rc, "%s/%s: %s", request->collection, argument, cli_strerror(rc));
+        report_error(rc, "%s/%s: %s", request->collection, argument, ops_strerror(rc));
         return exit_code_for_status(rc);
     }
     if (!lookup.text_exists)
         return 0;
     if (lookup.bytes_status == 0)
-        return report_error(CLI_EUSAGE,
+        return report_error(OPS_EUSAGE,
                             "%s/%s names two records; add --literal for the one whose key is this "
                             "text, or --escaped for the one whose key is the 16 bytes",
                             request->collection, argument);
@@ -228,7 +228,7 @@ static int send_request(struct request *request, records_call call, kho_records_
     if (rc == 0) {
         connection_wait(connection, &request->done);
     } else {
-        report_error(rc, "%s: %s", request->collection, cli_strerror(rc));
+        report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
         request->exit = exit_code_for_status(rc);
     }
     connection_close(connection);
@@ -294,8 +294,8 @@ static int run_for_keys(const struct args *args, records_call call,
                         void (*print)(struct request *, const struct kho_result *), bool writes)
 {
     size_t count = args->word_count - 1, parsed = 0;
-    struct input *keys = exit_if_null(calloc(count, sizeof *keys));
-    struct kho_item *items = exit_if_null(calloc(count, sizeof *items));
+    struct input *keys = abort_if_null(calloc(count, sizeof *keys));
+    struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
     struct kho_token token;
     struct kho_item common = {0};
     int code = parse_write_options(args, &token, &common) ? 0 : EXIT_USAGE;
@@ -523,7 +523,7 @@ const struct command command_stat = {
     .examples = "kho stat notes greeting today",
     .options = key_options,
     .words_min = 2,
-    .words_max = 65536,
+    .words_max = KHO_BATCH_MAX,
     .run = stat_run,
 };
 const struct command command_del = {
@@ -535,7 +535,7 @@ const struct command command_del = {
     .examples = "kho del notes greeting today",
     .options = del_options,
     .words_min = 2,
-    .words_max = 65536,
+    .words_max = KHO_BATCH_MAX,
     .run = del_run,
 };
 const struct command command_append = {

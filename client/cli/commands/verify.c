@@ -1,21 +1,184 @@
 /* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
- * what to do if they differ. With --deep it first reads all records (cluster/verify_deep.c).
- * With --values it first compares their values (security/conflicts.c). */
+ * what to do if they differ. With --deep it first reads all records.
+ * With --values it first compares their values. */
 #include <signal.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/repair_run.h"
-#include "client/cli/cluster/verify_deep.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/health_store.h"
-#include "client/cli/security/conflicts.h"
 #include "client/cli/util/print.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/repair/verify.h"
+
+#include <internal/base/address.h>
+
+/* --- The results of --deep -------------------------------------------------------------------- */
+
+static uint64_t corrupt_records(const struct kho_replica_check *check)
+{
+    return check->records_damaged + check->records_mismatched;
+}
+
+static json_t *deep_json(const struct verify_run *run)
+{
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < run->check_count; i++) {
+        const struct kho_replica_check *check = &run->checks[i];
+        int status = corrupt_records(check) > 0 ? KHO_EDAMAGED : check->status;
+        json_array_append_new(
+            list,
+            json_pack("{s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I}", "node", check->node, "collection",
+                      check->collection, "code", status_code_name(status), "complete",
+                      check->status == 0, "records", (json_int_t)check->records, "bytes",
+                      (json_int_t)check->bytes, "damaged", (json_int_t)check->records_damaged,
+                      "mismatched", (json_int_t)check->records_mismatched));
+    }
+    return list;
+}
+
+static void deep_print(const struct verify_run *run)
+{
+    static const char *const titles[] = {"NODE",   "COLLECTION", ">CHECKED",
+                                         ">BYTES", ">CORRUPT",   "RESULT"};
+    struct table table;
+    struct small_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (size_t i = 0; i < run->check_count; i++) {
+        const struct kho_replica_check *check = &run->checks[i];
+        const char *problem = corrupt_records(check) > 0 ? "corrupt"
+                              : check->status != 0       ? "incomplete"
+                                                         : NULL;
+        table_add(&table, check->node);
+        table_add(&table, check->collection);
+        table_add(&table, human_count(check->records, &text));
+        table_add(&table, human_bytes(check->bytes, &text));
+        table_add(&table, human_count(corrupt_records(check), &text));
+        table_add_marked(&table, problem != NULL ? problem : "ok",
+                         problem != NULL ? MARK_BAD : MARK_GOOD);
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+static void report_corruption(struct kho *client, const struct kho_replica_check *check)
+{
+    struct small_text count;
+    struct kho_map_node node;
+    if (check->records_damaged > 0)
+        report_error(KHO_EDAMAGED,
+                     "node %s cannot read %s record%s of the collection %s; run 'kho repair' to "
+                     "restore the data from the other replicas, and check the node's disk",
+                     check->node, human_count(check->records_damaged, &count),
+                     plural(check->records_damaged), check->collection);
+    if (check->records_mismatched > 0 && topology_find(client, check->node, &node))
+        report_error(KHO_EDAMAGED,
+                     "node %s returns wrong content for %s record%s of the collection %s, which a "
+                     "repair cannot fix; check its memory, start it on a new directory from "
+                     "'kho-node init', and run 'kho node replace %s %s %s'",
+                     check->node, human_count(check->records_mismatched, &count),
+                     plural(check->records_mismatched), check->collection, node.name, node.name,
+                     address_format(node.address, node.port, &(struct address_text){0}));
+}
+
+/* Prints each problem and its remedy, and returns an exit code. */
+static int deep_report(const struct verify_run *run)
+{
+    const char *last_failed = ""; /* each node is named only once */
+    int code = EXIT_OK;
+    for (size_t i = 0; i < run->check_count; i++) {
+        const struct kho_replica_check *check = &run->checks[i];
+        report_corruption(run->connection->client, check);
+        if (corrupt_records(check) > 0)
+            code = EXIT_DAMAGE;
+        if (check->status != 0 && check->status != KHO_ECANCELED &&
+            strcmp(last_failed, check->node) != 0) {
+            last_failed = check->node;
+            report_error(KHO_EUNAVAILABLE, "node %s was not checked completely (%s)", check->node,
+                         status_code_name(check->status));
+            code = more_serious_exit_code(code, EXIT_UNAVAILABLE);
+        }
+    }
+    return code;
+}
+
+/* --- The results of --values ------------------------------------------------------------------ */
+
+/* The keys may come from an attacker, so they are escaped. */
+static json_t *values_json(const struct verify_run *run)
+{
+    const struct kho_verify_values_result *result = &run->values;
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < result->conflict_count; i++) {
+        const struct kho_value_conflict *conflict = &result->conflicts[i];
+        json_array_append_new(
+            list, json_pack("{s:s, s:s, s:s, s:[s, s]}", "collection", conflict->collection, "key",
+                            key_escape(conflict->key, conflict->key_len, &(struct key_text){0}),
+                            "version", version_text(conflict->version, &(struct small_text){0}),
+                            "nodes", conflict->nodes[0], conflict->nodes[1]));
+    }
+    return json_pack("{s:b, s:I, s:I, s:I, s:o}", "complete",
+                     run->values_status == 0 && result->partitions_incomplete == 0, "records",
+                     (json_int_t)result->records, "bytes", (json_int_t)result->bytes,
+                     "conflicts_found", (json_int_t)result->conflicts_found, "conflicts", list);
+}
+
+static void values_print(const struct verify_run *run)
+{
+    const struct kho_verify_values_result *result = &run->values;
+    struct small_text records, found;
+    printf("Compared the values of %s record%s, and found %s conflict%s.\n",
+           human_count(result->records, &records), plural(result->records),
+           human_count(result->conflicts_found, &found), plural(result->conflicts_found));
+}
+
+/* Prints each problem and its remedy, and returns an exit code. */
+static int values_report(const struct verify_run *run)
+{
+    const struct kho_verify_values_result *result = &run->values;
+    struct small_text text;
+    int code = EXIT_OK;
+    for (size_t i = 0; i < result->conflict_count; i++) {
+        const struct kho_value_conflict *conflict = &result->conflicts[i];
+        report_message("nodes %s and %s have different values for the key %s of the collection %s, "
+                       "version %s",
+                       conflict->nodes[0], conflict->nodes[1],
+                       key_escape(conflict->key, conflict->key_len, &(struct key_text){0}),
+                       conflict->collection, version_text(conflict->version, &text));
+    }
+    if (result->conflicts_found > result->conflict_count)
+        report_message("only the first %zu conflicts are shown", result->conflict_count);
+    if (result->conflicts_found > 0) {
+        report_error(KHO_ECONFLICT,
+                     "a faulty or malicious writer has stored different values under one version, "
+                     "which a repair cannot fix; a put of the right value or a delete heals each "
+                     "key, and 'kho grant ls' shows who may write");
+        code = EXIT_DAMAGE;
+    }
+    if (result->partitions_incomplete > 0) {
+        report_error(KHO_EUNAVAILABLE,
+                     "in %s partition%s, a replica was unreachable or could not read a record, so "
+                     "not all values were compared; see 'kho status'",
+                     human_count(result->partitions_incomplete, &text),
+                     plural(result->partitions_incomplete));
+        code = more_serious_exit_code(code, EXIT_UNAVAILABLE);
+    }
+    if (run->values_status != 0 && run->values_status != KHO_ECANCELED)
+        code = more_serious_exit_code(code, report_error(run->values_status,
+                                                         "cannot compare all values: %s",
+                                                         kho_strerror(run->values_status)));
+    return code;
+}
+
+/* --- The command ------------------------------------------------------------------------------ */
 
 struct verifying {
     const struct args *args;
-    const struct deep_run *deep;          /* NULL without --deep */
-    const struct conflict_search *values; /* NULL without --values */
+    const struct verify_run *deep;   /* NULL without --deep */
+    const struct verify_run *values; /* NULL without --values */
     bool done;
     int exit;
 };
@@ -67,26 +230,26 @@ static void print_results(const struct kho_verify_result *results, size_t count)
 static json_t *add_reads_json(const struct verifying *verifying, json_t *json)
 {
     if (verifying->deep != NULL)
-        json_object_set_new(json, "replicas", deep_run_json(verifying->deep));
+        json_object_set_new(json, "replicas", deep_json(verifying->deep));
     if (verifying->values != NULL)
-        json_object_set_new(json, "values", conflict_search_json(verifying->values));
+        json_object_set_new(json, "values", values_json(verifying->values));
     return json;
 }
 
 /* Reports the problems that --deep and --values have found, and returns their exit code. */
 static int report_reads(const struct verifying *verifying)
 {
-    int code = verifying->deep != NULL ? deep_run_report(verifying->deep) : EXIT_OK;
+    int code = verifying->deep != NULL ? deep_report(verifying->deep) : EXIT_OK;
     if (verifying->values != NULL)
-        code = more_serious_exit_code(code, conflict_search_report(verifying->values));
+        code = more_serious_exit_code(code, values_report(verifying->values));
     return code;
 }
 
 static void report_results(struct kho *client, struct verifying *verifying, int status,
                            const struct kho_verify_result *results, size_t count)
 {
-    const struct deep_run *deep = verifying->deep;
-    const struct conflict_search *values = verifying->values;
+    const struct verify_run *deep = verifying->deep;
+    const struct verify_run *values = verifying->values;
     int code = exit_code_for_status(status);
     for (size_t i = 0; i < count; i++)
         code = more_serious_exit_code(code, exit_of_result(&results[i]));
@@ -98,22 +261,22 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
     if (status != 0)
         report_error(status, "%s", kho_strerror(status));
     if (args_flag(verifying->args, "json")) {
-        json_t *list = exit_if_null(json_array());
+        json_t *list = abort_if_null(json_array());
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
-        bool equal = code == EXIT_OK && (values == NULL || values->result.conflicts_found == 0);
-        json_t *json = exit_if_null(json_pack("{s:b, s:o}", "equal", equal, "collections", list));
+        bool equal = code == EXIT_OK && (values == NULL || values->values.conflicts_found == 0);
+        json_t *json = abort_if_null(json_pack("{s:b, s:o}", "equal", equal, "collections", list));
         print_json_result(add_reads_json(verifying, json), true);
     } else {
         if (count > 0)
             print_results(results, count);
-        if (deep != NULL && deep->count > 0) {
+        if (deep != NULL && deep->check_count > 0) {
             putchar('\n');
-            deep_run_print(deep);
+            deep_print(deep);
         }
         if (values != NULL) {
             putchar('\n');
-            conflict_search_print(values);
+            values_print(values);
         }
     }
     verifying->exit = more_serious_exit_code(code, report_reads(verifying));
@@ -130,9 +293,9 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
 static void end_interrupted(const struct verifying *verifying)
 {
     if (args_flag(verifying->args, "json"))
-        print_json_result(add_reads_json(verifying, exit_if_null(json_object())), true);
+        print_json_result(add_reads_json(verifying, abort_if_null(json_object())), true);
     else if (verifying->deep != NULL)
-        deep_run_print(verifying->deep);
+        deep_print(verifying->deep);
     int code = report_reads(verifying);
     report_error(KHO_ECANCELED, "interrupted: the remaining records were not checked");
     print_finish(more_serious_exit_code(code, EXIT_OTHER));
@@ -146,7 +309,7 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
                       size_t count, void *arg)
 {
     struct verifying *verifying = arg;
-    struct kho_verify_result *shown = exit_if_null(calloc(count + 1, sizeof *shown));
+    struct kho_verify_result *shown = abort_if_null(calloc(count + 1, sizeof *shown));
     size_t shown_count = 0;
     for (size_t i = 0; i < count; i++)
         if (verifying->args->word_count > 0 || !collection_is_reserved(results[i].collection))
@@ -162,8 +325,6 @@ static int verify_run(const struct args *args)
     const char *collection = args->word_count > 0 ? args->words[0] : NULL;
     struct kho_verify_deep_options options = {.struct_size = sizeof options,
                                               .collection = collection};
-    struct deep_run deep = {.status = 0};
-    struct conflict_search values = {.status = 0};
     int code;
     if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep") &&
         !args_flag(args, "values")) {
@@ -177,17 +338,22 @@ static int verify_run(const struct args *args)
         return code;
     if (collection != NULL)
         connection_refresh_if_missing(connection, collection);
+    struct verify_run reads = {.connection = connection, .observer = &terminal_observer};
+    int rc = 0;
+    if (args_flag(args, "deep") && isatty(STDERR_FILENO))
+        verify_run_estimate(&reads, collection);
+    connection_on_interrupt(connection, verify_run_cancel, &reads);
     if (args_flag(args, "deep")) {
-        deep_run_wait(connection, &options, &deep);
-        verifying.deep = &deep;
+        rc = verify_run_deep(&reads, &options);
+        verifying.deep = &reads;
     }
-    if (args_flag(args, "values") && deep.status == 0) {
-        conflict_search_run(connection, &options, &values);
-        verifying.values = &values;
+    if (args_flag(args, "values") && rc == 0) {
+        verify_run_values(&reads, &options);
+        verifying.values = &reads;
     }
-    if (deep.status == KHO_ECANCELED || values.status == KHO_ECANCELED)
+    connection_off_interrupt(connection);
+    if (rc == KHO_ECANCELED || reads.values_status == KHO_ECANCELED)
         end_interrupted(&verifying);
-    int rc = deep.status;
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
                         &verifying);
@@ -198,8 +364,7 @@ static int verify_run(const struct args *args)
     else
         verifying.exit = report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
-    free(deep.checks);
-    free(values.conflicts);
+    verify_run_fini(&reads);
     return verifying.exit;
 }
 

@@ -11,8 +11,6 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-enum { VALUE_MAX = 16 << 20, KEY_MAX = 1024 };
-
 static int read_all(int fd, const char *name, struct input *ret_input)
 {
     size_t len = 0, capacity = 1 << 16;
@@ -31,9 +29,9 @@ static int read_all(int fd, const char *name, struct input *ret_input)
         if (got == 0)
             break;
         len += (size_t)got;
-        if (len > VALUE_MAX) {
+        if (len > KHO_VALUE_MAX) {
             report_error(KHO_EVALUESIZE, "%s has more than %d bytes, the maximum size of a value",
-                         name, VALUE_MAX);
+                         name, KHO_VALUE_MAX);
             free(bytes);
             return EXIT_USAGE;
         }
@@ -74,8 +72,8 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
     if (literal || (!escaped && !uuid_parse(argument, uuid))) {
         *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
     } else {
-        uint8_t *bytes = exit_if_null(malloc(KEY_MAX));
-        int len = key_unescape(argument, bytes, KEY_MAX);
+        uint8_t *bytes = exit_if_null(malloc(KHO_KEY_MAX));
+        int len = key_unescape(argument, bytes, KHO_KEY_MAX);
         if (len == -EINVAL) {
             report_message(
                 "invalid key '%s': with --escaped, each '%%' must be followed by two hex digits",
@@ -84,9 +82,9 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
             return EXIT_USAGE;
         }
         *ret_input = (struct input){
-            .bytes = bytes, .len = len < 0 ? (size_t)KEY_MAX + 1 : (size_t)len, .owned = bytes};
+            .bytes = bytes, .len = len < 0 ? (size_t)KHO_KEY_MAX + 1 : (size_t)len, .owned = bytes};
     }
-    if (ret_input->len > 0 && ret_input->len <= KEY_MAX)
+    if (ret_input->len > 0 && ret_input->len <= KHO_KEY_MAX)
         return 0;
     report_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
                  ret_input->len == 0 ? "empty" : "longer");

@@ -6,8 +6,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <kho/limits.h>
+
 /* A buffer for the printable form of a key or of other bytes. */
-enum { KEY_TEXT_MAX = 3 * 1024 + 1 };
+enum { KEY_TEXT_MAX = 3 * KHO_KEY_MAX + 1 };
 struct key_text {
     char text[KEY_TEXT_MAX];
 };

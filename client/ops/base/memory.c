@@ -23,6 +23,12 @@ void *abort_if_null(void *memory)
     return memory;
 }
 
+void *ops_copy(const void *bytes, size_t len)
+{
+    void *copy = abort_if_null(malloc(len + 1));
+    return len > 0 ? memcpy(copy, bytes, len) : copy;
+}
+
 char *ops_format(const char *format, ...)
 {
     char *text;

@@ -72,9 +72,10 @@ static void interrupt_cb(uv_signal_t *handle, int number)
 
 void connection_on_interrupt(struct connection *connection, void (*cb)(void *arg), void *arg)
 {
+    if (connection->interrupted == NULL)
+        uv_signal_init(&connection->loop, &connection->interrupt);
     connection->interrupted = cb;
     connection->interrupted_arg = arg;
-    uv_signal_init(&connection->loop, &connection->interrupt);
     connection->interrupt.data = connection;
     uv_signal_start(&connection->interrupt, interrupt_cb, SIGINT);
 }
@@ -128,8 +129,12 @@ static void closed_cb(struct kho *client, int status, void *arg)
     connection->client = NULL;
 }
 
-static void close_client(struct connection *connection)
+void connection_close(struct connection *connection)
 {
+    if (connection == NULL)
+        return;
+    if (connection->client != NULL && program_hooks.closing != NULL)
+        program_hooks.closing(connection);
     timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
     if (connection->client != NULL)
         kho_close(connection->client, closed_cb, connection);
@@ -145,31 +150,13 @@ static void close_client(struct connection *connection)
     connection_free(connection);
 }
 
-void connection_close(struct connection *connection)
-{
-    if (connection == NULL)
-        return;
-    if (program_hooks.closing != NULL)
-        program_hooks.closing(connection);
-    close_client(connection);
-}
-
-static bool is_refusal(int status)
-{
-    return status == KHO_EDENIED || status == KHO_ECERTEXPIRED || status == KHO_ECERTISSUER ||
-           status == KHO_ECERTNAME || status == KHO_ECERTREVOKED || status == KHO_ENODEEXPIRED ||
-           status == KHO_ENODEISSUER || status == KHO_ENODENAME || status == KHO_EPLAINTEXT ||
-           status == KHO_ENOTLS || status == KHO_EUNSIGNED;
-}
-
 static void describe_open_failure(const struct connection *connection, int status,
                                   struct ops_error *error)
 {
     struct small_text time;
     struct peers peers =
         connection->client != NULL ? peers_get(connection->client) : (struct peers){.count = 0};
-    if (is_refusal(status)) {
-        const char *denial = connection->client != NULL ? kho_denial(connection->client) : NULL;
+    if (kho_error_classify(status) == KHO_CLASS_DENIED) {
         bool other_causes = false;
         ops_fail(error, status, "cannot connect to %s: %s", connection->cluster,
                  kho_strerror(status));
@@ -177,8 +164,6 @@ static void describe_open_failure(const struct connection *connection, int statu
             other_causes |= peers.errors[i].cause != status;
         if (other_causes)
             peers_explain(&peers, &peers, error);
-        if (denial != NULL)
-            ops_detail(error, "%s", denial);
     } else {
         ops_fail(error, status, "no node at %s returned the cluster map within %s%s",
                  connection->cluster, human_seconds(connection->deadline_ms / 1000.0, &time),
@@ -244,9 +229,10 @@ int connection_create(const struct target *target, struct connection **ret_conne
     kho_options_destroy(options);
     if (rc != 0) {
         describe_open_failure(connection, rc, error);
-        close_client(connection);
+        connection_close(connection);
         return rc;
     }
+    connection->opened = true;
     *ret_connection = connection;
     return 0;
 }
@@ -265,6 +251,16 @@ int connection_final_status(const struct connection *connection, int status)
                           status == -EINVAL || status == -EALREADY || status == KHO_ENOCOLLECTION ||
                           status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTAUTHORITY;
     return depends_on_map && connection->refresh_error != 0 ? connection->refresh_error : status;
+}
+
+int connection_plan_status(const struct connection *connection, const struct ops_observer *observer)
+{
+    if (connection->refresh_error == KHO_EAUTHORITYUNREACHABLE)
+        return connection->refresh_error;
+    if (connection->refresh_error != 0)
+        ops_warn(observer, "the map authority did not confirm the map, so the change may fail: %s",
+                 kho_strerror(connection->refresh_error));
+    return 0;
 }
 
 const struct kho_collection_info *connection_collection(const struct connection *connection,

@@ -8,6 +8,7 @@
 #include <kho/admin.h>
 #include <uv.h>
 
+#include "client/ops/base/observer.h"
 #include "client/ops/cluster/target.h"
 
 /* A client of the whole cluster with its event loop. It is not a single TCP connection. */
@@ -24,6 +25,7 @@ struct connection {
     int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
     bool located;      /* peers_locate() has searched for nodes at new addresses */
     bool node_silent;  /* a node does not respond, so connection_close() waits only briefly */
+    bool opened;       /* connection_create() has succeeded */
     bool closed;
     bool timed_out;
     struct connection *next; /* link in the list of connections that did not close in time */
@@ -44,7 +46,7 @@ void connection_close(struct connection *connection);
 /* What a program may want to know about all of its connections. */
 struct connection_hooks {
     void (*slow)(const struct connection *connection); /* no seed has responded for two seconds */
-    void (*closing)(const struct connection *connection); /* an open connection is about to close */
+    void (*closing)(const struct connection *connection); /* its client is about to close */
 };
 void connection_set_hooks(struct connection_hooks hooks);
 
@@ -76,6 +78,10 @@ void connection_refresh(struct connection *connection);
  * content of the map, and may be wrong if the map authority has not confirmed that map. In that
  * case it returns `refresh_error`, and otherwise `status`. */
 int connection_final_status(const struct connection *connection, int status);
+/* Returns the status of a plan that has succeeded: KHO_EAUTHORITYUNREACHABLE if the change itself
+ * would fail with it, else 0. It warns if the map is unconfirmed for another reason. */
+int connection_plan_status(const struct connection *connection,
+                           const struct ops_observer *observer);
 
 /* Returns a collection of the client's map, or NULL. It is valid as long as kho_cluster() says. */
 const struct kho_collection_info *connection_collection(const struct connection *connection,

@@ -165,17 +165,34 @@ static int read_description(const char *dir, struct local *local, struct ops_err
     return rc;
 }
 
+const char *local_seeds(const struct local *local, char *list)
+{
+    size_t at = 0;
+    for (size_t i = 0; i < local->count; i++)
+        at += (size_t)snprintf(list + at, LOCAL_SEEDS_SIZE - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
+                               local->nodes[i].port);
+    return list;
+}
+
+size_t local_processes(const struct local *local, const struct local_node *ret_all[])
+{
+    size_t count = local->count;
+    for (size_t i = 0; i < count; i++)
+        ret_all[i] = &local->nodes[i];
+    if (local->etcd.port != 0)
+        ret_all[count++] = &local->etcd;
+    if (local->monitor.port != 0)
+        ret_all[count++] = &local->monitor;
+    return count;
+}
+
 char *local_addresses(const char *dir, struct ops_error *error)
 {
     struct local local = {.lock = -1};
+    char seeds[LOCAL_SEEDS_SIZE];
     if (read_description(dir, &local, error) != 0)
         return NULL;
-    size_t size = 1 + 24 * local.count;
-    char *list = abort_if_null(calloc(1, size));
-    for (size_t i = 0, at = 0; i < local.count; i++)
-        at += (size_t)snprintf(list + at, size - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
-                               local.nodes[i].port);
-    return list;
+    return abort_if_null(strdup(local_seeds(&local, seeds)));
 }
 
 const char *local_etcd(const char *dir)

@@ -90,5 +90,11 @@ void local_fini(struct local *local);
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,
                        char *path);
 const struct local_node *local_find(const struct local *local, const char *name);
+/* Stores the nodes, then etcd and the monitor if the cluster has them, in `ret_all`, whether or not
+ * they are running. Returns their number. */
+size_t local_processes(const struct local *local, const struct local_node *ret_all[]);
+enum { LOCAL_SEEDS_SIZE = 16 * LOCAL_NODES_MAX };
+/* Writes the addresses of the nodes to `list` (LOCAL_SEEDS_SIZE bytes), and returns `list`. */
+const char *local_seeds(const struct local *local, char *list);
 
 #endif

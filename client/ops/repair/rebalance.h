@@ -17,8 +17,9 @@ struct rebalance {
     /* The results. */
     struct kho_node_change_result change;
     uint64_t copied_records, copied_bytes; /* totals of all rounds */
-    uint64_t rounds; /* each round moves some of the partitions; see rebalance.c */
-    bool unchanged;  /* set by rebalance_run() if the map already contained the whole change */
+    uint64_t rounds;     /* each round moves some of the partitions; see rebalance.c */
+    bool unchanged;      /* set by rebalance_run() if the map already contained the whole change */
+    bool address_failed; /* the error is that of the new address, not of a node in the map */
 
     kho_call_id call; /* the repair in flight, for kho_cancel() */
     bool done;

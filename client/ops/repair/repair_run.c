@@ -29,10 +29,7 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
     run->done = true;
     run->status = status;
     run->result = *result;
-    struct kho_loss *losses = abort_if_null(calloc(result->loss_count + 1, sizeof *losses));
-    if (result->loss_count > 0)
-        memcpy(losses, result->losses, result->loss_count * sizeof *losses);
-    run->result.losses = losses;
+    run->result.losses = ops_copy(result->losses, result->loss_count * sizeof *result->losses);
 }
 
 void repair_run_wait(struct connection *connection, const struct kho_repair_options *options,

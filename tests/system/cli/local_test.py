@@ -146,6 +146,15 @@ def test_reason_from_the_log_is_shown_if_a_node_cannot_start(cluster):
     cluster.start("c")
 
 
+def test_node_does_not_keep_running_without_its_pid_file(cluster):
+    cluster.stop("c")
+    data = cluster.local_status()["c"]["data"]
+    os.mkdir(os.path.join(os.path.dirname(data), "pid.part"))
+    result = cluster.kho("local", "start", "c", "--json", expect=6)
+    assert not any(data.encode() in line for line in command_lines()), "no process is left"
+    assert result.json()["code"] == "EISDIR", "the cause is named: %s" % result
+
+
 @pytest.mark.quick
 def test_directory_that_contains_other_files_is_not_used():
     os.mkdir(path("documents"))

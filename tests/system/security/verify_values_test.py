@@ -62,4 +62,5 @@ def test_conflicting_values_are_named_and_a_put_heals_them(clusters):
     members.repair()
     result = members.kho("verify", "records", "--values")
     assert "1 record, and found 0 conflicts" in result.text, "the put has healed the key: %s" % result
+    members.kho("verify", "records", "--deep", "--values")
     members.kho("verify", "unknown", "--values", expect=7)

@@ -1,4 +1,4 @@
-/* local_process.c: finds kho-node, starts the nodes of a local cluster as daemons, waits until they
+/* process.c: finds kho-node, starts the nodes of a local cluster as daemons, waits until they
  * serve requests, and signals them.
  *
  * Each node runs in its own session (setsid), with input from /dev/null and output to its log. It
@@ -7,6 +7,7 @@
  * that was opened before this check, so a process that reuses the id is never signalled. */
 #include <errno.h>
 #include <fcntl.h>
+#include <kho/kho.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -18,15 +19,14 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/cli/local/local_process.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/clock.h"
+#include "client/ops/local/process.h"
 
 enum { READY_MS = 30000, STOP_MS = 30000, POLL_MS = 5, LOG_TAIL = 2048 };
 
 /* Looks for kho-node and kho next to this program and then on PATH, and for etcd only on PATH. */
-static bool find_program(const char *program, char *path)
+static bool find_program(const char *program, char *path, struct ops_error *error)
 {
     ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - 16);
     if (len > 0 && strcmp(program, "etcd") != 0) {
@@ -46,9 +46,9 @@ static bool find_program(const char *program, char *path)
             return true;
         at += part + (at[part] == ':');
     }
-    report_error(-ENOENT, "cannot find %s next to this program or on PATH; %s", program,
-                 strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
-                                              : "install it, or build it with -DKHO_NODE=ON");
+    ops_fail(error, -ENOENT, "cannot find %s next to this program or on PATH; %s", program,
+             strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
+                                          : "install it, or build it with -DKHO_NODE=ON");
     return false;
 }
 
@@ -123,13 +123,14 @@ pid_t local_pid(const struct local *local, const struct local_node *node, int *r
     return number;
 }
 
-int local_signal(const struct local *local, const struct local_node *node, int signal_number)
+int local_signal(const struct local *local, const struct local_node *node, int signal_number,
+                 struct ops_error *error)
 {
     int fd = -1, rc = 0;
     char path[PATH_MAX];
     pid_t pid = local_pid(local, node, &fd);
     if (pid == 0)
-        return -ESRCH;
+        return ops_fail(error, -ESRCH, "node %s is not running", node->name);
     if (syscall(SYS_pidfd_send_signal, fd, signal_number, NULL, 0) != 0 && errno != ESRCH)
         rc = -errno;
     struct pollfd exit_poll = {.fd = fd, .events = POLLIN};
@@ -139,8 +140,8 @@ int local_signal(const struct local *local, const struct local_node *node, int s
     if (rc == 0)
         unlink(local_path(local, node, "pid", path));
     else
-        report_message("node %s (process %d) did not exit: %s; see its log, %s", node->name,
-                       (int)pid, kho_strerror(rc), local_path(local, node, "log", path));
+        rc = ops_fail(error, OPS_EFAILED, "node %s (process %d) did not exit: %s; see its log, %s",
+                      node->name, (int)pid, kho_strerror(rc), local_path(local, node, "log", path));
     return rc;
 }
 
@@ -202,7 +203,7 @@ static bool log_shows_progress(struct start *start)
     return start->progress_lines > before;
 }
 
-static int spawn(uv_loop_t *loop, struct start *start, char **argv, int log, unsigned flags)
+static int spawn(uv_loop_t *loop, struct start *start, const char **argv, int log, unsigned flags)
 {
     uv_stdio_container_t stdio[3] = {
         {.flags = UV_IGNORE},
@@ -212,7 +213,7 @@ static int spawn(uv_loop_t *loop, struct start *start, char **argv, int log, uns
     uv_process_options_t options = {
         .exit_cb = exit_cb,
         .file = argv[0],
-        .args = argv,
+        .args = (char **)argv, /* libuv does not write to them */
         .cwd = start->local->dir,
         .flags = flags,
         .stdio_count = 3,
@@ -224,13 +225,13 @@ static int spawn(uv_loop_t *loop, struct start *start, char **argv, int log, uns
 }
 
 /* Runs a program, such as `kho-node init`, and waits until it exits. */
-static int run_and_wait(uv_loop_t *loop, struct start *start, char **argv, int log)
+static int run_and_wait(uv_loop_t *loop, struct start *start, const char **argv, int log)
 {
     int rc = spawn(loop, start, argv, log, 0);
     if (rc == 0) {
         while (!start->ended)
             uv_run(loop, UV_RUN_ONCE);
-        rc = start->exit_status == 0 && start->signal_number == 0 ? 0 : -EIO;
+        rc = start->exit_status == 0 && start->signal_number == 0 ? 0 : OPS_EFAILED;
     }
     uv_close((uv_handle_t *)&start->process, NULL);
     uv_run(loop, UV_RUN_NOWAIT);
@@ -264,120 +265,115 @@ static int write_pid(const struct start *start)
     return atomic_file_write(local_path(start->local, start->node, "pid", path), text, (size_t)len);
 }
 
-/* Starts a single-member etcd on loopback. */
-static int spawn_etcd(uv_loop_t *loop, struct start *start, char *program, const char *data,
-                      int log)
-{
-    char data_dir[PATH_MAX], client[40], peer[40], members[48];
-    char flag_name[] = "--name", flag_data[] = "--data-dir", word_kho[] = "kho";
-    char flag_client[] = "--listen-client-urls", flag_advertise[] = "--advertise-client-urls";
-    char flag_peer[] = "--listen-peer-urls",
-         flag_advertise_peer[] = "--initial-advertise-peer-urls";
-    char flag_members[] = "--initial-cluster";
-    char *run[] = {program, flag_name,      word_kho, flag_data, data_dir, flag_client,
-                   client,  flag_advertise, client,   flag_peer, peer,     flag_advertise_peer,
-                   peer,    flag_members,   members,  NULL};
-    snprintf(data_dir, sizeof data_dir, "%s", data);
-    snprintf(client, sizeof client, "http://127.0.0.1:%u", start->node->port);
-    snprintf(peer, sizeof peer, "http://127.0.0.1:%u", start->local->etcd_peer);
-    snprintf(members, sizeof members, "kho=%s", peer);
-    return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
-}
-
-static int spawn_monitor(uv_loop_t *loop, struct start *start, char *program, char *address,
-                         int log)
-{
-    char dir[sizeof start->local->dir], word_monitor[] = "monitor", flag_dir[] = "--dir";
-    char flag_listen[] = "--listen", flag_interval[] = "--interval", interval[] = "1s";
-    char flag_certs[] = "--certs", certs[PATH_MAX];
-    char *run[] = {program,       word_monitor, flag_dir,
-                   dir,           flag_listen,  address,
-                   flag_interval, interval,     start->local->secure ? flag_certs : NULL,
-                   certs,         NULL};
-    local_path(start->local, NULL, LOCAL_MONITOR_CERTS, certs);
-    snprintf(dir, sizeof dir, "%s", start->local->dir);
-    return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
-}
-
-/* `argv` must have room for two more words and the NULL that ends it. */
-static void append_option(char **argv, char *flag, char *value)
-{
-    while (*argv != NULL)
-        argv++;
-    argv[0] = flag;
-    argv[1] = value;
-}
-
-/* Delays all signals, and returns the previous mask. If a signal ended this program after it has
- * started a process but before it has written the pid file, `local down` could not stop that
- * process. uv_spawn() clears the mask in the child. */
-static sigset_t block_signals(void)
+/* Delays all signals until the pid file is written. If one ended this program before that, `local
+ * down` could not stop the new process. For the same reason, it kills the process if the file
+ * cannot be written. uv_spawn() clears the mask in the child. */
+static int spawn_daemon(uv_loop_t *loop, struct start *start, const char **argv, int log)
 {
     sigset_t all, previous;
     sigfillset(&all);
     sigprocmask(SIG_BLOCK, &all, &previous);
-    return previous;
-}
-
-static int start_process(uv_loop_t *loop, struct start *start, char *program)
-{
-    /* uv_spawn() needs writable strings. */
-    char data[PATH_MAX], init_marker[PATH_MAX], address[32];
-    char memory[sizeof start->local->memory];
-    char size[sizeof start->local->segment_size], shards[16];
-    char word_init[] = "init", word_run[] = "run", flag_size[] = "--segment-size";
-    char flag_listen[] = "--listen", flag_memory[] = "--memory", flag_shards[] = "--shards";
-    char flag_key[] = "--key-file", key[PATH_MAX];
-    char *init[10] = {program, word_init, data, flag_size, size, flag_shards, shards};
-    char flag_certs[] = "--certs", certs[PATH_MAX];
-    char *run[12] = {program, word_run, data, flag_listen, address, flag_memory, memory};
-    if (start->local->secure) {
-        append_option(run, flag_certs, certs);
-        append_option(init, flag_key, key);
-        append_option(run, flag_key, key);
+    int rc = spawn(loop, start, argv, log, UV_PROCESS_DETACHED);
+    start->spawned = true;
+    if (rc == 0 && (rc = write_pid(start)) != 0) {
+        uv_process_kill(&start->process, SIGKILL);
+        while (!start->ended)
+            uv_run(loop, UV_RUN_ONCE);
     }
-    local_path(start->local, start->node, LOCAL_KEY_FILE, key);
-    snprintf(certs, sizeof certs, "%s/" LOCAL_NODE_CERTS "/%s", start->local->dir,
-             start->node->name);
-    snprintf(memory, sizeof memory, "%s", start->local->memory);
-    snprintf(size, sizeof size, "%s", start->local->segment_size);
-    snprintf(shards, sizeof shards, "%u", start->local->shards);
-    snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
-    local_path(start->local, start->node, "data", data);
-    local_path(start->local, start->node, "data/node",
-               init_marker); /* `kho-node init` creates this file last */
-    int log = open_log(start);
-    int rc = log < 0 ? log : 0;
-    if (rc == 0 && !is_etcd(start->node) && !is_monitor(start->node) &&
-        access(init_marker, F_OK) != 0)
-        rc = run_and_wait(loop, start, init, log);
-    const sigset_t mask = block_signals();
-    if (rc == 0) {
-        rc = is_etcd(start->node)      ? spawn_etcd(loop, start, program, data, log)
-             : is_monitor(start->node) ? spawn_monitor(loop, start, program, address, log)
-                                       : spawn(loop, start, run, log, UV_PROCESS_DETACHED);
-        start->spawned = true;
-    }
-    if (rc == 0)
-        rc = write_pid(start);
-    sigprocmask(SIG_SETMASK, &mask, NULL);
-    if (log >= 0)
-        close(log);
+    sigprocmask(SIG_SETMASK, &previous, NULL);
     return rc;
 }
 
-static void report_log(const struct start *start)
+/* Starts a single-member etcd on loopback. */
+static int spawn_etcd(uv_loop_t *loop, struct start *start, const char *program, int log)
+{
+    char data[PATH_MAX], client[40], peer[40], members[48];
+    local_path(start->local, start->node, "data", data);
+    snprintf(client, sizeof client, "http://127.0.0.1:%u", start->node->port);
+    snprintf(peer, sizeof peer, "http://127.0.0.1:%u", start->local->etcd_peer);
+    snprintf(members, sizeof members, "kho=%s", peer);
+    const char *argv[] = {program, "--name",
+                          "kho",   "--data-dir",
+                          data,    "--listen-client-urls",
+                          client,  "--advertise-client-urls",
+                          client,  "--listen-peer-urls",
+                          peer,    "--initial-advertise-peer-urls",
+                          peer,    "--initial-cluster",
+                          members, NULL};
+    return spawn_daemon(loop, start, argv, log);
+}
+
+/* Returns `option` in a secured cluster. Otherwise it returns NULL, which ends the arguments. */
+static const char *if_secure(const struct start *start, const char *option)
+{
+    return start->local->secure ? option : NULL;
+}
+
+static int spawn_monitor(uv_loop_t *loop, struct start *start, const char *program, int log)
+{
+    char address[32], certs[PATH_MAX];
+    snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
+    local_path(start->local, NULL, LOCAL_MONITOR_CERTS, certs);
+    const char *argv[] = {program, "monitor",    "--dir", start->local->dir,           "--listen",
+                          address, "--interval", "1s",    if_secure(start, "--certs"), certs,
+                          NULL};
+    return spawn_daemon(loop, start, argv, log);
+}
+
+static int spawn_node(uv_loop_t *loop, struct start *start, const char *program, int log)
+{
+    const struct local *local = start->local;
+    char data[PATH_MAX], marker[PATH_MAX], key[PATH_MAX], certs[PATH_MAX], address[32], shards[16];
+    local_path(local, start->node, "data", data);
+    local_path(local, start->node, "data/node", marker); /* `kho-node init` creates it last */
+    local_path(local, start->node, LOCAL_KEY_FILE, key);
+    snprintf(certs, sizeof certs, "%s/" LOCAL_NODE_CERTS "/%s", local->dir, start->node->name);
+    snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
+    snprintf(shards, sizeof shards, "%u", local->shards);
+    const char *init[] = {program,
+                          "init",
+                          data,
+                          "--segment-size",
+                          local->segment_size,
+                          "--shards",
+                          shards,
+                          if_secure(start, "--key-file"),
+                          key,
+                          NULL};
+    const char *run[] = {program, "run",        data,          "--listen",
+                         address, "--memory",   local->memory, if_secure(start, "--certs"),
+                         certs,   "--key-file", key,           NULL};
+    int rc = access(marker, F_OK) != 0 ? run_and_wait(loop, start, init, log) : 0;
+    return rc != 0 ? rc : spawn_daemon(loop, start, run, log);
+}
+
+static int start_process(uv_loop_t *loop, struct start *start, const char *program)
+{
+    int log = open_log(start);
+    if (log < 0)
+        return log;
+    int rc = is_etcd(start->node)      ? spawn_etcd(loop, start, program, log)
+             : is_monitor(start->node) ? spawn_monitor(loop, start, program, log)
+                                       : spawn_node(loop, start, program, log);
+    close(log);
+    return rc;
+}
+
+static int fail_with_log(const struct start *start, struct ops_error *error)
 {
     char text[LOG_TAIL], path[PATH_MAX];
     read_log(start, start->log_start_offset, text, sizeof text);
-    report_message("node %s did not start; its log %s ends with:", start->node->name,
-                   local_path(start->local, start->node, "log", path));
-    fprintf(stderr, "%s", text);
+    ops_fail(error, OPS_EFAILED, "node %s did not start; its log %s ends with:", start->node->name,
+             local_path(start->local, start->node, "log", path));
+    for (char *rest = text; rest != NULL && *rest != '\0';)
+        ops_detail(error, "  %s", strsep(&rest, "\n"));
+    return OPS_EFAILED;
 }
 
 /* Waits until all processes serve requests, one of them exits, or the timeout expires. A node
  * with a large log reports its progress every few seconds, which restarts the timeout. */
-static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
+static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count,
+                        struct ops_error *error)
 {
     double end = seconds_now() + READY_MS / 1000.0;
     for (;;) {
@@ -387,10 +383,8 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
             if (!starts[i].serving && log_shows_progress(&starts[i]))
                 end = seconds_now() + READY_MS / 1000.0;
             starts[i].serving = starts[i].serving || log_shows_serving(&starts[i]);
-            if (starts[i].ended || (!starts[i].serving && seconds_now() > end)) {
-                report_log(&starts[i]);
-                return starts[i].ended ? -EIO : -ETIMEDOUT;
-            }
+            if (starts[i].ended || (!starts[i].serving && seconds_now() > end))
+                return fail_with_log(&starts[i], error);
             serving += starts[i].serving;
         }
         if (serving == count)
@@ -399,14 +393,15 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
     }
 }
 
-int local_start(const struct local *local, const struct local_node *const *nodes, size_t count)
+int local_start(const struct local *local, const struct local_node *const *nodes, size_t count,
+                struct ops_error *error)
 {
     char programs[LOCAL_PROCESSES_MAX][PATH_MAX];
     struct start starts[LOCAL_PROCESSES_MAX] = {0};
     uv_loop_t loop;
     size_t started = 0;
     for (size_t i = 0; i < count; i++)
-        if (!find_program(program_of(nodes[i]), programs[i]))
+        if (!find_program(program_of(nodes[i]), programs[i], error))
             return -ENOENT;
     /* If systemd started this process, the nodes must not inherit its settings for readiness
      * notifications and the journal. */
@@ -415,7 +410,7 @@ int local_start(const struct local *local, const struct local_node *const *nodes
     unsetenv("KHO_CERTS"); /* it may belong to another cluster */
     int rc = uv_loop_init(&loop);
     if (rc < 0)
-        return rc;
+        return ops_fail(error, rc, "cannot start the nodes: %s", kho_strerror(rc));
     for (size_t i = 0; rc == 0 && i < count; i++) {
         if (local_pid(local, nodes[i], NULL) != 0)
             continue;
@@ -423,11 +418,14 @@ int local_start(const struct local *local, const struct local_node *const *nodes
         start->local = local;
         start->node = nodes[i];
         rc = start_process(&loop, start, programs[i]);
-        if (rc != 0)
-            report_log(start);
+        if (rc == OPS_EFAILED)
+            fail_with_log(start, error);
+        else if (rc != 0)
+            ops_fail(error, rc, "node %s did not start in %s/%s: %s", nodes[i]->name, local->dir,
+                     nodes[i]->name, kho_strerror(rc));
     }
     if (rc == 0)
-        rc = wait_serving(&loop, starts, started);
+        rc = wait_serving(&loop, starts, started, error);
     for (size_t i = 0; i < started; i++)
         if (starts[i].spawned)
             uv_close((uv_handle_t *)&starts[i].process, NULL);

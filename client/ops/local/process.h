@@ -1,6 +1,6 @@
-/* local_process.h: starts, finds and signals the processes of a local cluster. */
-#ifndef KHO_CLIENT_CLI_LOCAL_LOCAL_PROCESS_H
-#define KHO_CLIENT_CLI_LOCAL_LOCAL_PROCESS_H
+/* process.h: starts, finds and signals the processes of a local cluster. */
+#ifndef KHO_CLIENT_OPS_LOCAL_PROCESS_H
+#define KHO_CLIENT_OPS_LOCAL_PROCESS_H
 
 #include <sys/types.h>
 
@@ -12,10 +12,12 @@
 pid_t local_pid(const struct local *local, const struct local_node *node, int *ret_fd);
 
 /* Starts those of the `count` entries of `nodes` that are not running, and waits until each one
- * serves requests. Returns 0, or an error code after printing the end of the node's log. */
-int local_start(const struct local *local, const struct local_node *const *nodes, size_t count);
+ * serves requests. If one fails, the details of the error have the end of its log. */
+int local_start(const struct local *local, const struct local_node *const *nodes, size_t count,
+                struct ops_error *error);
 /* Signals a node and waits until its process has exited. Returns 0, -ESRCH if it is not running, or
- * another error code, such as -ETIMEDOUT, after printing it. */
-int local_signal(const struct local *local, const struct local_node *node, int signal_number);
+ * OPS_EFAILED. */
+int local_signal(const struct local *local, const struct local_node *node, int signal_number,
+                 struct ops_error *error);
 
 #endif

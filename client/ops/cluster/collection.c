@@ -1,0 +1,145 @@
+/* collection.c: see collection.h. */
+#include "client/ops/cluster/collection.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ops/cluster/peers.h"
+#include "client/ops/cluster/topology.h"
+
+static int describe(const char *name, int status, struct ops_error *error)
+{
+    return status == 0 ? 0 : ops_fail(error, status, "%s: %s", name, ops_strerror(status));
+}
+
+/* Returns true if a majority of the nodes responded when the map was refreshed. Every completed map
+ * change is on a majority, so at least one of those nodes had it, and the client's map now has it
+ * too. */
+static bool majority_responded(struct kho *client)
+{
+    struct peers peers = peers_get(client);
+    size_t failed = 0;
+    for (size_t i = 0; i < peers.count; i++)
+        failed += peers.errors[i].kind == KHO_PEER_NODE;
+    free(peers.errors);
+    return 2 * failed < topology_node_count(client);
+}
+
+int collection_create(struct connection *connection, const struct kho_collection_info *settings,
+                      bool if_missing, struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_create_with(connection->client, settings, connection->deadline_ms,
+                                        waited_status_cb, &waited);
+    rc = connection_await(connection, rc, &waited);
+    if (rc == KHO_ECOLLECTIONEXISTS && if_missing &&
+        (connection->refresh_error == 0 || majority_responded(connection->client)))
+        return 0;
+    if (rc == KHO_ECOLLECTIONEXISTS)
+        rc = connection_final_status(connection, rc);
+    if (rc == -EINVAL && settings->replicas > 0)
+        return ops_fail(
+            error, rc,
+            "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
+            settings->name, settings->replicas);
+    return describe(settings->name, rc, error);
+}
+
+int collection_set(struct connection *connection, const struct kho_collection_info *settings,
+                   unsigned which, struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_set(connection->client, settings, which, connection->deadline_ms,
+                                waited_status_cb, &waited);
+    rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+    return describe(settings->name, rc, error);
+}
+
+/* Returns true if the collection `name` got its name through `rename --take-over`. The evidence is
+ * an older collection called NAME.ID, where ID is that older collection's id. */
+static bool was_taken_over(struct connection *connection, const char *name)
+{
+    struct kho_cluster_info info;
+    uint32_t id = connection_collection_id(connection, name);
+    if (kho_cluster(connection->client, &info) != 0)
+        return false;
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *older = &info.collections[i];
+        char displaced[128];
+        snprintf(displaced, sizeof displaced, "%s.%u", name, older->id);
+        if (older->id < id && strcmp(older->name, displaced) == 0)
+            return true;
+    }
+    return false;
+}
+
+int collection_rename(struct connection *connection, const char *name, const char *to,
+                      bool take_over, struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_rename(connection->client, name, to, take_over, connection->deadline_ms,
+                                   waited_status_cb, &waited);
+    rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+    if (rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to) &&
+        (!take_over || was_taken_over(connection, to)))
+        return ops_fail(
+            error, -EALREADY,
+            "collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
+            name, to);
+    if (rc == KHO_ECOLLECTIONEXISTS)
+        return ops_fail(error, rc,
+                        "a collection named %s already exists; add --take-over to rename that one "
+                        "out of the way",
+                        to);
+    return describe(rc == KHO_ECOLLECTIONNAME || rc == KHO_EHELD ? to : name, rc, error);
+}
+
+struct measurement {
+    struct waited_status waited;
+    struct collection_size size;
+};
+
+static void size_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                    size_t count, void *arg)
+{
+    struct measurement *measurement = arg;
+    waited_status_cb(client, status, &measurement->waited);
+    for (size_t i = 0; i < count; i++) {
+        measurement->size.records += results[i].records;
+        measurement->size.bytes += results[i].bytes;
+    }
+}
+
+static int describe_drop(const struct connection *connection, const char *name, int status,
+                         struct ops_error *error)
+{
+    status = connection_final_status(connection, status);
+    if (status == KHO_EMAP)
+        return ops_fail(
+            error, status,
+            "%s: the nodes hold conflicting maps; run 'kho repair', and then drop it again", name);
+    return describe(name, status, error);
+}
+
+int collection_plan_drop(struct connection *connection, const char *name,
+                         struct collection_size *ret_size, struct ops_error *error)
+{
+    struct measurement measurement = {.waited.done = false};
+    if (connection_collection_held(connection, name))
+        return describe(name, KHO_EHELD, error);
+    int rc = kho_verify(connection->client, name, connection->deadline_ms, size_cb, &measurement);
+    rc = connection_await(connection, rc, &measurement.waited);
+    if (rc == 0)
+        *ret_size = measurement.size;
+    return describe_drop(connection, name, rc, error);
+}
+
+int collection_drop(struct connection *connection, const char *name, struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_drop(connection->client, name, connection->deadline_ms,
+                                 waited_status_cb, &waited);
+    return describe_drop(connection, name, connection_await(connection, rc, &waited), error);
+}

@@ -1,0 +1,29 @@
+/* collection.h: creates, changes, renames and drops collections.
+ *
+ * The caller has called connection_refresh(). Each function returns 0, or the error of the
+ * library's call as connection_final_status() judges it. */
+#ifndef KHO_CLIENT_OPS_CLUSTER_COLLECTION_H
+#define KHO_CLIENT_OPS_CLUSTER_COLLECTION_H
+
+#include "client/ops/cluster/connection.h"
+
+/* With `if_missing`, it also succeeds if the collection is known to exist. */
+int collection_create(struct connection *connection, const struct kho_collection_info *settings,
+                      bool if_missing, struct ops_error *error);
+/* `which` selects the settings to change, as in kho_collection_set(). */
+int collection_set(struct connection *connection, const struct kho_collection_info *settings,
+                   unsigned which, struct ops_error *error);
+/* Returns -EALREADY if the collection appears to have been renamed before. */
+int collection_rename(struct connection *connection, const char *name, const char *to,
+                      bool take_over, struct ops_error *error);
+
+/* According to the reachable replicas. The records include tombstones. */
+struct collection_size {
+    uint64_t records, bytes;
+};
+/* Counts what a drop would delete. Fails with KHO_EHELD if the collection is under a legal hold. */
+int collection_plan_drop(struct connection *connection, const char *name,
+                         struct collection_size *ret_size, struct ops_error *error);
+int collection_drop(struct connection *connection, const char *name, struct ops_error *error);
+
+#endif

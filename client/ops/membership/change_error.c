@@ -1,0 +1,231 @@
+/* change_error.c: see change_error.h. */
+#include "client/ops/membership/change_error.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ops/cluster/peers.h"
+#include "client/ops/cluster/topology.h"
+
+static bool is_zone(const char *zone)
+{
+    size_t len = strlen(zone);
+    for (size_t i = 0; i < len; i++)
+        if (zone[i] < 0x21 || zone[i] > 0x7E)
+            return false;
+    return len <= 32;
+}
+
+/* Explains what -EINVAL means for this kind of change. */
+static int describe_invalid(const struct kho_node_change *wanted, struct ops_error *error)
+{
+    const char *name = wanted->name;
+    if (wanted->zone != NULL && !is_zone(wanted->zone))
+        return ops_fail(
+            error, OPS_EUSAGE,
+            "invalid zone name '%s': use up to 32 printable ASCII characters, without spaces",
+            wanted->zone);
+    switch (wanted->verb) {
+    case KHO_NODE_DRAIN:
+    case KHO_NODE_REMOVE:
+        return ops_fail(
+            error, OPS_EFAILED,
+            "node %s cannot leave: fewer nodes would remain than each record has replicas; use "
+            "'kho node replace %s NEW HOST:PORT' instead",
+            name, name);
+    case KHO_NODE_SET_AUTHORITY:
+        return ops_fail(error, OPS_EFAILED,
+                        "node %s cannot become the map authority while it is joining or draining",
+                        name);
+    case KHO_NODE_UNDRAIN:
+    case KHO_NODE_SET:
+    case KHO_NODE_REBALANCE:
+        return ops_fail(
+            error, OPS_EFAILED,
+            "fewer nodes accept records than each record has replicas; add a node ('kho node add') "
+            "or cancel a drain ('kho node undrain')");
+    default:
+        return ops_fail(error, OPS_EUSAGE, "invalid node name '%s': use 1 to 32 of a-z, 0-9, '-'",
+                        wanted->replacement != NULL ? wanted->replacement : name);
+    }
+}
+
+static int describe_status(struct rebalance *rebalance, const struct kho_node_change *wanted,
+                           int rc, struct ops_error *error)
+{
+    const char *name = wanted->name != NULL ? wanted->name : "";
+    bool sets_address = wanted->verb == KHO_NODE_SET_ADDRESS || rebalance_keeps_name(wanted);
+    switch (rc) {
+    case 0:
+        return 0;
+    case -ENOENT:
+        return ops_no_node(error, name);
+    case -EEXIST:
+        if (sets_address)
+            return ops_fail(error, rc,
+                            "another node of the map responds at %s; 'kho status' shows which",
+                            wanted->address);
+        return ops_fail(error, rc,
+                        "the map already has a node %s, or has the same node under another name; "
+                        "'kho status' lists the nodes, and 'kho help node replace' explains how a "
+                        "new node keeps an old name",
+                        wanted->replacement != NULL ? wanted->replacement : name);
+    case -EBUSY:
+        if (sets_address)
+            return ops_fail(
+                error, rc,
+                "node %s still responds at its old address, and the node at %s is empty; move "
+                "its records there under a new name with 'kho node replace %s NEW %s', or stop it "
+                "first if they are lost",
+                name, wanted->address, name, wanted->address);
+        return ops_fail(error, rc, "node %s still holds partitions; run 'kho node drain %s' first",
+                        name, name);
+    case -EINVAL:
+        return describe_invalid(wanted, error);
+    case KHO_EREBALANCING:
+        if (wanted->plan)
+            return ops_fail(error, rc,
+                            "another rebalancing is in progress; try again when it has finished");
+        return ops_fail(
+            error, rc,
+            "some partitions could not be moved, because a required node is unreachable or "
+            "records are damaged; see 'kho status --why', and run the same command to resume");
+    case KHO_EINCARNATION:
+        return ops_fail(
+            error, rc,
+            "the node at %s runs on a data directory that has been in the cluster, and "
+            "may hold deleted records; start it on a new directory from 'kho-node init', "
+            "and run the same command again",
+            wanted->address != NULL ? wanted->address : "that address");
+    case KHO_ECLUSTER:
+        return ops_fail(
+            error, rc,
+            "the node at %s belongs to another cluster; check the address, or start the node "
+            "on a new directory from 'kho-node init' if nobody needs its data",
+            wanted->address != NULL ? wanted->address : "that address");
+    case KHO_EADDRESS:
+        return ops_fail(
+            error, rc,
+            "node %s at %s would mix loopback with other addresses, and other machines "
+            "cannot reach a loopback address; use loopback for all nodes or for none ('kho "
+            "node set-address' takes nodes off loopback)",
+            wanted->replacement != NULL ? wanted->replacement : name, wanted->address);
+    case -EADDRINUSE:
+        return ops_fail(
+            error, rc,
+            "another node of the map has the address %s; 'kho status' shows which, and 'kho node "
+            "replace' or 'kho node readmit' puts a new node in its place",
+            wanted->address);
+    case KHO_EUNAVAILABLE:
+        if (wanted->verb == KHO_NODE_SET_AUTHORITY)
+            return ops_fail(
+                error, rc,
+                "node %s or a majority of the nodes is unreachable; if nodes are permanently "
+                "lost, see 'kho help cluster set-authority'",
+                name);
+        return ops_fail(error, rc,
+                        "a required node is unreachable; see 'kho status --why', and run the same "
+                        "command to resume when it is back");
+    default:
+        /* Errors of the kernel and of the resolver come from the connection to the new address. */
+        if (wanted->address != NULL && (kho_error_name(rc) == NULL || rc == KHO_ERESOLVE ||
+                                        rc == KHO_ERESOLVER || rc == KHO_ENOTKHO)) {
+            bool needs_empty_node =
+                wanted->verb == KHO_NODE_ADD || wanted->verb == KHO_NODE_REPLACE;
+            rebalance->address_failed = true;
+            return ops_fail(
+                error, rc, "node %s (%s): %s%s",
+                wanted->replacement != NULL ? wanted->replacement : name, wanted->address,
+                peers_describe_error(rc),
+                needs_empty_node && rc == -ECONNREFUSED
+                    ? "; first initialise an empty node there with 'kho-node init', and start it"
+                    : "");
+        }
+        return ops_fail(error, rc, "node %s: %s", name, kho_strerror(rc));
+    }
+}
+
+/* Explains that the change failed because the map authority does not respond, and names a node
+ * that can take over. Returns false if there is none. */
+static bool describe_lost_authority(struct kho *client, struct ops_error *error)
+{
+    struct kho_map map;
+    struct kho_map_node authority, node;
+    bool found = false;
+    if (!topology_map(client, &map))
+        return false;
+    struct peers peers = peers_get(client);
+    kho_map_node(&map, map.authority, &authority);
+    for (uint32_t i = 0; i < map.node_count && !found; i++) {
+        kho_map_node(&map, i, &node);
+        found = i != map.authority && node.state == KHO_STATE_UP &&
+                peers_find(&peers, node.name) == NULL;
+    }
+    free(peers.errors);
+    if (found)
+        ops_fail(error, KHO_EAUTHORITYUNREACHABLE,
+                 "the authority node, %s, does not respond at its address in the map; start "
+                 "it, or if it is permanently lost, run 'kho cluster set-authority %s "
+                 "--force'; then run the same command again",
+                 authority.name, node.name);
+    return found;
+}
+
+/* Explains that the change failed because the map authority has another data directory. Returns
+ * false if that is not so. */
+static bool describe_refused_authority(struct kho *client, struct ops_error *error)
+{
+    struct kho_cluster_info info;
+    struct peers peers = peers_get(client);
+    const struct kho_peer_error *authority =
+        kho_cluster(client, &info) == 0 ? peers_find(&peers, info.authority) : NULL;
+    bool refused = authority != NULL && authority->cause == KHO_EINCARNATION;
+    if (refused)
+        ops_fail(error, KHO_EINCARNATION,
+                 "the authority node, %s, cannot commit the change, because its data directory "
+                 "is not the one that the map names; if it was reinitialised, run 'kho node "
+                 "readmit %s' first",
+                 authority->name, authority->name);
+    free(peers.errors);
+    return refused;
+}
+
+/* Explains why a replacement that keeps the name was refused or is incomplete. Returns false
+ * if describe_status() explains the status. */
+static bool describe_rebuild_failure(const struct rebalance *rebalance,
+                                     const struct kho_node_change *wanted, int rc,
+                                     struct ops_error *error)
+{
+    const char *name = wanted->name;
+    if (rc == KHO_EOVERLAP && rebalance->rounds == 0)
+        ops_fail(error, rc,
+                 "nothing was changed, because the old node %s may hold the only copy of some "
+                 "records: too few other replicas are reachable and undamaged; start and "
+                 "repair the other nodes first, or give up its data with 'kho node "
+                 "set-address %s %s'",
+                 name, name, wanted->address);
+    else if (rc == KHO_EOVERLAP || rc == KHO_EDAMAGED)
+        ops_fail(error, rc,
+                 "node %s is replaced, but the other replicas cannot restore all its records; "
+                 "'kho repair --accept-loss' lists what is or may be lost",
+                 name);
+    return rc == KHO_EOVERLAP || rc == KHO_EDAMAGED;
+}
+
+int change_error_describe(struct rebalance *rebalance, const struct kho_node_change *wanted,
+                          int status, struct ops_error *error)
+{
+    struct kho *client = rebalance->connection->client;
+    if ((status == KHO_EAUTHORITYUNREACHABLE && describe_lost_authority(client, error)) ||
+        (status == KHO_EINCARNATION && describe_refused_authority(client, error)) ||
+        (rebalance_keeps_name(wanted) &&
+         describe_rebuild_failure(rebalance, wanted, status, error)))
+        return status;
+    if (status == KHO_ENODENAME && rebalance->change.certified_name[0] != '\0')
+        return ops_fail(error, status,
+                        "the node at %s has a certificate for the name '%s'; a node joins only "
+                        "under its certificate's name, and only if that is not revoked",
+                        wanted->address, rebalance->change.certified_name);
+    return describe_status(rebalance, wanted, status, error);
+}

@@ -1,0 +1,153 @@
+/* create.c: see create.h. */
+#include "client/ops/membership/create.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/base.h>
+#include <uv.h>
+
+#include "client/ops/base/atomic_file.h"
+#include "client/ops/base/memory.h"
+
+/* `message` is the library's explanation, which may be NULL or empty. */
+static const char *cause(int status, const char *message)
+{
+    return message != NULL && *message != '\0' ? message : kho_strerror(status);
+}
+
+static int fail(struct ops_error *error, int status, const char *message)
+{
+    return ops_fail(error, status, "cannot create the cluster: %s", cause(status, message));
+}
+
+/* Completes the plan with options that have only the certificate. The caller destroys them. */
+static int complete_plan(const struct target *target, struct kho_cluster_plan *plan,
+                         struct kho_options **ret_options, struct ops_error *error)
+{
+    const struct target identity = {.certs = target_certs(target), .purpose = target->purpose};
+    int rc = target_options(&identity, ret_options, error);
+    plan->struct_size = sizeof *plan;
+    plan->addresses = target->seeds;
+    plan->options = rc == 0 ? *ret_options : NULL;
+    return rc;
+}
+
+struct creation {
+    const char *map_file;
+    const struct ops_observer *observer;
+    struct ops_error *error;
+    int result;
+};
+
+static void init_cb(int status, const char *message, const void *map, size_t map_len, void *arg)
+{
+    struct creation *creation = arg;
+    if (map == NULL) {
+        creation->result = fail(creation->error, status, message);
+        return;
+    }
+    if (status != 0) /* The map authority has committed the map, so the cluster exists. */
+        ops_warn(creation->observer,
+                 "the cluster was created, but a node did not receive the map: %s",
+                 cause(status, message));
+    int rc = atomic_file_write(creation->map_file, map, map_len);
+    creation->result = rc == 0;
+    if (rc != 0)
+        ops_warn(creation->observer,
+                 "the cluster was created, but its map could not be saved to %s: %s; save it with "
+                 "'kho cluster map --export FILE'",
+                 creation->map_file, kho_strerror(rc));
+}
+
+int cluster_initialise(const struct target *target, struct kho_cluster_plan plan,
+                       const char *map_file, const struct ops_observer *observer,
+                       struct ops_error *error)
+{
+    struct creation creation = {.map_file = map_file, .observer = observer, .error = error};
+    struct kho_options *options;
+    uv_loop_t loop;
+    int rc = complete_plan(target, &plan, &options, error);
+    if (rc != 0)
+        return rc;
+    creation.result = fail(error, KHO_EINTERNAL, NULL); /* until the callback has run */
+    rc = uv_loop_init(&loop);
+    if (rc == 0) {
+        rc = kho_cluster_init(&loop, &plan, target->deadline_ms, init_cb, &creation);
+        uv_run(&loop, UV_RUN_DEFAULT);
+        uv_loop_close(&loop);
+    }
+    kho_options_destroy(options);
+    return rc == 0 ? creation.result : fail(error, rc, NULL);
+}
+
+/* Returns how many zones a partition can lose in the worst case, if it can lose `spare` replicas.
+ */
+static unsigned zone_failures_tolerated(const struct preview *preview,
+                                        const struct kho_map_partition *partition, unsigned spare)
+{
+    unsigned sizes[KHO_REPLICAS_MAX] = {0}; /* replicas per zone, at the zone's first replica */
+    for (unsigned k = 0; k < partition->count; k++) {
+        unsigned first = 0;
+        while (preview->nodes[partition->nodes[first]].zone !=
+               preview->nodes[partition->nodes[k]].zone)
+            first++;
+        sizes[first]++;
+    }
+    for (unsigned failures = 0;; failures++) {
+        unsigned largest = 0;
+        for (unsigned k = 1; k < partition->count; k++)
+            largest = sizes[k] > sizes[largest] ? k : largest;
+        if (sizes[largest] > spare)
+            return failures;
+        spare -= sizes[largest];
+        sizes[largest] = 0;
+    }
+}
+
+/* The caller frees the result's nodes. */
+static struct preview measure_preview(const struct kho_map *map)
+{
+    unsigned spare = (map->replicas - 1) / 2;
+    struct preview_node *nodes = abort_if_null(calloc(map->node_count, sizeof *nodes));
+    struct preview preview = {
+        .map = *map, .nodes = nodes, .node_failures = spare, .zone_failures = spare};
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        kho_map_node(map, i, &nodes[i].node);
+        const char *zone = nodes[i].node.zone;
+        uint32_t first = *zone != '\0' ? 0 : i;
+        while (strcmp(nodes[first].node.zone, zone) != 0)
+            first++;
+        nodes[i].zone = first;
+        preview.zones += first == i;
+    }
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        struct kho_map_partition partition;
+        kho_map_partition(map, p, &partition);
+        for (unsigned k = 0; k < partition.count; k++)
+            nodes[partition.nodes[k]].partitions++;
+        unsigned tolerated = zone_failures_tolerated(&preview, &partition, spare);
+        preview.zone_failures = (unsigned)kho_min(preview.zone_failures, tolerated);
+    }
+    return preview;
+}
+
+int cluster_preview(const struct target *target, struct kho_cluster_plan plan,
+                    struct preview *ret_preview, struct ops_error *error)
+{
+    static uint8_t bytes[KHO_MAP_SIZE_MAX];
+    char message[1024] = "";
+    struct kho_options *options;
+    struct kho_map map;
+    int rc = complete_plan(target, &plan, &options, error);
+    if (rc != 0)
+        return rc;
+    rc = kho_cluster_preview(&plan, bytes, message, sizeof message);
+    kho_options_destroy(options);
+    if (rc >= 0)
+        rc = kho_map_decode(bytes, (size_t)rc, &map);
+    if (rc != 0)
+        return fail(error, rc, message);
+    *ret_preview = measure_preview(&map);
+    return 0;
+}

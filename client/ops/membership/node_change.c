@@ -1,0 +1,209 @@
+/* node_change.c: see node_change.h. */
+#include "client/ops/membership/node_change.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/address.h>
+
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/peers.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/membership/authority.h"
+#include "client/ops/membership/change_error.h"
+
+int node_address_check(const char *text, struct ops_error *error)
+{
+    struct address address;
+    const char *problem = address_parse(text, strlen(text), &address);
+    if (problem != NULL)
+        return ops_fail(error, OPS_EUSAGE, "invalid address '%s': %s", text, problem);
+    if ((problem = address_unusable(address.host)) != NULL)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s %s; give the address at which other machines reach the node", text,
+                        problem);
+    return 0;
+}
+
+void node_address_warn(struct kho *client, const char *address, const struct ops_observer *observer)
+{
+    char *all = topology_addresses(client);
+    topology_warn_loopback_names(address, all, observer);
+    free(all);
+}
+
+/* If the new node of an add or replace is already in the map, the library assumes that the same
+ * command is being run again, and leaves the node's entry unchanged. This function checks that the
+ * entry matches the command. Returns 0 if it does, or if the node is not in the map yet.
+ * Otherwise the error names each difference. */
+static int check_repeated_add(const struct connection *connection,
+                              const struct kho_node_change *wanted, struct ops_error *error)
+{
+    const char *name = wanted->replacement != NULL ? wanted->replacement : wanted->name;
+    struct kho_map_node node;
+    struct address address;
+    if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
+        rebalance_keeps_name(wanted) || wanted->address == NULL ||
+        !topology_find(connection->client, name, &node) ||
+        address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
+        return 0;
+    bool old_missing = !topology_has_node(connection->client, wanted->name);
+    bool draining = node.state == KHO_STATE_DRAINING;
+    if (draining && !old_missing)
+        return 0; /* The change makes the draining node join again, with the new settings. */
+    bool other_address = !address_equal(node.address, node.port, address.host, address.port);
+    bool other_zone = wanted->zone != NULL && strcmp(wanted->zone, node.zone) != 0;
+    bool other_weight = wanted->weight != 0 && wanted->weight != node.weight;
+    if (!draining && !other_address && !other_zone && !other_weight)
+        return 0;
+    if (connection->refresh_error != 0)
+        return ops_fail(error, connection->refresh_error, "node %s: %s", name,
+                        kho_strerror(connection->refresh_error));
+    struct ops_error differences = {.status = 0};
+    if (draining)
+        ops_detail(
+            &differences,
+            "node %s is already in the map, but it is draining; 'kho node undrain %s' cancels that",
+            name, name);
+    if (other_address)
+        ops_detail(&differences,
+                   "node %s is already in the map, but at %s, not %s; choose another name, or run "
+                   "'kho node set-address %s %s' if it has moved",
+                   name, address_format(node.address, node.port, &(struct address_text){0}),
+                   wanted->address, name, wanted->address);
+    if (other_zone)
+        ops_detail(&differences,
+                   "node %s is already in the map, but its zone is '%s', not '%s'; 'kho node "
+                   "set-zone %s %s' changes it",
+                   name, node.zone, wanted->zone, name, wanted->zone);
+    if (other_weight)
+        ops_detail(
+            &differences,
+            "node %s is already in the map, but its weight is %u, not %u; 'kho node reweight %s "
+            "%u' changes it",
+            name, node.weight, wanted->weight, name, wanted->weight);
+    char *rest = differences.details;
+    int rc = old_missing ? ops_no_node(error, wanted->name)
+                         : ops_fail(error, -EEXIST, "%s", strsep(&rest, "\n"));
+    while (rest != NULL && *rest != '\0')
+        ops_detail(error, "%s", strsep(&rest, "\n"));
+    return rc;
+}
+
+int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
+                    struct ops_error *error)
+{
+    struct connection *connection = rebalance->connection;
+    bool keeps_name = rebalance_keeps_name(&wanted);
+    wanted.struct_size = sizeof wanted;
+    if (wanted.verb == KHO_NODE_SET_ADDRESS || wanted.verb == KHO_NODE_SET_AUTHORITY || keeps_name)
+        peers_locate(connection, wanted.address);
+    int rc = wanted.force ? authority_check_force(connection, &wanted, rebalance->observer, error)
+                          : check_repeated_add(connection, &wanted, error);
+    if (rc != 0)
+        return rc;
+    bool replacement_in_map = wanted.replacement != NULL && !keeps_name &&
+                              topology_has_node(connection->client, wanted.replacement);
+    rc = rebalance_run(rebalance, &wanted);
+    /* With `force` the admin has declared the authority lost, so nobody can confirm the map, and
+     * errors that depend on the map are reported as they are. */
+    if (!wanted.force)
+        rc = connection_final_status(connection, rc);
+    if (rc == 0 && wanted.plan && !wanted.force)
+        rc = connection_plan_status(connection, rebalance->observer);
+    if (rc == -ENOENT && (wanted.verb == KHO_NODE_REMOVE || replacement_in_map)) {
+        ops_warn(rebalance->observer, "node %s is not in the cluster map", wanted.name);
+        rebalance->unchanged = true;
+        return 0;
+    }
+    if (rc == KHO_EMAP && replacement_in_map)
+        return ops_fail(
+            error, rc,
+            "node %s is already in the map and has its own records, so it cannot replace %s; name "
+            "a new node, or move the data to all other nodes with 'kho node drain %s'",
+            wanted.replacement, wanted.name, wanted.name);
+    return change_error_describe(rebalance, &wanted, rc, error);
+}
+
+static void warn_moved(struct kho *client, const struct ops_observer *observer)
+{
+    struct peers peers = peers_get(client);
+    struct ops_error moved = {.status = 0};
+    peers_explain_moved(&peers, &moved);
+    for (char *rest = moved.details; rest != NULL && *rest != '\0';)
+        ops_warn(observer, "%s", strsep(&rest, "\n"));
+    free(peers.errors);
+}
+
+void node_change_warn(const struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    const struct ops_observer *observer = rebalance->observer;
+    struct kho *client = rebalance->connection->client;
+    struct kho_cluster_info info;
+    struct kho_map_node node;
+    /* Nobody would notice that replicas share a zone until that zone fails. */
+    unsigned zones = topology_zone_count(client);
+    if (wanted->zone != NULL && kho_cluster(client, &info) == 0 && zones < info.replicas)
+        ops_warn(observer,
+                 "the nodes are now in %u zone%s, but each record has %u replicas; replicas that "
+                 "share a zone fail together",
+                 zones, plural(zones), info.replicas);
+    if (rebalance->connection->located)
+        warn_moved(client, observer);
+    if (wanted->verb == KHO_NODE_SET_ADDRESS) {
+        topology_warn_addresses(client, observer);
+        if (!rebalance->unchanged && topology_find(client, wanted->name, &node) &&
+            node.readmitted == rebalance->change.epoch)
+            ops_warn(observer, "node %s is readmitted and empty; run 'kho repair' now", node.name);
+    }
+    if (rebalance->change.partitions_left > 0)
+        ops_warn(observer,
+                 "%u partitions are not placed as the weights and zones require; 'kho cluster "
+                 "rebalance' moves them",
+                 rebalance->change.partitions_left);
+}
+
+double node_change_seconds(const struct rebalance *rebalance)
+{
+    uint64_t max_rate = rebalance->max_rate != 0 ? rebalance->max_rate : 64u << 20;
+    return max_rate == KHO_RATE_UNLIMITED ? -1 : (double)rebalance->change.bytes / (double)max_rate;
+}
+
+int node_readmit(struct connection *connection, const char *name, struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_node_readmit(connection->client, name, connection->deadline_ms, waited_status_cb,
+                              &waited);
+    if (rc == 0)
+        rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+    if (rc == -ENOENT)
+        return ops_no_node(error, name);
+    if (rc == -EALREADY)
+        return ops_fail(error, rc,
+                        "node %s already has the data directory that the map names; there is "
+                        "nothing to readmit",
+                        name);
+    if (rc == -EEXIST)
+        return ops_fail(
+            error, rc,
+            "another node of the map responds at the address of %s; do not reinitialise it, "
+            "but record the address of each node with 'kho node set-address NAME HOST:PORT'",
+            name);
+    if (rc == KHO_EINCARNATION)
+        return ops_fail(
+            error, rc,
+            "node %s runs on a data directory that has held records, which may have been "
+            "deleted since; stop it, create a new directory with 'kho-node init', start it "
+            "there, and readmit it again",
+            name);
+    if (rc == KHO_EUNAVAILABLE)
+        return ops_fail(
+            error, rc,
+            "node %s or a majority of the nodes is unreachable; start them, or run 'kho "
+            "node replace %s %s HOST:PORT' if the new data directory is at another address",
+            name, name, name);
+    if (rc != 0)
+        return ops_fail(error, rc, "node %s: %s", name, kho_strerror(rc));
+    return 0;
+}
