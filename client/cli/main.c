@@ -14,14 +14,8 @@
 #include <internal/program/help.h>
 
 #include "client/agent/common/kho_conf.h"
-#include "client/cli/audit/commands.h"
-#include "client/cli/backup/commands.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/commands/commands.h"
-#include "client/cli/erasure/commands.h"
-#include "client/cli/security/cert.h"
-#include "client/cli/security/policy.h"
-#include "client/cli/transfer/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
 /* The commands in the order of `kho help`. */
@@ -239,13 +233,13 @@ static int report_unknown_command(const char *word, const char *next)
     if (next != NULL && next[0] == '-')
         next = NULL;
     if (known && next == NULL)
-        return report_error(CLI_EUSAGE, "'%s' needs a subcommand; see 'kho help %s'", word, word);
+        return report_error(OPS_EUSAGE, "'%s' needs a subcommand; see 'kho help %s'", word, word);
     const char *suggestion = suggest_command(word, next, known);
     const char *space = known ? " " : "", *second = known ? next : "";
     if (suggestion != NULL)
-        return report_error(CLI_EUSAGE, "unknown command '%s%s%s'; did you mean 'kho %s'?", word,
+        return report_error(OPS_EUSAGE, "unknown command '%s%s%s'; did you mean 'kho %s'?", word,
                             space, second, suggestion);
-    return report_error(CLI_EUSAGE, "unknown command '%s%s%s'; 'kho help' lists the commands", word,
+    return report_error(OPS_EUSAGE, "unknown command '%s%s%s'; 'kho help' lists the commands", word,
                         space, second);
 }
 
@@ -306,7 +300,7 @@ static int dispatch(struct args *args, int argc, char **argv)
     if (at == argc && !args_flag(args, "help")) {
         if (!args_flag(args, "json"))
             print_overview();
-        print_set_error(CLI_EUSAGE, "no command was given; 'kho help' lists the commands");
+        print_set_error(OPS_EUSAGE, "no command was given; 'kho help' lists the commands");
         return EXIT_USAGE;
     }
     if (at == argc || strcmp(argv[at], "help") == 0)

@@ -53,10 +53,8 @@ target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/
   ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c)
 target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/map_view.c)
 
-# The node table that the CLI prints.
-target_link_libraries(unit_status_test PRIVATE kho_agent)
-target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c)
+# This test also covers the node table that the CLI prints.
+target_link_libraries(unit_status_test PRIVATE kho_commands)
 
 # The audit archive.
 target_link_libraries(unit_archive_test PRIVATE kho_test_archive)

@@ -1,6 +1,6 @@
 /* collect.c: the command `kho audit collect`, which runs the audit job in the foreground. */
 #include "client/agent/audit/audit_job.h"
-#include "client/cli/audit/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 

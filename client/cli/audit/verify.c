@@ -1,8 +1,8 @@
 /* verify.c: the command `kho audit verify`, which prints the findings of verification.c. */
 #include <internal/security/credentials.h>
 
-#include "client/cli/audit/commands.h"
 #include "client/cli/audit/report.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/audit/archive/verification.h"

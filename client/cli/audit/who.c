@@ -4,14 +4,16 @@
  * results are printed, and the command fails. */
 #include <errno.h>
 #include <inttypes.h>
+#include <string.h>
 #include <time.h>
 
 #include <internal/base/units.h>
 
-#include "client/cli/audit/commands.h"
 #include "client/cli/audit/report.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 #include "client/ops/audit/archive/search.h"
 
 enum { GAPS_SHOWN_MAX = 5, FINGERPRINT_DIGITS = 18 };

@@ -4,10 +4,11 @@
 #include <internal/base/base.h>
 
 #include "client/agent/backup/backup_job.h"
-#include "client/cli/backup/commands.h"
 #include "client/cli/cluster/connect.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/table.h"
 
 /* The points that were written or checked, in both forms of the output. */
 struct output {

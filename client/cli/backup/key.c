@@ -2,14 +2,16 @@
  *
  * Each command ends by reading the file, and reports the ids of its keys. None prints a key.
  * key_file.c makes the changes. */
-#include "client/cli/backup/commands.h"
 
 #include <strings.h>
 #include <unistd.h>
 
 #include <openssl/crypto.h>
+#include <string.h>
 
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 #include "client/ops/encryption/key_file.h"
 
 static const char *id_text(const struct master_key *master, struct small_text *text)

@@ -1,7 +1,7 @@
 /* mirror.c: `kho mirror` runs the mirror job in the foreground, or ends a mirror. */
 #include "client/agent/mirror/mirror_job.h"
-#include "client/cli/backup/commands.h"
 #include "client/cli/cluster/connect.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/mirror/promote.h"

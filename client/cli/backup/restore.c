@@ -3,8 +3,8 @@
 
 #include "client/agent/common/key_options.h"
 #include "client/agent/common/target_args.h"
-#include "client/cli/backup/commands.h"
 #include "client/cli/cluster/connect.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/backup/restore.h"

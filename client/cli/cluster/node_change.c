@@ -9,6 +9,7 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/table.h"
 #include "client/ops/cluster/topology.h"
 
 static void print_plan(const struct args *args, const struct rebalance *rebalance,

@@ -2,14 +2,10 @@
  * errors are saved at that point and printed by main(). No command needs to know about them. */
 #include "client/cli/cluster/peer_errors.h"
 
-#include <errno.h>
-
-#include <internal/base/address.h>
-
-#include "client/cli/cluster/etcd.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
-#include "client/ops/cluster/topology.h"
+
+#include <stdlib.h>
 
 enum { LOCATE_MS = 2000 };
 
@@ -21,7 +17,7 @@ void peers_suppress(void)
     suppressed = true;
 }
 
-void peers_forget_saved(void)
+static void forget_saved(void)
 {
     free(saved.errors);
     saved = (struct peers){.count = 0};
@@ -30,7 +26,7 @@ void peers_forget_saved(void)
 
 void peers_save(const struct connection *connection)
 {
-    peers_forget_saved();
+    forget_saved();
     if (!connection->opened)
         return; /* The error of connection_create() has named the seeds. */
     saved = peers_get(connection->client);
@@ -63,5 +59,5 @@ void peers_explain_exit_code(const struct args *args, int code)
                                exit_code_for_status(saved.errors[i].cause) == code;
     if (errors_are_relevant && !suppressed)
         report_saved(args);
-    peers_forget_saved();
+    forget_saved();
 }

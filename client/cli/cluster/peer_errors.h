@@ -8,8 +8,6 @@
 
 /* Saves the peer errors of a connection that is about to close, in place of those saved before. */
 void peers_save(const struct connection *connection);
-/* Forgets the saved errors, for a command that has reported them itself. */
-void peers_forget_saved(void);
 /* Keeps the errors from being printed, for a command whose own message has named the cause. */
 void peers_suppress(void);
 /* Runs after a command has ended with the exit code `code`. If the saved errors can explain that

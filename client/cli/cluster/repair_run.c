@@ -7,6 +7,7 @@
 #include <internal/base/units.h>
 
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 
 json_t *repair_run_json(const struct repair_run *run)
 {

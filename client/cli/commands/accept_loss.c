@@ -11,10 +11,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/ops/cluster/node_conditions.h"
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
+#include "client/ops/cluster/node_conditions.h"
 
 /* --- Showing the loss ------------------------------------------------------------------------- */
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "client/cli/cluster/node_change.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/ops/membership/authority.h"
 

@@ -11,9 +11,10 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/zone_warning.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/table.h"
 #include "client/ops/membership/authority.h"
 #include "client/ops/membership/create.h"
 

@@ -8,11 +8,13 @@
 #include <unistd.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/commands/commands.h"
-#include "client/cli/health/health_store.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/table.h"
 #include "client/ops/cluster/collection.h"
+#include "client/ops/health/reserved.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
 

@@ -6,9 +6,10 @@
 #include <string.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/record_json.h"
 
 enum { PAGE_RECORDS = 1000 };
 

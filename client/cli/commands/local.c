@@ -4,9 +4,10 @@
 #include <signal.h>
 #include <string.h>
 
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/table.h"
 #include "client/ops/local/lifecycle.h"
 #include "client/ops/local/process.h"
 

@@ -11,9 +11,10 @@
 #include <internal/base/address.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/commands/commands.h"
 #include "client/cli/security/policy.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 #include "client/ops/base/atomic_file.h"
 
 static const char *const states[] = {

@@ -1,6 +1,6 @@
 /* monitor.c: `kho monitor` runs the monitor job in the foreground. */
 #include "client/agent/monitor/monitor.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
 static int monitor_run(const struct args *args)

@@ -5,9 +5,10 @@
 
 #include <internal/base/units.h>
 
+#include "client/agent/repair/repair.h"
 #include "client/cli/cluster/node_change.h"
-#include "client/cli/cluster/repair_run.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/cluster/peer_errors.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/cluster/topology.h"

@@ -1,9 +1,10 @@
 /* ok_to_stop.c: `kho node ok-to-stop` says whether every partition would still have its quorums if
  * the named nodes stopped. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/ops/membership/stop_check.h"
 

@@ -7,10 +7,11 @@
 #include <stdlib.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/commands/commands.h"
-#include "client/cli/health/health_store.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/record_json.h"
+#include "client/ops/base/clock.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,
                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
@@ -271,7 +272,7 @@ static bool parse_expiry(const struct args *args, struct kho_item *item)
     uint32_t period_s = 0;
     if (!args_period(args, "expires", 1, &period_s))
         return false;
-    uint64_t expires_s = period_s != 0 ? health_now_ms() / 1000 + period_s : 0;
+    uint64_t expires_s = period_s != 0 ? wall_clock_ms() / 1000 + period_s : 0;
     if (expires_s > UINT32_MAX) {
         report_message("--expires %s ends after February 2106, which is the latest expiry time",
                        args_text(args, "expires"));

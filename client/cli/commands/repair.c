@@ -7,7 +7,7 @@
 #include "client/agent/repair/repair.h"
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/commands/accept_loss.h"
-#include "client/cli/commands/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/ops/repair/expiry.h"
 

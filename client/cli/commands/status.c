@@ -4,10 +4,11 @@
 
 #include "client/agent/monitor/snapshot_json.h"
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/commands/commands.h"
 #include "client/cli/health/snapshot_text.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/terminal.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/health/collect.h"
 
@@ -119,7 +120,7 @@ static int status_run(const struct args *args)
     int code = watching ? watch(&observer) : show_once(&observer);
     if (observer.connection != NULL) {
         connection_close(observer.connection);
-        peers_forget_saved(); /* the output has named every node's error */
+        peers_suppress(); /* the output has named every node's error */
     }
     snapshot_destroy(observer.snapshot);
     target_fini(&observer.target);

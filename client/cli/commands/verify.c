@@ -8,10 +8,11 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/repair_run.h"
-#include "client/cli/commands/commands.h"
-#include "client/cli/health/health_store.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/health/reserved.h"
 #include "client/ops/repair/verify.h"
 
 #include <internal/base/address.h>

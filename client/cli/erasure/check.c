@@ -4,8 +4,8 @@
  * be advanced does not stop the others, and the exit code is the most serious one. */
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/erasure/commands.h"
 #include "client/cli/erasure/receipt_report.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/ops/erasure/erase.h"
 

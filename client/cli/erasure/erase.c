@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/erasure/commands.h"
 #include "client/cli/erasure/receipt_report.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"

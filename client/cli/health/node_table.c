@@ -3,6 +3,8 @@
 
 #include <internal/base/address.h>
 
+#include "client/cli/util/table.h"
+
 enum { NUMERIC_COLUMNS = 3 };
 
 enum table_mark node_mark(const struct snapshot_node *node)

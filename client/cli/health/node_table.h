@@ -3,6 +3,7 @@
 #define KHO_CLIENT_CLI_HEALTH_NODE_TABLE_H
 
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 #include "client/ops/health/snapshot.h"
 
 /* Returns the colour of the node's state. */

@@ -68,7 +68,7 @@ static int auditor_ls_run(const struct args *args)
     else if (kho_map_auditor_count(&map) == 0)
         report_message("no auditor is listed; see 'kho help auditor add'");
     if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:o}", "auditors", rules_auditors_json(&map)), true);
+        print_json_result(json_pack("{s:o}", "auditors", policy_auditors_json(&map)), true);
     else
         policy_print_auditors(&map, false);
     connection_close(connection);

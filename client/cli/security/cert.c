@@ -2,11 +2,13 @@
  *
  * Both check all of their arguments before they write, so a mistake in the last name leaves no
  * certificates for the first ones. ca.c does the work. */
-#include "client/cli/security/cert.h"
 
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/pki/ca.h"
+
+#include <string.h>
 
 /* Prints any failure. These commands contact no node, so an expired CA is a failure and not a
  * denial. */

@@ -6,10 +6,11 @@
 #include <time.h>
 
 #include <openssl/x509v3.h>
+#include <string.h>
 
 #include <internal/security/credentials.h>
 
-#include "client/cli/security/cert.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/ops/pki/cert_files.h"
 

@@ -2,6 +2,7 @@
  *
  * Receipts of erasures rely on this declaration, and it cannot be undone. The command therefore
  * needs an argument that selects exactly one directory, and a confirmation. */
+#include <string.h>
 #include <unistd.h>
 
 #include "client/cli/security/policy.h"

@@ -1,11 +1,13 @@
 /* policy.c: shows the map's security section as text and as JSON (policy.h). */
 #include "client/cli/security/policy.h"
 
+#include <string.h>
 #include <time.h>
 
 #include <internal/base/base.h>
 
 #include "client/cli/util/print.h"
+#include "client/cli/util/table.h"
 
 int policy_run(const struct args *args, policy_step *step, struct kho_security_change *change)
 {
@@ -202,6 +204,32 @@ void policy_print(const struct kho_map *map)
     }
 }
 
+json_t *policy_auditors_json(const struct kho_map *map)
+{
+    json_t *list = abort_if_null(json_array());
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    for (uint32_t i = 0; i < kho_map_auditor_count(map); i++) {
+        kho_map_auditor(map, i, name);
+        json_array_append_new(list, json_string(name));
+    }
+    return list;
+}
+
+static json_t *lost_json(const struct kho_map *map)
+{
+    json_t *list = abort_if_null(json_array());
+    for (uint32_t i = 0; i < kho_map_lost_directory_count(map); i++) {
+        struct kho_lost_directory lost;
+        char id[2 * sizeof lost.incarnation + 1];
+        kho_map_lost_directory(map, i, &lost);
+        hex_encode(lost.incarnation, sizeof lost.incarnation, id);
+        uint64_t since_ms = lost.since_s < INT64_MAX / 1000 ? lost.since_s * 1000 : INT64_MAX;
+        json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "node", lost.node, "incarnation",
+                                              id, "since_at_ms", (json_int_t)since_ms));
+    }
+    return list;
+}
+
 json_t *policy_json(const struct kho_map *map)
 {
     struct kho_map_security security = rules_counts(map);
@@ -215,9 +243,8 @@ json_t *policy_json(const struct kho_map *map)
                               json_pack("{s:s, s:I}", "fingerprint", fingerprint, "until_s",
                                         json_number_of(revocation.until_s)));
     }
-    return abort_if_null(
-        json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "level", rules_level_name(security.level),
-                  "grants", policy_grants_json(map, NULL), "limits", policy_limits_json(map, NULL),
-                  "revocations", revocations, "auditors", rules_auditors_json(map),
-                  "lost_directories", rules_lost_json(map)));
+    return abort_if_null(json_pack(
+        "{s:s, s:o, s:o, s:o, s:o, s:o}", "level", rules_level_name(security.level), "grants",
+        policy_grants_json(map, NULL), "limits", policy_limits_json(map, NULL), "revocations",
+        revocations, "auditors", policy_auditors_json(map), "lost_directories", lost_json(map)));
 }

@@ -1,5 +1,4 @@
-/* policy.h: the commands that change the security section of the cluster map, and what they share.
- */
+/* policy.h: what the commands share that change the security section of the cluster map. */
 #ifndef KHO_CLIENT_CLI_SECURITY_POLICY_H
 #define KHO_CLIENT_CLI_SECURITY_POLICY_H
 
@@ -7,19 +6,9 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/util/command.h"
-#include "client/cli/util/rules.h"
+#include "client/cli/util/print.h"
+#include "client/ops/cluster/rules.h"
 #include "client/ops/policy/policy.h"
-
-extern const struct command command_cluster_sign;
-extern const struct command command_cert_revoke;
-extern const struct command command_grant_add;
-extern const struct command command_grant_rm;
-extern const struct command command_grant_ls;
-extern const struct command command_limit;
-extern const struct command command_auditor_add;
-extern const struct command command_auditor_rm;
-extern const struct command command_auditor_ls;
-extern const struct command command_node_destroyed;
 
 /* The part of a command that needs the cluster. It returns an exit code. */
 typedef int policy_step(const struct args *args, struct connection *connection,
@@ -44,5 +33,7 @@ void policy_print_auditors(const struct kho_map *map, bool separate);
 /* These show the whole section. policy_print() prints nothing for an unsigned map. */
 void policy_print(const struct kho_map *map);
 json_t *policy_json(const struct kho_map *map);
+/* Returns the names of the auditors as a list. */
+json_t *policy_auditors_json(const struct kho_map *map);
 
 #endif

@@ -4,8 +4,8 @@
 
 #include "client/agent/common/key_options.h"
 #include "client/cli/cluster/connect.h"
-#include "client/cli/transfer/commands.h"
 #include "client/cli/transfer/common.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 #include "client/ops/transfer/export.h"

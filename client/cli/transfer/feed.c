@@ -17,9 +17,10 @@
 #include <kho/feed.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/transfer/commands.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/record_json.h"
 #include "client/ops/base/atomic_file.h"
 
 enum {

@@ -8,10 +8,11 @@
 
 #include "client/agent/common/key_options.h"
 #include "client/cli/cluster/connect.h"
-#include "client/cli/transfer/commands.h"
 #include "client/cli/transfer/common.h"
+#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
+#include "client/cli/util/table.h"
 #include "client/ops/erasure/erased.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/health/reserved.h"

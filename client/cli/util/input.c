@@ -10,14 +10,15 @@
 
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
+#include "client/ops/health/reserved.h"
 
 static int read_all(int fd, const char *name, struct input *ret_input)
 {
     size_t len = 0, capacity = 1 << 16;
-    uint8_t *bytes = exit_if_null(malloc(capacity));
+    uint8_t *bytes = abort_if_null(malloc(capacity));
     for (;;) {
         if (len == capacity)
-            bytes = exit_if_null(realloc(bytes, capacity *= 2));
+            bytes = abort_if_null(realloc(bytes, capacity *= 2));
         ssize_t got = read(fd, bytes + len, capacity - len);
         if (got < 0 && errno == EINTR)
             continue;
@@ -72,7 +73,7 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
     if (literal || (!escaped && !uuid_parse(argument, uuid))) {
         *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
     } else {
-        uint8_t *bytes = exit_if_null(malloc(KHO_KEY_MAX));
+        uint8_t *bytes = abort_if_null(malloc(KHO_KEY_MAX));
         int len = key_unescape(argument, bytes, KHO_KEY_MAX);
         if (len == -EINVAL) {
             report_message(
@@ -96,4 +97,13 @@ void input_fini(struct input *input)
 {
     free(input->owned);
     input->owned = NULL;
+}
+
+bool refuse_reserved_collection(const char *name)
+{
+    struct ops_error error;
+    if (reserved_check(name, &error) == 0)
+        return false;
+    report_failure(&error);
+    return true;
 }

@@ -2,6 +2,7 @@
 #ifndef KHO_CLIENT_CLI_UTIL_INPUT_H
 #define KHO_CLIENT_CLI_UTIL_INPUT_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -23,5 +24,9 @@ int input_value(const char *argument, struct input *ret_input);
  * record has that text as its key, the command uses the text instead of the 16 bytes. */
 int input_key(const struct args *args, const char *argument, struct input *ret_input);
 void input_fini(struct input *input);
+
+/* Prints an error and returns true if the collection is reserved. A command that would change the
+ * collection then exits with EXIT_USAGE. */
+bool refuse_reserved_collection(const char *name);
 
 #endif

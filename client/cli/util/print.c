@@ -1,6 +1,5 @@
 /* print.c: see print.h. All output goes through stdio. The stream remembers a failed write, and
- * print_flush() reports it once. This file also maps every status to its exit code and JSON
- * code. */
+ * print_flush() reports it once. */
 #include "client/cli/util/print.h"
 
 #include <errno.h>
@@ -9,13 +8,9 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/ioctl.h>
-#include <time.h>
 #include <unistd.h>
 
-#include <internal/base/units.h>
-
-#include "client/cli/util/command.h"
+#include "client/agent/common/exit_code.h"
 
 /* The errno of the first failed write to stdout, saved because later calls overwrite errno. */
 static int stdout_errno;
@@ -125,65 +120,6 @@ int more_serious_exit_code(int a, int b)
     return EXIT_OK;
 }
 
-/* While `terminal` is set, stdout is a stream that writes to `text`. */
-static struct {
-    FILE *terminal;
-    char *text;
-    size_t len;
-} screen;
-
-void print_screen_begin(void)
-{
-    screen.terminal = stdout;
-    stdout = abort_if_null(open_memstream(&screen.text, &screen.len));
-}
-
-/* Returns the length of the whole lines at the start of `text` that fit in `rows` rows. */
-static size_t fitting_length(const char *text, size_t rows, size_t columns)
-{
-    size_t len = 0, width = 0;
-    bool in_color = false;
-    for (size_t i = 0; text[i] != '\0'; i++) {
-        if (text[i] == '\n') {
-            size_t needed = width == 0 ? 1 : (width + columns - 1) / columns;
-            if (needed > rows)
-                break;
-            rows -= needed;
-            len = i + 1;
-            width = 0;
-        } else if (in_color || text[i] == '\033') {
-            in_color = text[i] != 'm';
-        } else {
-            width += ((unsigned char)text[i] & 0xc0) != 0x80; /* counts UTF-8 characters */
-        }
-    }
-    return len;
-}
-
-bool print_screen_end(void)
-{
-    struct winsize size;
-    fclose(stdout);
-    stdout = screen.terminal;
-    screen.terminal = NULL;
-    size_t len = screen.len;
-    if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 1 && size.ws_col > 0)
-        len = fitting_length(abort_if_null(screen.text), size.ws_row - 1u, size.ws_col);
-    fputs("\033[H\033[2J", stdout); /* clears the screen */
-    print_bytes(screen.text, len);
-    free(screen.text);
-    return len == screen.len;
-}
-
-bool print_colored(FILE *file)
-{
-    if (file == stdout && screen.terminal != NULL)
-        file = screen.terminal;
-    const char *no_color = getenv("NO_COLOR"), *term = getenv("TERM");
-    return (no_color == NULL || *no_color == '\0') && isatty(fileno(file)) &&
-           (term == NULL || strcmp(term, "dumb") != 0);
-}
-
 void print_bytes(const void *bytes, size_t len)
 {
     if (len > 0 && fwrite(bytes, 1, len, stdout) < len && stdout_errno == 0)
@@ -216,132 +152,6 @@ bool print_flush(void)
                        stdout_errno != 0 ? strerror(stdout_errno) : "");
     reported = true;
     return false;
-}
-
-void table_init(struct table *table, const char *const *titles, size_t columns)
-{
-    *table = (struct table){.columns = columns};
-    memcpy(table->titles, titles, columns * sizeof titles[0]);
-}
-
-void table_fini(struct table *table)
-{
-    for (size_t i = 0; i < table->count; i++)
-        free(table->cells[i].text);
-    free(table->cells);
-}
-
-void table_add_marked(struct table *table, const char *text, enum table_mark mark)
-{
-    if (table->count == table->capacity) {
-        table->capacity = table->capacity == 0 ? 64 : 2 * table->capacity;
-        table->cells =
-            abort_if_null(realloc(table->cells, table->capacity * sizeof table->cells[0]));
-    }
-    table->cells[table->count++] =
-        (struct table_cell){.text = abort_if_null(strdup(text)), .mark = mark};
-}
-
-void table_add(struct table *table, const char *text)
-{
-    table_add_marked(table, text, MARK_NONE);
-}
-
-void table_addf(struct table *table, const char *format, ...)
-{
-    char text[512];
-    va_list list;
-    va_start(list, format);
-    vsnprintf(text, sizeof text, format, list);
-    va_end(list);
-    table_add(table, text);
-}
-
-void table_add_percent(struct table *table, uint64_t part, uint64_t total)
-{
-    if (total == 0)
-        table_add(table, "-");
-    else
-        table_addf(table, "%.0f %%", (double)part * 100 / (double)total);
-}
-
-/* Returns the number of characters in UTF-8 text. */
-static size_t width_of(const char *text)
-{
-    size_t width = 0;
-    for (; *text != '\0'; text++)
-        width += ((uint8_t)*text & 0xC0) != 0x80;
-    return width;
-}
-
-static void print_cell(const char *text, size_t width, bool right, bool last, const char *color)
-{
-    size_t text_width = width_of(text);
-    int pad = text_width < width ? (int)(width - text_width) : 0;
-    if (right)
-        printf("%*s", pad, "");
-    if (color != NULL)
-        printf("\033[%sm%s\033[0m", color, text);
-    else
-        fputs(text, stdout);
-    if (!last)
-        printf("%*s", (right ? 0 : pad) + 2, "");
-    else
-        putchar('\n');
-}
-
-static void measure_columns(const struct table *table, size_t *width)
-{
-    for (size_t column = 0; column < table->columns; column++) {
-        const char *title = table->titles[column];
-        width[column] = width_of(title) - (title[0] == '>');
-        for (size_t i = column; i < table->count; i += table->columns) {
-            size_t text_width = width_of(table->cells[i].text);
-            if (text_width > width[column])
-                width[column] = text_width;
-        }
-    }
-}
-
-/* Prints the columns from `first` up to but excluding `end`. If `with_name` is set, column 0
- * precedes them. */
-static void print_columns(const struct table *table, const size_t *width, bool with_name,
-                          size_t first, size_t end)
-{
-    static const char *const colors[] = {[MARK_NONE] = NULL, [MARK_GOOD] = "32", [MARK_BAD] = "31"};
-    bool color = print_colored(stdout);
-    /* Row 0 holds the titles. */
-    for (size_t row = 0; row * table->columns <= table->count; row++) {
-        for (size_t column = with_name ? 0 : first; column < end;
-             column = column < first ? first : column + 1) {
-            bool right = table->titles[column][0] == '>';
-            const char *text = table->titles[column] + right, *style = "2";
-            if (row > 0) {
-                const struct table_cell *cell = &table->cells[(row - 1) * table->columns + column];
-                text = cell->text;
-                style = colors[cell->mark];
-            }
-            print_cell(text, width[column], right, column + 1 == end, color ? style : NULL);
-        }
-    }
-}
-
-void table_print(const struct table *table)
-{
-    size_t width[TABLE_COLUMNS_MAX] = {0};
-    measure_columns(table, width);
-    bool with_name = table->titles[0][0] != '>' && table->columns > 1;
-    for (size_t first = with_name, end; first < table->columns; first = end) {
-        size_t used = (with_name ? width[0] + 2 : 0) + width[first];
-        /* Splitting two columns would not make a long name or key any shorter. */
-        for (end = first + 1; end < table->columns &&
-                              (table->columns == 2 || used + 2 + width[end] <= PRINT_COLUMNS);
-             end++)
-            used += 2 + width[end];
-        if (first > with_name)
-            putchar('\n');
-        print_columns(table, width, with_name, first, end);
-    }
 }
 
 static void write_json(FILE *file, json_t *json, bool pretty)
@@ -441,65 +251,4 @@ void print_finish(int code)
     }
     json_decref(final_report.result);
     final_report.result = NULL;
-}
-
-json_t *result_json(const struct kho_result *result, bool is_write)
-{
-    static const char *const outcomes[] = {
-        [KHO_APPLIED] = "applied", [KHO_NOT_APPLIED] = "not_applied", [KHO_IN_DOUBT] = "in_doubt"};
-    struct key_text key;
-    struct small_text version;
-    char hash[33];
-    json_t *json = abort_if_null(json_object());
-    json_object_set_new(json, "code", json_string(status_code_name(result->status)));
-    if (result->status != 0)
-        json_object_set_new(json, "message", json_string(ops_strerror(result->status)));
-    if (result->detail != NULL)
-        json_object_set_new(json, "detail", message_json(result->detail));
-    json_object_set_new(json, "key", json_string(key_escape(result->key, result->key_len, &key)));
-    if (is_write)
-        json_object_set_new(json, "outcome", json_string(outcomes[result->outcome]));
-    if (result->version.counter != 0) {
-        json_object_set_new(json, "version", json_string(version_text(result->version, &version)));
-        json_object_set_new(json, "written_ms",
-                            json_integer((json_int_t)(result->version.counter >> 20)));
-    }
-    /* With KHO_ECHANGED, the version is the record's current one, whose value was not read. */
-    if (result->version.counter != 0 && result->status != KHO_ECHANGED) {
-        hex_encode(result->hash, sizeof result->hash, hash);
-        json_object_set_new(json, "length", json_integer((json_int_t)result->value_len));
-        json_object_set_new(json, "hash", json_string(hash));
-    }
-    if (result->expires_s != 0)
-        json_object_set_new(json, "expires_at_ms", json_integer(result->expires_s * INT64_C(1000)));
-    if (is_write && result->outcome == KHO_IN_DOUBT) {
-        char token[2 * sizeof result->token.bytes + 1];
-        hex_encode(result->token.bytes, sizeof result->token.bytes, token);
-        json_object_set_new(json, "token", json_string(token));
-    }
-    return json;
-}
-
-/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
- * not count as text, because JSON needs six characters for each of them. */
-static json_t *value_text(const struct kho_result *result)
-{
-    const uint8_t *bytes = result->value;
-    for (size_t i = 0; i < result->value_len; i++)
-        if (bytes[i] < 0x20 && bytes[i] != '\t' && bytes[i] != '\n' && bytes[i] != '\r')
-            return NULL;
-    return json_stringn(result->value, result->value_len);
-}
-
-void result_json_add_value(json_t *json, const struct kho_result *result)
-{
-    json_t *text = value_text(result);
-    if (text != NULL) {
-        json_object_set_new(json, "value", text);
-        return;
-    }
-    char *hex = abort_if_null(malloc(2 * result->value_len + 1));
-    hex_encode(result->value, result->value_len, hex);
-    json_object_set_new(json, "value_hex", json_string(hex));
-    free(hex);
 }

@@ -1,4 +1,4 @@
-/* print.h: the output of the commands: messages, errors, tables, keys, numbers and JSON. */
+/* print.h: the output of the commands: messages, errors and the JSON result. */
 #ifndef KHO_CLIENT_CLI_UTIL_PRINT_H
 #define KHO_CLIENT_CLI_UTIL_PRINT_H
 
@@ -42,44 +42,11 @@ int report_no_node(const char *name);
  * grant. */
 int more_serious_exit_code(int a, int b);
 
-/* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
-bool print_colored(FILE *file);
-
-/* Collects what is printed on stdout, until print_screen_end() replaces the terminal's content with
- * as much of it as fits above one last line. That function returns false if it omitted lines. */
-void print_screen_begin(void);
-bool print_screen_end(void);
-
 /* Writes to stdout, and remembers the first failure for print_flush(). */
 void print_bytes(const void *bytes, size_t len);
 /* Flushes stdout. If the reader has closed the pipe, it ends the process with SIGPIPE. Returns
  * false after printing any other error. */
 bool print_flush(void);
-
-/* An aligned table. A column whose title begins with '>' is right-aligned. A table wider than
- * PRINT_COLUMNS is printed in several parts, one below the other. Each part repeats the first
- * column if that is left-aligned, because it then names the row. */
-enum { TABLE_COLUMNS_MAX = 16 };
-enum table_mark { MARK_NONE, MARK_GOOD, MARK_BAD };
-struct table_cell {
-    char *text;
-    enum table_mark mark;
-};
-struct table {
-    const char *titles[TABLE_COLUMNS_MAX];
-    size_t columns;
-    struct table_cell *cells;
-    size_t count, capacity;
-};
-void table_init(struct table *table, const char *const *titles, size_t columns);
-void table_fini(struct table *table);
-/* Adds the next cell, row by row. The text is copied. */
-void table_add(struct table *table, const char *text);
-void table_add_marked(struct table *table, const char *text, enum table_mark mark);
-void table_addf(struct table *table, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Adds `part` as a percentage of `total`, or "-" if `total` is 0. */
-void table_add_percent(struct table *table, uint64_t part, uint64_t total);
-void table_print(const struct table *table);
 
 /* Sets the command's JSON result, an object of which it takes ownership. print_finish() adds "code"
  * and prints it, indented if `pretty` is set. */
@@ -100,22 +67,7 @@ void print_finish(int code);
 void print_set_denial(const char *denial);
 /* Records the service's rate limit, which print_finish() adds if the command may have timed out. */
 void print_set_limit(const struct kho_limit *limit);
-/* Returns one record's result: its code, key, version, hash and length. If `is_write` is set, it
- * adds the outcome, and the token of a write in doubt. */
-json_t *result_json(const struct kho_result *result, bool is_write);
-/* Adds the record's value: as "value" if it is text, and otherwise as "value_hex". */
-void result_json_add_value(json_t *json, const struct kho_result *result);
 /* Reports that an allocation has failed, and ends the process with EXIT_OTHER. */
 void exit_out_of_memory(void);
-
-/* Other names for what client/ops/base declares. */
-#define exit_if_null   abort_if_null
-#define cli_strerror   ops_strerror
-#define CLI_EUSAGE     OPS_EUSAGE
-#define CLI_ENONODE    OPS_ENONODE
-#define CLI_ENOLOCAL   OPS_ENOLOCAL
-#define CLI_EUNHEALTHY OPS_EUNHEALTHY
-#define CLI_EOPEN      OPS_EOPEN
-#define CLI_EFAILED    OPS_EFAILED
 
 #endif

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/cli/util/print.h"
+#include "client/cli/util/terminal.h"
 
 void progress_init(struct progress *progress, const char *what, uint64_t total)
 {

@@ -18,7 +18,6 @@ struct connection {
     struct kho *client;
     struct target target; /* a copy; see connection_create() */
     char *cluster;        /* the seed addresses */
-    bool explicit_seeds;  /* the seeds are not those of the local cluster */
     char *local_dir;      /* the directory of the local cluster, or NULL */
     char *etcd_password;  /* may be NULL */
     uint32_t deadline_ms;

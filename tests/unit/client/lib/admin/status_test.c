@@ -3,6 +3,9 @@
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/cli/health/node_table.h"
+#include "client/cli/util/table.h"
+
+#include <string.h>
 
 /* --- Collection ------------------------------------------------------------------------------- */
 
