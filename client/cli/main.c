@@ -14,9 +14,9 @@
 #include <internal/program/help.h>
 
 #include "client/agent/common/kho_conf.h"
-#include "client/cli/cluster/peer_errors.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/peer_errors.h"
+#include "client/cli/output/print.h"
 
 /* The commands in the order of `kho help`. */
 static const struct {

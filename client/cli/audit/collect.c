@@ -1,8 +1,8 @@
 /* collect.c: the command `kho audit collect`, which runs the audit job in the foreground. */
 #include "client/agent/audit/audit_job.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 
 static int collect_run(const struct args *args)
 {

@@ -8,7 +8,7 @@
 #include <internal/program/args.h>
 
 #include "client/agent/audit/audit_job.h"
-#include "client/cli/util/print.h"
+#include "client/cli/output/print.h"
 #include "client/ops/audit/archive/files.h"
 
 /* Returns the chain of the cluster's present shards that is furthest behind, or NULL. */

@@ -2,9 +2,9 @@
 #include <internal/security/credentials.h>
 
 #include "client/cli/audit/report.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/ops/audit/archive/verification.h"
 
 enum { SHOWN_MAX = 20 };

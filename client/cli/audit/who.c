@@ -10,10 +10,10 @@
 #include <internal/base/units.h>
 
 #include "client/cli/audit/report.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/input.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/table.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/table.h"
 #include "client/ops/audit/archive/search.h"
 
 enum { GAPS_SHOWN_MAX = 5, FINGERPRINT_DIGITS = 18 };

@@ -4,11 +4,11 @@
 #include <internal/base/base.h>
 
 #include "client/agent/backup/backup_job.h"
-#include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
-#include "client/cli/util/table.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/table.h"
 
 /* The points that were written or checked, in both forms of the output. */
 struct output {

@@ -9,9 +9,9 @@
 #include <openssl/crypto.h>
 #include <string.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/table.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/table.h"
 #include "client/ops/encryption/key_file.h"
 
 static const char *id_text(const struct master_key *master, struct small_text *text)

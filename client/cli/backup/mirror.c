@@ -1,9 +1,9 @@
 /* mirror.c: `kho mirror` runs the mirror job in the foreground, or ends a mirror. */
 #include "client/agent/mirror/mirror_job.h"
-#include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/ops/mirror/promote.h"
 
 static int promote(struct remote *remote, const char *name, bool json, struct ops_error *error)

@@ -4,12 +4,12 @@
 #include <signal.h>
 #include <stdlib.h>
 
-#include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/zone_warning.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
-#include "client/cli/util/table.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/peer_errors.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/table.h"
 #include "client/ops/cluster/topology.h"
 
 static void print_plan(const struct args *args, const struct rebalance *rebalance,

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_CLUSTER_NODE_CHANGE_H
 #define KHO_CLIENT_CLI_CLUSTER_NODE_CHANGE_H
 
-#include "client/cli/cluster/connect.h"
+#include "client/cli/common/connect.h"
 #include "client/ops/membership/node_change.h"
 
 /* Applies the change or, with --plan, shows it. `outcome` describes the result to the user, such as

@@ -1,7 +1,7 @@
 /* zone_warning.c: see zone_warning.h. */
 #include "client/cli/cluster/zone_warning.h"
 
-#include "client/cli/util/print.h"
+#include "client/cli/output/print.h"
 
 json_t *zone_warning_json(struct topology_warning warning)
 {

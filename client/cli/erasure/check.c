@@ -3,10 +3,10 @@
  * Every file is verified before anything else is done with it. A receipt that is invalid or cannot
  * be advanced does not stop the others, and the exit code is the most serious one. */
 
-#include "client/cli/cluster/connect.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
 #include "client/cli/erasure/receipt_report.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/cli/output/print.h"
 #include "client/ops/erasure/erase.h"
 
 struct check {

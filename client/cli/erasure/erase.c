@@ -3,12 +3,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/cli/cluster/connect.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
 #include "client/cli/erasure/receipt_report.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/input.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/ops/erasure/erase.h"
 
 /* A UUID is added as text here. erase_keys() adds its other meaning. */

@@ -6,7 +6,7 @@
 #include <time.h>
 
 #include "client/agent/common/kho_conf.h"
-#include "client/cli/util/print.h"
+#include "client/cli/output/print.h"
 #include "client/ops/cluster/local_dir.h"
 
 /* A receipt is read in other places than it was made, so its times name their zone. */

@@ -3,7 +3,7 @@
 
 #include <internal/base/address.h>
 
-#include "client/cli/util/table.h"
+#include "client/cli/output/table.h"
 
 enum { NUMERIC_COLUMNS = 3 };
 

@@ -2,8 +2,8 @@
 #ifndef KHO_CLIENT_CLI_HEALTH_NODE_TABLE_H
 #define KHO_CLIENT_CLI_HEALTH_NODE_TABLE_H
 
-#include "client/cli/util/print.h"
-#include "client/cli/util/table.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/table.h"
 #include "client/ops/health/snapshot.h"
 
 /* Returns the colour of the node's state. */

@@ -6,8 +6,8 @@
 #include <internal/program/help.h>
 
 #include "client/cli/health/node_table.h"
-#include "client/cli/util/table.h"
-#include "client/cli/util/terminal.h"
+#include "client/cli/output/table.h"
+#include "client/cli/output/terminal.h"
 #include "client/ops/base/error.h"
 #include "client/ops/base/text.h"
 

@@ -3,9 +3,9 @@
  * Both check all of their arguments before they write, so a mistake in the last name leaves no
  * certificates for the first ones. ca.c does the work. */
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/ops/pki/ca.h"
 
 #include <string.h>

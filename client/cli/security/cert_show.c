@@ -10,8 +10,8 @@
 
 #include <internal/security/credentials.h>
 
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
 #include "client/ops/pki/cert_files.h"
 
 enum { NAME_TEXT_SIZE = 256 };

@@ -5,8 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/cli/output/print.h"
 #include "client/cli/security/policy.h"
-#include "client/cli/util/print.h"
 
 enum { ID_DIGITS_MIN = 8, ID_TEXT_SIZE = 33 };
 

@@ -7,8 +7,8 @@
 #include <internal/base/units.h>
 #include <internal/security/credentials.h>
 
+#include "client/cli/output/print.h"
 #include "client/cli/security/policy.h"
-#include "client/cli/util/print.h"
 
 /* --- Arguments -------------------------------------------------------------------------------- */
 

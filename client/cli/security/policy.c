@@ -6,8 +6,8 @@
 
 #include <internal/base/base.h>
 
-#include "client/cli/util/print.h"
-#include "client/cli/util/table.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/table.h"
 
 int policy_run(const struct args *args, policy_step *step, struct kho_security_change *change)
 {

@@ -4,9 +4,9 @@
 
 #include <jansson.h>
 
-#include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/policy/policy.h"
 

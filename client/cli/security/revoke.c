@@ -2,9 +2,9 @@
  *
  * Each certificate is a change of its own, and one that fails does not stop the others. At the end,
  * the command names the certificates with which the same principals can still connect. */
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/cli/security/policy.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
 #include "client/ops/policy/revocation.h"
 
 /* Prints a space and one shell word on stderr. */

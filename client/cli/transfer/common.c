@@ -5,8 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/ops/base/memory.h"
 
 enum { PRINTED_MAX = 10 };

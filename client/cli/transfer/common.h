@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_CLI_TRANSFER_COMMON_H
 #define KHO_CLIENT_CLI_TRANSFER_COMMON_H
 
-#include "client/cli/util/command.h"
+#include "client/cli/common/commands.h"
 #include "client/ops/base/error.h"
 #include "client/ops/format/format.h"
 

@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "client/agent/common/key_options.h"
-#include "client/cli/cluster/connect.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/cli/transfer/common.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
 #include "client/ops/transfer/export.h"
 
 /* Prints the totals, unless the records went to standard output. Warnings go to stderr. */

@@ -16,11 +16,11 @@
 
 #include <kho/feed.h>
 
-#include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
-#include "client/cli/util/record_json.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/record_json.h"
 #include "client/ops/base/atomic_file.h"
 
 enum {

@@ -7,12 +7,12 @@
 #include <unistd.h>
 
 #include "client/agent/common/key_options.h"
-#include "client/cli/cluster/connect.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/table.h"
 #include "client/cli/transfer/common.h"
-#include "client/cli/util/command.h"
-#include "client/cli/util/print.h"
-#include "client/cli/util/progress.h"
-#include "client/cli/util/table.h"
 #include "client/ops/erasure/erased.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/health/reserved.h"

@@ -3,7 +3,7 @@
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/cli/health/node_table.h"
-#include "client/cli/util/table.h"
+#include "client/cli/output/table.h"
 
 #include <string.h>
 

@@ -1,0 +1,212 @@
+/* init.c: `cluster init` creates a cluster from running nodes that have no map yet, and saves a
+ * copy of its first map.
+ *
+ * With --etcd, `cluster init` creates the cluster as usual and then moves the authority to etcd. If
+ * it is interrupted in between, the cluster works, and `cluster set-authority etcd` finishes the
+ * job. */
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/address.h>
+
+#include "client/cli/cluster/zone_warning.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/table.h"
+#include "client/ops/membership/authority.h"
+#include "client/ops/membership/create.h"
+
+/* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
+ * its canonical form. An invalid or empty one is kept, so that the library reports it. */
+static char *join_addresses(const struct args *args)
+{
+    char *joined = NULL;
+    size_t size = 0;
+    FILE *out = abort_if_null(open_memstream(&joined, &size));
+    const char *separator = "";
+    for (size_t i = 0; i < args->word_count; i++) {
+        const char *word = args->words[i];
+        struct address_list list = {.rest =
+                                        word[0] == '\0' ? "," : word + (i > 0 && word[0] == ',')};
+        for (; address_list_next(&list); separator = ",") {
+            struct address address;
+            struct address_text text;
+            if (address_parse(list.item, list.len, &address) == NULL)
+                fprintf(out, "%s%s", separator, address_format(address.host, address.port, &text));
+            else
+                fprintf(out, "%s%.*s%s", separator, (int)list.len, list.item,
+                        list.len == 0 ? "," : "");
+        }
+    }
+    return abort_if_null(fclose(out) == 0 ? joined : NULL);
+}
+
+static json_t *preview_json(const struct kho_map *map, const struct preview *preview,
+                            struct topology_warning warning)
+{
+    json_t *nodes = abort_if_null(json_array());
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct preview_node *entry = &preview->nodes[i];
+        struct address_text text;
+        json_array_append_new(
+            nodes, json_pack("{s:s, s:s, s:s, s:i, s:f}", "name", entry->node.name, "zone",
+                             entry->node.zone, "address",
+                             address_format(entry->node.address, entry->node.port, &text),
+                             "partitions", (int)entry->partitions, "share",
+                             (double)entry->partitions / map->partitions));
+    }
+    return json_pack("{s:i, s:i, s:i, s:i, s:i, s:o, s:o}", "partitions", (int)map->partitions,
+                     "replicas", map->replicas, "zones", preview->zones, "node_failures_tolerated",
+                     preview->node_failures, "zone_failures_tolerated", preview->zone_failures,
+                     "nodes", nodes, "warnings", zone_warning_json(warning));
+}
+
+static void print_preview_nodes(const struct kho_map *map, const struct preview *preview)
+{
+    static const char *const titles[] = {"ZONE", "NODE", "ADDRESS", ">PARTITIONS", ">RECORDS"};
+    struct table table;
+    table_init(&table, titles, KHO_COUNT_OF(titles));
+    for (uint32_t zone = 0; zone < map->node_count; zone++) {
+        for (uint32_t i = zone; i < map->node_count; i++) {
+            const struct preview_node *entry = &preview->nodes[i];
+            struct address_text address;
+            struct small_text count;
+            if (entry->zone != zone)
+                continue;
+            table_add(&table, i != zone ? "" : *entry->node.zone != '\0' ? entry->node.zone : "-");
+            table_add(&table, entry->node.name);
+            table_add(&table, address_format(entry->node.address, entry->node.port, &address));
+            table_add(&table, human_count(entry->partitions, &count));
+            table_addf(&table, "%.0f %%", 100.0 * entry->partitions / map->partitions);
+        }
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+static void print_tolerance(unsigned failures, const char *unit)
+{
+    if (failures == 0)
+        printf("The failure of one %s can make records unavailable.\n", unit);
+    else if (failures == 1)
+        printf("All records stay readable and writable if any one %s fails.\n", unit);
+    else
+        printf("All records stay readable and writable if any %u %ss fail.\n", failures, unit);
+}
+
+static void print_preview(const struct args *args, const struct preview *preview)
+{
+    const struct kho_map *map = &preview->map;
+    struct topology_warning warning = topology_check_map(map, NULL);
+    struct small_text count;
+    if (args_flag(args, "json")) {
+        print_json_result(preview_json(map, preview, warning), true);
+    } else {
+        printf("nodes %u  zones %u  partitions %s  replicas %u\n\n", map->node_count,
+               preview->zones, human_count(map->partitions, &count), map->replicas);
+        print_preview_nodes(map, preview);
+        putchar('\n');
+        print_tolerance(preview->node_failures, "node");
+        print_tolerance(preview->zone_failures, "zone");
+        puts("No node was contacted. To create the cluster, run the command without --plan.");
+        print_flush();
+    }
+    zone_warning_report(warning);
+}
+
+/* Creates the cluster and prints the result. */
+static int create_cluster(const struct args *args, const struct target *target,
+                          struct kho_cluster_plan plan, struct topology_warning warning,
+                          struct ops_error *error)
+{
+    const char *addresses = target->seeds;
+    const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
+    int rc = cluster_initialise(target, plan, map, &terminal_observer, error);
+    if (rc < 0)
+        return rc;
+    bool map_saved = rc > 0;
+    topology_warn_loopback_names(addresses, addresses, &terminal_observer);
+    zone_warning_report(warning);
+    rc = args_given(args, "etcd") ? authority_move_to_etcd(target, error) : 0;
+    if (rc != 0)
+        ops_detail(
+            error,
+            "the cluster was created, but etcd could not be made its map authority; do not repeat "
+            "'kho cluster init', but run 'kho cluster set-authority etcd --etcd URL --cluster %s'",
+            addresses);
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s, s:o, s:o}", "addresses", addresses, "map",
+                                    map_saved ? text_json(map, strlen(map)) : json_null(),
+                                    "warnings", zone_warning_json(warning)),
+                          false);
+    else if (rc == 0)
+        printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n",
+               map_saved ? "; its first map is in " : "", map_saved ? map : "", addresses);
+    return rc;
+}
+
+static int init_run(const struct args *args)
+{
+    uint64_t partitions = 0, replicas = 0;
+    struct preview preview = {.nodes = NULL};
+    struct target target;
+    struct ops_error error;
+    if (!args_number(args, "partitions", 1, 8192, &partitions) ||
+        !args_number(args, "replicas", 1, 7, &replicas))
+        return EXIT_USAGE;
+    /* This checks the etcd options too, so that a mistake in them creates no cluster. */
+    if (target_from_args_at(args, NULL, NULL, &target, &error) != 0) {
+        report_failure(&error);
+        return EXIT_USAGE;
+    }
+    target.seeds = target.owned_seeds = join_addresses(args);
+    const struct kho_cluster_plan plan = {.names = args_text(args, "names"),
+                                          .zones = args_text(args, "zones"),
+                                          .partitions = (uint32_t)partitions,
+                                          .replicas = (unsigned)replicas};
+    int rc = cluster_preview(&target, plan, &preview, &error);
+    if (rc == 0 && args_flag(args, "plan"))
+        print_preview(args, &preview);
+    else if (rc == 0)
+        rc = create_cluster(args, &target, plan, topology_check_map(&preview.map, NULL), &error);
+    free(preview.nodes);
+    target_fini(&target);
+    return rc == 0 ? EXIT_OK : report_failure(&error);
+}
+
+static const struct option_spec init_options[] = {
+    {"names", "A,B,C",
+     "Node names, one per address (default: those in their certificates, or a,b,c,...)."},
+    {"zones", "X,Y,Z",
+     "Zones (racks or sites that can fail as a whole), one per address (default: each node is in "
+     "its own zone)."},
+    {"replicas", "R", "Nodes that hold each record (default: 3, or all nodes if there are fewer)."},
+    {"partitions", "P",
+     "Number of partitions: a power of two that cannot be changed later (default: 4096)."},
+    {"map", "FILE", "File for a copy of the first map (default: kho.map)."},
+    {"plan", NULL,
+     "Show the zones, each node's share of the records and the failures that the cluster would "
+     "tolerate. No node is contacted, and nothing is changed."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_cluster_init = {
+    .words = "cluster init",
+    .arguments = "HOST:PORT...",
+    .summary = "Create a cluster from running, empty nodes.",
+    .details = "The first node becomes the map authority, which commits later changes of the "
+               "cluster map. With --etcd, etcd becomes the authority instead; see 'kho help "
+               "cluster set-authority'. A node that already belongs to a cluster is refused. With "
+               "an admin's certificate, the cluster is secured from the start.\n\n"
+               "The default port is 7700. Clients must be able to use the addresses as they are "
+               "given, so use loopback addresses for all nodes or for none.",
+    .examples = "kho cluster init 10.0.0.1 10.0.0.2 10.0.0.3\n"
+                "kho cluster init db1 db2 db3 --names a,b,c --zones rack1,rack2,rack3\n"
+                "kho cluster init db1 db2 db3 db4 db5 --zones x,x,y,y,z --plan",
+    .options = init_options,
+    .words_min = 1,
+    .words_max = -1,
+    .run = init_run,
+};

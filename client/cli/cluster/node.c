@@ -1,0 +1,354 @@
+/* node.c: the commands that change the membership: `node add`, `drain`, `undrain`, `replace`,
+ * `remove`, `reweight`, `set-zone`, `set-address` and `readmit`, and `cluster rebalance`. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include <internal/base/units.h>
+
+#include "client/agent/repair/repair.h"
+#include "client/cli/cluster/node_change.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/peer_errors.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/erasure/node_erase.h"
+#include "client/ops/membership/change_error.h"
+
+/* Checks the options, connects and applies the change. Returns an exit code. */
+static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
+{
+    struct rebalance rebalance = {.remove = node_erase_and_remove};
+    struct ops_error error;
+    int code;
+    if (!parse_max_rate(args, &rebalance.max_rate))
+        return EXIT_USAGE;
+    if (wanted->address != NULL && node_address_check(wanted->address, &error) != 0)
+        return report_failure(&error);
+    rebalance.connection = connection_open_admin(args, &code);
+    if (rebalance.connection != NULL)
+        code = node_change_show(args, &rebalance, wanted, outcome);
+    connection_close(rebalance.connection);
+    return code;
+}
+
+static bool parse_weight(const struct args *args, unsigned *ret_weight)
+{
+    uint64_t weight = 0;
+    if (!args_number(args, "weight", 1, 1000000, &weight))
+        return false;
+    *ret_weight = (unsigned)weight;
+    return true;
+}
+
+static int add_run(const struct args *args)
+{
+    struct kho_node_change wanted = {.verb = KHO_NODE_ADD,
+                                     .name = args->words[0],
+                                     .address = args->words[1],
+                                     .zone = args_text(args, "zone")};
+    return parse_weight(args, &wanted.weight) ? run(args, &wanted, "added") : EXIT_USAGE;
+}
+
+static int replace_run(const struct args *args)
+{
+    struct kho_node_change wanted = {.verb = KHO_NODE_REPLACE,
+                                     .name = args->words[0],
+                                     .replacement = args->words[1],
+                                     .address = args->words[2],
+                                     .zone = args_text(args, "zone")};
+    if (rebalance_keeps_name(&wanted) &&
+        (wanted.zone != NULL || args_text(args, "weight") != NULL)) {
+        report_message("a node that keeps its name also keeps its zone and weight; change them "
+                       "afterwards with 'kho node set-zone' or 'kho node reweight'");
+        return EXIT_USAGE;
+    }
+    return parse_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
+}
+
+static int drain_run(const struct args *args)
+{
+    struct kho_node_change wanted = {.verb = KHO_NODE_DRAIN, .name = args->words[0]};
+    return run(args, &wanted, "drained");
+}
+
+static int undrain_run(const struct args *args)
+{
+    struct kho_node_change wanted = {.verb = KHO_NODE_UNDRAIN, .name = args->words[0]};
+    return run(args, &wanted, "undrained");
+}
+
+static int remove_run(const struct args *args)
+{
+    struct kho_node_change wanted = {.verb = KHO_NODE_REMOVE, .name = args->words[0]};
+    return run(args, &wanted, "removed");
+}
+
+static int reweight_run(const struct args *args)
+{
+    uint64_t weight = 0;
+    bool valid = units_parse_count(args->words[1], &weight) && weight >= 1 && weight <= 1000000;
+    struct kho_node_change wanted = {
+        .verb = KHO_NODE_SET, .name = args->words[0], .weight = (unsigned)weight};
+    if (!valid) {
+        report_message("a weight is a number from 1 to 1000000, not '%s'", args->words[1]);
+        return EXIT_USAGE;
+    }
+    return run(args, &wanted, "reweighted");
+}
+
+static int set_zone_run(const struct args *args)
+{
+    struct kho_node_change wanted = {
+        .verb = KHO_NODE_SET, .name = args->words[0], .zone = args->words[1]};
+    return run(args, &wanted, "zone set");
+}
+
+/* Finds the nodes that respond at a seed address instead of their address in the map, and commits
+ * each one's new address to the map. */
+static int set_all_addresses(const struct args *args)
+{
+    int code;
+    struct rebalance rebalance = {.observer = &terminal_observer,
+                                  .connection = connection_open(args, &code)};
+    if (rebalance.connection == NULL)
+        return code;
+    peers_locate(rebalance.connection, NULL);
+    struct peers peers = peers_get(rebalance.connection->client);
+    json_t *moved = abort_if_null(json_object());
+    code = EXIT_OK;
+    for (size_t i = 0; i < peers.count && code == EXIT_OK; i++) {
+        const struct kho_node_change wanted = {.struct_size = sizeof wanted,
+                                               .verb = KHO_NODE_SET_ADDRESS,
+                                               .name = peers.errors[i].name,
+                                               .address = peers.errors[i].found_at};
+        if (wanted.address[0] == '\0')
+            continue;
+        struct ops_error error;
+        if (node_address_check(wanted.address, &error) != 0 ||
+            change_error_describe(&rebalance, &wanted, rebalance_commit(&rebalance, &wanted),
+                                  &error) != 0)
+            code = node_change_report(&rebalance, &error);
+        else
+            json_object_set_new(moved, wanted.name, json_string(wanted.address));
+        if (code == EXIT_OK && !args_flag(args, "json"))
+            printf("node %s is now at %s, epoch %llu\n", wanted.name, wanted.address,
+                   (unsigned long long)rebalance.change.epoch);
+    }
+    if (code == EXIT_OK && args_flag(args, "json"))
+        print_json_result(json_pack("{s:O}", "moved", moved), false);
+    else if (code == EXIT_OK && json_object_size(moved) == 0)
+        printf("no node was found at a new address; --cluster must list the new addresses\n");
+    for (size_t i = 0; i < peers.count; i++)
+        if (json_object_get(moved, peers.errors[i].name) != NULL)
+            node_address_warn(rebalance.connection->client, peers.errors[i].found_at,
+                              &terminal_observer);
+    json_decref(moved);
+    free(peers.errors);
+    topology_warn_addresses(rebalance.connection->client, &terminal_observer);
+    connection_close(rebalance.connection);
+    return code;
+}
+
+static int set_address_run(const struct args *args)
+{
+    if (args->word_count != (args_flag(args, "all") ? 0 : 2)) {
+        report_message(
+            "wrong number of arguments: kho node set-address NAME HOST:PORT, or kho node "
+            "set-address --all");
+        return EXIT_USAGE;
+    }
+    if (args_flag(args, "all"))
+        return set_all_addresses(args);
+    struct kho_node_change wanted = {
+        .verb = KHO_NODE_SET_ADDRESS, .name = args->words[0], .address = args->words[1]};
+    return run(args, &wanted, "has its new address");
+}
+
+static int rebalance_command(const struct args *args)
+{
+    struct kho_node_change wanted = {.verb = KHO_NODE_REBALANCE};
+    return run(args, &wanted, "rebalanced");
+}
+
+static int readmit_run(const struct args *args)
+{
+    const char *name = args->words[0];
+    struct ops_error error;
+    int code;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    int rc = node_readmit(connection, name, &error);
+    connection_close(connection);
+    if (rc == -EALREADY)
+        report_message("%s", error.message);
+    else if (rc != 0)
+        return report_failure(&error);
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s}", "node", name), false);
+    else if (rc == 0)
+        printf("node %s is readmitted and empty; run 'kho repair' now\n", name);
+    return EXIT_OK;
+}
+
+#define PLAN                                                                                       \
+    {                                                                                              \
+        "plan", NULL,                                                                              \
+            "Change nothing. Show what would be moved, and how long that takes at --max-rate. "    \
+            "MAX FILL is the ratio of the fullest node's replicas to its fair share."              \
+    }
+
+static const struct option_spec join_options[] = {
+    {"zone", "ZONE", "The node's zone (default: its own zone, or that of the node it replaces)."},
+    {"weight", "N",
+     "The node's capacity relative to the others (default: 100, or that of the node it replaces)."},
+    PLAN,
+    MAX_RATE_OPTION,
+    {NULL, NULL, NULL},
+};
+static const struct option_spec plan_options[] = {PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
+static const struct option_spec set_address_options[] = {
+    {"all", NULL, "Record the address of every moved node that is found among the seeds."},
+    {NULL, NULL, NULL},
+};
+
+#define RESUMABLE                                                                                  \
+    "Services can keep reading and writing during the change. If the command is interrupted, run " \
+    "it again to resume. Partitions move in one or more rounds; 'kho repair' finishes only the "   \
+    "round that is in progress."
+
+const struct command command_node_add = {
+    .words = "node add",
+    .arguments = "NAME HOST:PORT",
+    .summary = "Add a running, empty node and move data to it.",
+    .details = RESUMABLE,
+    .examples = "kho node add d 10.0.0.4:7700 --zone rack1 --plan\n"
+                "kho node add d 10.0.0.4:7700 --zone rack1",
+    .options = join_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = add_run,
+};
+const struct command command_node_replace = {
+    .words = "node replace",
+    .arguments = "OLD NEW HOST:PORT",
+    .summary = "Move a node's data to a new node that replaces it.",
+    .details = "If the old node is permanently lost, the data is copied from the other replicas. "
+               "The old node is removed from the map at the end.\n\n"
+               "NEW may be the same name as OLD, at the same or at a new address. The old node "
+               "must then be stopped, and its data directory can never be used again. The new "
+               "node counts as damaged until its data has been copied.\n\n" RESUMABLE,
+    .examples = "kho node replace b d 10.0.0.4:7700\n"
+                "kho node replace b b 10.0.0.2:7700 --plan",
+    .options = join_options,
+    .words_min = 3,
+    .words_max = 3,
+    .run = replace_run,
+};
+const struct command command_node_drain = {
+    .words = "node drain",
+    .arguments = "NAME",
+    .summary = "Move a node's data to the other nodes.",
+    .details = "A drained node can be removed with 'kho node remove'.\n\n" RESUMABLE,
+    .examples = "kho node drain d --plan\n"
+                "kho node drain d --max-rate 200M",
+    .options = plan_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = drain_run,
+};
+const struct command command_node_undrain = {
+    .words = "node undrain",
+    .arguments = "NAME",
+    .summary = "Cancel a drain and move data back to the node.",
+    .details = RESUMABLE,
+    .examples = "kho node undrain d",
+    .options = plan_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = undrain_run,
+};
+const struct command command_node_remove = {
+    .words = "node remove",
+    .arguments = "NAME",
+    .summary = "Remove a drained node, or cancel a join in progress.",
+    .details =
+        "In a secured cluster, the command first makes the node erase its files, and waits for "
+        "that. "
+        "A node that is unreachable is removed too, but its data directory then keeps every new "
+        "receipt open; see 'kho help node destroyed'.",
+    .examples = "kho node remove d",
+    .options = plan_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = remove_run,
+};
+const struct command command_node_reweight = {
+    .words = "node reweight",
+    .arguments = "NAME WEIGHT",
+    .summary = "Change how much data a node holds.",
+    .details =
+        "Each node holds data in proportion to its weight, which is 100 by default.\n\n" RESUMABLE,
+    .examples = "kho node reweight d 200",
+    .options = plan_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = reweight_run,
+};
+const struct command command_node_set_zone = {
+    .words = "node set-zone",
+    .arguments = "NAME ZONE",
+    .summary = "Change a node's zone.",
+    .details = "The replicas of a record are placed in different zones, as long as there are "
+               "enough zones.\n\n" RESUMABLE,
+    .examples = "kho node set-zone d rack2",
+    .options = plan_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = set_zone_run,
+};
+
+const struct command command_node_set_address = {
+    .words = "node set-address",
+    .arguments = "NAME HOST:PORT | --all",
+    .summary = "Record a node's new address.",
+    .details =
+        "The node must already be running at the new address. If it also has a new data directory "
+        "from 'kho-node init', it is readmitted, and 'kho repair' then restores its data.\n\n"
+        "If several nodes have moved, list their new addresses in --cluster. The command "
+        "recognises each node by the id of its data directory, so the nodes can be recorded in any "
+        "order.",
+    .examples = "kho node set-address b 10.0.1.2:7700\n"
+                "kho node set-address --all --cluster 10.0.1.1,10.0.1.2,10.0.1.3",
+    .options = set_address_options,
+    .words_min = 0,
+    .words_max = 2,
+    .run = set_address_run,
+};
+const struct command command_cluster_rebalance = {
+    .words = "cluster rebalance",
+    .arguments = "",
+    .summary = "Move partitions until they match weights and zones.",
+    .details = RESUMABLE,
+    .examples = "kho cluster rebalance --plan\n"
+                "kho cluster rebalance",
+    .options = plan_options,
+    .words_min = 0,
+    .words_max = 0,
+    .run = rebalance_command,
+};
+const struct command command_node_readmit = {
+    .words = "node readmit",
+    .arguments = "NAME",
+    .summary = "Accept a node whose data directory was reinitialised.",
+    .details =
+        "The map then names the node's new incarnation, which is the id of its data directory. All "
+        "its partitions count as damaged until 'kho repair' has copied them from the other "
+        "replicas.",
+    .examples = "kho node readmit b\n"
+                "kho repair",
+    .words_min = 1,
+    .words_max = 1,
+    .run = readmit_run,
+};

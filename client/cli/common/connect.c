@@ -1,0 +1,94 @@
+/* connect.c: see connect.h. */
+#include "client/cli/common/connect.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include <internal/security/credentials.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/common/peer_errors.h"
+#include "client/cli/output/print.h"
+#include "client/ops/cluster/rules.h"
+#include "client/ops/cluster/topology.h"
+
+/* Tells a user at a terminal that no node has responded yet. It does so only once, because a job
+ * reconnects repeatedly. */
+static void slow_cb(const struct connection *connection)
+{
+    static bool reported;
+    struct small_text time;
+    if (!reported && isatty(STDERR_FILENO))
+        report_message("no response from %s yet; waiting for up to %s", connection->cluster,
+                       human_seconds(connection->deadline_ms / 1000.0, &time));
+    reported = true;
+}
+
+static void closing_cb(const struct connection *connection)
+{
+    peers_save(connection);
+    print_set_denial(kho_denial(connection->client));
+}
+
+void connect_init(void)
+{
+    connection_set_hooks((struct connection_hooks){.slow = slow_cb, .closing = closing_cb});
+}
+
+bool certs_role_check(const struct args *args, const char *option, unsigned roles)
+{
+    struct ops_error error;
+    if (role_check(args, option, roles, &error) == 0)
+        return true;
+    report_failure(&error);
+    return false;
+}
+
+/* Records the rate limit of the client's service, which may explain a later timeout. */
+static void note_limit(const struct args *args, struct kho *client)
+{
+    const char *certs = args_text(args, "certs");
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    struct kho_map map;
+    if (certs == NULL || !topology_map(client, &map) ||
+        credentials_read_principal(certs, &own, error) != 0 || own.role != KHO_ROLE_SERVICE)
+        return;
+    for (uint32_t i = 0; i < rules_counts(&map).limit_count; i++) {
+        struct kho_limit limit;
+        kho_map_limit(&map, i, &limit);
+        if (strcmp(limit.service, own.name) == 0)
+            print_set_limit(&limit);
+    }
+}
+
+struct connection *connection_open(const struct args *args, int *ret_exit)
+{
+    struct connection *connection = NULL;
+    struct target target;
+    struct ops_error error;
+    *ret_exit = EXIT_USAGE;
+    if (target_from_args(args, &target, &error) != 0) {
+        report_failure(&error);
+        return NULL;
+    }
+    if (connection_create(&target, &connection, &error) != 0)
+        *ret_exit = report_failure(&error);
+    else
+        note_limit(args, connection->client);
+    target_fini(&target);
+    return connection;
+}
+
+struct connection *connection_open_admin(const struct args *args, int *ret_exit)
+{
+    struct connection *connection = connection_open(args, ret_exit);
+    if (connection != NULL)
+        connection_refresh(connection);
+    return connection;
+}
+
+void report_unchanged(void)
+{
+    report_message("nothing to do: the cluster map already contains this change");
+}

@@ -1,0 +1,22 @@
+/* connect.h: connects a command to the cluster that its options name. */
+#ifndef KHO_CLIENT_CLI_COMMON_CONNECT_H
+#define KHO_CLIENT_CLI_COMMON_CONNECT_H
+
+#include "client/agent/common/target_args.h"
+#include "client/ops/cluster/connection.h"
+
+/* Makes all connections record what may explain the failure of a command. */
+void connect_init(void);
+
+/* Opens the cluster that the arguments name and waits for its map. The caller closes the
+ * connection. On failure it prints an error, sets *ret_exit to an exit code and returns NULL. */
+struct connection *connection_open(const struct args *args, int *ret_exit);
+/* Like connection_open() followed by connection_refresh(), for a command that changes the map or
+ * depends on its latest state. */
+struct connection *connection_open_admin(const struct args *args, int *ret_exit);
+/* Like role_check(), but returns false after printing the error. */
+bool certs_role_check(const struct args *args, const char *option, unsigned roles);
+/* Prints that there is nothing to do, because the cluster map already contains the change. */
+void report_unchanged(void);
+
+#endif

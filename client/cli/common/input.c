@@ -1,0 +1,109 @@
+/* input.c: see input.h. A value is read into memory completely. Reading stops once it exceeds the
+ * size limit, so that the error can name the file. */
+#include "client/cli/common/input.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
+#include "client/ops/health/reserved.h"
+
+static int read_all(int fd, const char *name, struct input *ret_input)
+{
+    size_t len = 0, capacity = 1 << 16;
+    uint8_t *bytes = abort_if_null(malloc(capacity));
+    for (;;) {
+        if (len == capacity)
+            bytes = abort_if_null(realloc(bytes, capacity *= 2));
+        ssize_t got = read(fd, bytes + len, capacity - len);
+        if (got < 0 && errno == EINTR)
+            continue;
+        if (got < 0) {
+            report_error(-errno, "cannot read %s: %s", name, strerror(errno));
+            free(bytes);
+            return EXIT_OTHER;
+        }
+        if (got == 0)
+            break;
+        len += (size_t)got;
+        if (len > KHO_VALUE_MAX) {
+            report_error(KHO_EVALUESIZE, "%s has more than %d bytes, the maximum size of a value",
+                         name, KHO_VALUE_MAX);
+            free(bytes);
+            return EXIT_USAGE;
+        }
+    }
+    *ret_input = (struct input){.bytes = bytes, .len = len, .owned = bytes};
+    return 0;
+}
+
+int input_value(const char *argument, struct input *ret_input)
+{
+    if (strcmp(argument, "-") == 0)
+        return read_all(STDIN_FILENO, "standard input", ret_input);
+    if (argument[0] != '@') {
+        *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
+        return 0;
+    }
+    int fd = open(argument + 1, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        report_message(
+            "cannot open the value file %s: %s (to store a value that begins with '@', pass it on "
+            "standard input with '-')",
+            argument + 1, strerror(errno));
+        return EXIT_USAGE;
+    }
+    int rc = read_all(fd, argument + 1, ret_input);
+    close(fd);
+    return rc;
+}
+
+int input_key(const struct args *args, const char *argument, struct input *ret_input)
+{
+    uint8_t uuid[UUID_SIZE];
+    bool literal = args_flag(args, "literal"), escaped = args_flag(args, "escaped");
+    if (literal && escaped) {
+        report_message("--literal and --escaped contradict each other; give one of them");
+        return EXIT_USAGE;
+    }
+    if (literal || (!escaped && !uuid_parse(argument, uuid))) {
+        *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
+    } else {
+        uint8_t *bytes = abort_if_null(malloc(KHO_KEY_MAX));
+        int len = key_unescape(argument, bytes, KHO_KEY_MAX);
+        if (len == -EINVAL) {
+            report_message(
+                "invalid key '%s': with --escaped, each '%%' must be followed by two hex digits",
+                argument);
+            free(bytes);
+            return EXIT_USAGE;
+        }
+        *ret_input = (struct input){
+            .bytes = bytes, .len = len < 0 ? (size_t)KHO_KEY_MAX + 1 : (size_t)len, .owned = bytes};
+    }
+    if (ret_input->len > 0 && ret_input->len <= KHO_KEY_MAX)
+        return 0;
+    report_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
+                 ret_input->len == 0 ? "empty" : "longer");
+    input_fini(ret_input);
+    return EXIT_USAGE;
+}
+
+void input_fini(struct input *input)
+{
+    free(input->owned);
+    input->owned = NULL;
+}
+
+bool refuse_reserved_collection(const char *name)
+{
+    struct ops_error error;
+    if (reserved_check(name, &error) == 0)
+        return false;
+    report_failure(&error);
+    return true;
+}

@@ -1,0 +1,32 @@
+/* input.h: reads keys and values from an argument, a file or standard input. */
+#ifndef KHO_CLIENT_CLI_COMMON_INPUT_H
+#define KHO_CLIENT_CLI_COMMON_INPUT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct args;
+
+struct input {
+    const void *bytes;
+    size_t len;
+    void *owned; /* memory that input_fini() frees, or NULL */
+};
+
+/* Reads the value given as "TEXT", "-" (standard input) or "@FILE". For "TEXT", `bytes` is borrowed
+ * from the argument. Returns 0, or an exit code after printing an error. */
+int input_value(const char *argument, struct input *ret_input);
+/* Parses a key argument. A UUID stands for its 16 bytes, unless --literal is given. With --escaped,
+ * %XX stands for one byte. Returns 0, or an exit code after printing an error.
+ *
+ * For a UUID argument, commands/record.c first looks up the text form in the collection. If a
+ * record has that text as its key, the command uses the text instead of the 16 bytes. */
+int input_key(const struct args *args, const char *argument, struct input *ret_input);
+void input_fini(struct input *input);
+
+/* Prints an error and returns true if the collection is reserved. A command that would change the
+ * collection then exits with EXIT_USAGE. */
+bool refuse_reserved_collection(const char *name);
+
+#endif

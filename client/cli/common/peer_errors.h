@@ -1,0 +1,18 @@
+/* peer_errors.h: tells the user which nodes, seeds and etcd members a failed command could not
+ * reach, why, and whether a node has moved to another address. */
+#ifndef KHO_CLIENT_CLI_COMMON_PEER_ERRORS_H
+#define KHO_CLIENT_CLI_COMMON_PEER_ERRORS_H
+
+#include "client/cli/common/connect.h"
+#include "client/ops/cluster/peers.h"
+
+/* Saves the peer errors of a connection that is about to close, in place of those saved before. */
+void peers_save(const struct connection *connection);
+/* Keeps the errors from being printed, for a command whose own message has named the cause. */
+void peers_suppress(void);
+/* Runs after a command has ended with the exit code `code`. If the saved errors can explain that
+ * code, it prints them. Before that, it looks for moved nodes if the seeds or the errors suggest
+ * that there are some. */
+void peers_explain_exit_code(const struct args *args, int code);
+
+#endif

@@ -1,0 +1,403 @@
+/* local.c: the commands `local up`, `down`, `status`, `stop`, `kill` and `start`. They manage a
+ * cluster of node processes on this machine, for trying kho out. */
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/table.h"
+#include "client/ops/local/lifecycle.h"
+#include "client/ops/local/process.h"
+
+enum { NODES_DEFAULT = 3, MEMORY_SHARD_MB = 256 };
+#define SEGMENT_SIZE_DEFAULT "32M"
+#define MONITOR_URL_FORMAT   "http://127.0.0.1:%u/"
+
+static const char *local_dir_option(const struct args *args)
+{
+    const char *dir = args_text(args, "dir");
+    return dir != NULL ? dir : LOCAL_DIR;
+}
+
+/* Like report_failure(), but an invalid file in the directory is not a usage error. */
+static int report_local(const struct ops_error *error)
+{
+    int code = report_failure(error);
+    return code == EXIT_USAGE ? EXIT_OTHER : code;
+}
+
+/* Reads the local cluster's settings and locks its directory. Returns 0 or an exit code. */
+static int load_cluster(const struct args *args, struct local *local)
+{
+    struct ops_error error;
+    int rc = local_load(local_dir_option(args), local, &error);
+    if (rc == -ENOENT)
+        return report_error(OPS_ENOLOCAL,
+                            "there is no local cluster in %s; 'kho local up' creates one",
+                            local_dir_option(args));
+    return rc == 0 ? 0 : report_local(&error);
+}
+
+/* --- Status ----------------------------------------------------------------------------------- */
+
+static json_t *path_json(const char *path)
+{
+    return text_json(path, strlen(path));
+}
+
+static void print_local_json(const struct local *local)
+{
+    char path[PATH_MAX];
+    json_t *list = abort_if_null(json_array());
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
+    size_t count = local_processes(local, all);
+    for (size_t i = 0; i < count; i++) {
+        const struct local_node *node = all[i];
+        pid_t pid = local_pid(local, node, NULL);
+        json_t *one = abort_if_null(json_object());
+        json_object_set_new(one, "name", json_string(node->name));
+        json_object_set_new(one, "running", json_boolean(pid != 0));
+        json_object_set_new(one, "pid", pid != 0 ? json_integer(pid) : json_null());
+        json_object_set_new(one, "port", json_integer(node->port));
+        json_object_set_new(one, "data",
+                            node == &local->monitor
+                                ? json_null()
+                                : path_json(local_path(local, node, "data", path)));
+        json_object_set_new(one, "log", path_json(local_path(local, node, "log", path)));
+        json_array_append_new(list, one);
+    }
+    char addresses[LOCAL_SEEDS_SIZE];
+    local_seeds(local, addresses);
+    json_t *url =
+        local->monitor.port != 0 ? json_sprintf(MONITOR_URL_FORMAT, local->monitor.port) : NULL;
+    json_t *ca = local->secure ? path_json(local_path(local, NULL, LOCAL_CA, path)) : NULL;
+    json_t *certs =
+        local->secure ? path_json(local_path(local, NULL, LOCAL_ADMIN_CERTS, path)) : NULL;
+    print_json_result(json_pack("{s:o, s:s, s:o, s:o, s:o?, s:o?, s:o?}", "dir",
+                                path_json(local->dir), "cluster", addresses, "map",
+                                path_json(local_path(local, NULL, "map", path)), "nodes", list,
+                                "monitor", url, "ca", ca, "certs", certs),
+                      true);
+}
+
+static void print_local(const struct local *local, const char *dir)
+{
+    static const char *const titles[] = {"NODE", "STATE", ">PID", "ADDRESS", "DATA"};
+    struct table table;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
+    size_t count = local_processes(local, all);
+    for (size_t i = 0; i < count; i++) {
+        const struct local_node *node = all[i];
+        pid_t pid = local_pid(local, node, NULL);
+        table_add(&table, node->name);
+        table_add_marked(&table, pid != 0 ? "running" : "stopped", pid != 0 ? MARK_GOOD : MARK_BAD);
+        if (pid != 0)
+            table_addf(&table, "%d", (int)pid);
+        else
+            table_add(&table, "-");
+        table_addf(&table, "127.0.0.1:%u", node->port);
+        if (node == &local->monitor)
+            table_add(&table, "-");
+        else
+            table_addf(&table, "%s/%s/data", dir, node->name);
+    }
+    table_print(&table);
+    table_fini(&table);
+    if (local->monitor.port != 0 && local_pid(local, &local->monitor, NULL) != 0)
+        printf("\nThe status page is at " MONITOR_URL_FORMAT "\n", local->monitor.port);
+}
+
+static void print_processes(const struct args *args, const struct local *local)
+{
+    if (args_flag(args, "json"))
+        print_local_json(local);
+    else
+        print_local(local, local_dir_option(args));
+}
+
+static int status_run(const struct args *args)
+{
+    struct local local;
+    int code = load_cluster(args, &local);
+    if (code != 0)
+        return code;
+    print_processes(args, &local);
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
+    size_t count = local_processes(&local, all);
+    for (size_t i = 0; i < count; i++)
+        if (local_pid(&local, all[i], NULL) == 0)
+            code = EXIT_UNAVAILABLE;
+    if (code != 0)
+        print_set_error(KHO_EUNAVAILABLE, "a node is not running; 'kho local up' starts it");
+    local_fini(&local);
+    return code;
+}
+
+/* --- Up and start ----------------------------------------------------------------------------- */
+
+/* Creates the directory of a new cluster and saves its options. Returns 0 or an exit code. */
+static int create_directory(const struct args *args, struct local *local)
+{
+    uint64_t nodes = NODES_DEFAULT, shards = 1, size = 0;
+    const char *memory = args_text(args, "memory");
+    const char *segment_size = args_text(args, "segment-size");
+    if (!args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes) ||
+        !args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
+        !args_size(args, "memory", &size) || !args_size(args, "segment-size", &size))
+        return EXIT_USAGE;
+    struct ops_error error;
+    if (local_create(local_dir_option(args), nodes, local, &error) != 0)
+        return report_local(&error);
+    local->shards = (unsigned)shards;
+    local->secure = args_flag(args, "secure");
+    if (memory != NULL)
+        snprintf(local->memory, sizeof local->memory, "%s", memory);
+    else
+        snprintf(local->memory, sizeof local->memory, "%uM", MEMORY_SHARD_MB * (1 + local->shards));
+    snprintf(local->segment_size, sizeof local->segment_size, "%s",
+             segment_size != NULL ? segment_size : SEGMENT_SIZE_DEFAULT);
+    return local_save(local, &error) == 0 ? 0 : report_local(&error);
+}
+
+/* Rejects options that contradict the fixed settings of an existing cluster. Returns 0 or an exit
+ * code. */
+static int check_directory(const struct args *args, const struct local *local)
+{
+    uint64_t shards = local->shards, nodes = local->count;
+    if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
+        !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
+        return EXIT_USAGE;
+    if (args_flag(args, "secure") && !local->secure) {
+        report_message("the cluster in %s was created without --secure; remove it with 'kho local "
+                       "down --destroy', or choose a new directory with --dir",
+                       local_dir_option(args));
+        return EXIT_USAGE;
+    }
+    if (nodes != local->count) {
+        report_message(
+            "the cluster in %s was created with %zu node%s; omit --nodes, or choose a new "
+            "directory with --dir",
+            local_dir_option(args), local->count, local->count == 1 ? "" : "s");
+        return EXIT_USAGE;
+    }
+    if (shards == local->shards)
+        return 0;
+    report_message(
+        "the nodes in %s were created with %u shard%s each, which cannot be changed; omit "
+        "--shards, or choose a new directory with --dir",
+        local_dir_option(args), local->shards, local->shards == 1 ? "" : "s");
+    return EXIT_USAGE;
+}
+
+/* Tells a user whose machine belongs to another cluster which commands reach the local one. */
+static void report_other_cluster(const struct args *args)
+{
+    if (args->cluster_file == NULL)
+        return;
+    if (args_given(args, "dir"))
+        report_message("%s names another cluster, which commands use unless you add --dir %s",
+                       args->cluster_file, local_dir_option(args));
+    else
+        report_message("%s names another cluster, which commands use outside this directory and "
+                       "after 'kho local down --destroy'",
+                       args->cluster_file);
+}
+
+static void print_secure_hints(const struct args *args)
+{
+    const char *dir = local_dir_option(args);
+    const char *option = args_given(args, "dir") ? " --dir " : "",
+               *value = *option != '\0' ? dir : "";
+    printf("\nThe cluster enforces TLS and grants. Commands use the admin's certificate in\n"
+           "%s/" LOCAL_ADMIN_CERTS " unless you give --certs. To let a service read:\n\n",
+           dir);
+    printf("  kho%s%s collection create people\n", option, value);
+    printf("  kho cert issue service tax --ca %s/" LOCAL_CA "\n", dir);
+    printf("  kho%s%s grant add tax people list --purpose trial --until 30d\n", option, value);
+    printf("  kho%s%s ls people --certs %s/" LOCAL_CA "/service/tax\n", option, value, dir);
+}
+
+static int up_run(const struct args *args)
+{
+    struct local local;
+    struct ops_error error;
+    int rc = local_load(local_dir_option(args), &local, &error);
+    int code = rc == 0         ? check_directory(args, &local)
+               : rc == -ENOENT ? create_directory(args, &local)
+                               : report_local(&error);
+    if (code == 0 && local_up(&local, args_flag(args, "etcd"), args_flag(args, "monitor"),
+                              &terminal_observer, &error) != 0)
+        code = report_local(&error);
+    if (code == 0) {
+        report_other_cluster(args);
+        print_processes(args, &local);
+        if (local.secure && !args_flag(args, "json"))
+            print_secure_hints(args);
+    }
+    local_fini(&local);
+    return code;
+}
+
+/* Loads the cluster and finds the node that the first argument names. Returns 0 or an exit code. */
+static int load_node(const struct args *args, struct local *local, const struct local_node **node)
+{
+    int code = load_cluster(args, local);
+    if (code != 0)
+        return code;
+    *node = local_find(local, args->words[0]);
+    if (*node != NULL)
+        return 0;
+    report_error(OPS_ENONODE,
+                 "the local cluster in %s has no node '%s'; 'kho local status' lists the nodes",
+                 local_dir_option(args), args->words[0]);
+    local_fini(local);
+    return EXIT_NO_TARGET;
+}
+
+static int start_run(const struct args *args)
+{
+    struct local local;
+    const struct local_node *node;
+    int code = load_node(args, &local, &node);
+    if (code != 0)
+        return code;
+    struct ops_error error;
+    if (local_start_one(&local, node, &terminal_observer, &error) != 0)
+        code = report_local(&error);
+    if (code == 0 && args_flag(args, "json"))
+        print_local_json(&local);
+    local_fini(&local);
+    return code;
+}
+
+/* --- Down, stop, kill ------------------------------------------------------------------------- */
+
+static int signal_run(const struct args *args, int signal_number)
+{
+    struct local local;
+    const struct local_node *node;
+    int code = load_node(args, &local, &node);
+    if (code != 0)
+        return code;
+    struct ops_error error;
+    int rc = local_signal(&local, node, signal_number, &error);
+    if (rc == -ESRCH)
+        report_message("%s", error.message);
+    else if (rc != 0)
+        code = report_local(&error);
+    if (code == 0 && args_flag(args, "json"))
+        print_local_json(&local);
+    local_fini(&local);
+    return code;
+}
+
+static int stop_run(const struct args *args)
+{
+    return signal_run(args, SIGTERM);
+}
+
+static int kill_run(const struct args *args)
+{
+    return signal_run(args, SIGKILL);
+}
+
+static int down_run(const struct args *args)
+{
+    struct local local;
+    struct ops_error error;
+    int rc = local_load(local_dir_option(args), &local, &error);
+    print_json_result(json_object(), false);
+    if (rc == -ENOENT)
+        return EXIT_OK;
+    if (rc == 0)
+        rc = local_down(&local, args_flag(args, "destroy"), &terminal_observer, &error);
+    local_fini(&local);
+    return rc == 0 ? EXIT_OK : report_local(&error);
+}
+
+static const struct option_spec up_options[] = {
+    {"nodes", "N", "Number of nodes in a new cluster, 1 to 48 (default: 3)."},
+    {"shards", "N", "Shards (threads) per node in a new cluster, 1 to 16 (default: 1)."},
+    {"memory", "SIZE",
+     "Memory limit per node in a new cluster (default: 256M plus 256M per shard)."},
+    {"segment-size", "SIZE",
+     "Size of the log segments in a new cluster, 32M to 256M (default: 32M)."},
+    {"secure", NULL,
+     "Create a secured cluster, with TLS, grants, audit and encryption. Its CA is in DIR/" LOCAL_CA
+     ", and the master keys are in DIR/NODE/" LOCAL_KEY_FILE "."},
+    {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
+    {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
+    {NULL, NULL, NULL},
+};
+static const struct option_spec down_options[] = {
+    {"destroy", NULL, "Also delete the nodes' data, and the CA of a secured cluster."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_local_up = {
+    .words = "local up",
+    .arguments = "",
+    .summary = "Create or restart a cluster on this machine.",
+    .details = "Starts the nodes a, b and c on free ports of 127.0.0.1. The ports start at 7701, "
+               "or elsewhere if the directory has a non-default name. Data, logs and process ids "
+               "are kept in ./kho-local, or in --dir. All other commands use this cluster if no "
+               "other is given. Nodes that are already running are left alone.\n\n"
+               "Commands on a secured local cluster use its admin's certificate, unless --certs or "
+               "KHO_CERTS names another one.",
+    .examples = "kho local up\n"
+                "kho local up --monitor\n"
+                "kho local up --secure\n"
+                "kho local up --nodes 5 --dir /tmp/five",
+    .options = up_options,
+    .run = up_run,
+};
+const struct command command_local_down = {
+    .words = "local down",
+    .arguments = "",
+    .summary = "Stop the local cluster.",
+    .details = "Stops all nodes, etcd and the monitor. The data is kept for the next 'kho local "
+               "up', unless --destroy "
+               "is given.",
+    .examples = "kho local down\n"
+                "kho local down --destroy",
+    .options = down_options,
+    .run = down_run,
+};
+const struct command command_local_status = {
+    .words = "local status",
+    .arguments = "",
+    .summary = "Show the processes of the local cluster.",
+    .details = "The exit code is 3 if a node is not running.",
+    .examples = "kho local status",
+    .run = status_run,
+};
+const struct command command_local_stop = {
+    .words = "local stop",
+    .arguments = "NODE",
+    .summary = "Stop one node (SIGTERM) and wait until it exits.",
+    .examples = "kho local stop b",
+    .words_min = 1,
+    .words_max = 1,
+    .run = stop_run,
+};
+const struct command command_local_kill = {
+    .words = "local kill",
+    .arguments = "NODE",
+    .summary = "Kill one node (SIGKILL) to simulate a crash.",
+    .examples = "kho local kill b",
+    .words_min = 1,
+    .words_max = 1,
+    .run = kill_run,
+};
+const struct command command_local_start = {
+    .words = "local start",
+    .arguments = "NODE",
+    .summary = "Start one node and send it the current map.",
+    .examples = "kho local start b",
+    .words_min = 1,
+    .words_max = 1,
+    .run = start_run,
+};

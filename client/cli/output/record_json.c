@@ -1,0 +1,71 @@
+/* record_json.c: see record_json.h. */
+#include "client/cli/output/record_json.h"
+
+#include <stdlib.h>
+
+#include "client/agent/common/json.h"
+#include "client/ops/base/error.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+
+json_t *result_json(const struct kho_result *result, bool is_write)
+{
+    static const char *const outcomes[] = {
+        [KHO_APPLIED] = "applied", [KHO_NOT_APPLIED] = "not_applied", [KHO_IN_DOUBT] = "in_doubt"};
+    struct key_text key;
+    struct small_text version;
+    char hash[33];
+    json_t *json = abort_if_null(json_object());
+    json_object_set_new(json, "code", json_string(status_code_name(result->status)));
+    if (result->status != 0)
+        json_object_set_new(json, "message", json_string(ops_strerror(result->status)));
+    if (result->detail != NULL)
+        json_object_set_new(json, "detail", message_json(result->detail));
+    json_object_set_new(json, "key", json_string(key_escape(result->key, result->key_len, &key)));
+    if (is_write)
+        json_object_set_new(json, "outcome", json_string(outcomes[result->outcome]));
+    if (result->version.counter != 0) {
+        json_object_set_new(json, "version", json_string(version_text(result->version, &version)));
+        json_object_set_new(json, "written_ms",
+                            json_integer((json_int_t)(result->version.counter >> 20)));
+    }
+    /* With KHO_ECHANGED, the version is the record's current one, whose value was not read. */
+    if (result->version.counter != 0 && result->status != KHO_ECHANGED) {
+        hex_encode(result->hash, sizeof result->hash, hash);
+        json_object_set_new(json, "length", json_integer((json_int_t)result->value_len));
+        json_object_set_new(json, "hash", json_string(hash));
+    }
+    if (result->expires_s != 0)
+        json_object_set_new(json, "expires_at_ms", json_integer(result->expires_s * INT64_C(1000)));
+    if (is_write && result->outcome == KHO_IN_DOUBT) {
+        char token[2 * sizeof result->token.bytes + 1];
+        hex_encode(result->token.bytes, sizeof result->token.bytes, token);
+        json_object_set_new(json, "token", json_string(token));
+    }
+    return json;
+}
+
+/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
+ * not count as text, because JSON needs six characters for each of them. */
+static json_t *value_text(const struct kho_result *result)
+{
+    const uint8_t *bytes = result->value;
+    for (size_t i = 0; i < result->value_len; i++)
+        if (bytes[i] < 0x20 && bytes[i] != '\t' && bytes[i] != '\n' && bytes[i] != '\r')
+            return NULL;
+    return json_stringn(result->value, result->value_len);
+}
+
+void result_json_add_value(json_t *json, const struct kho_result *result)
+{
+    json_t *text = value_text(result);
+    if (text != NULL) {
+        json_object_set_new(json, "value", text);
+        return;
+    }
+    char *hex = abort_if_null(malloc(2 * result->value_len + 1));
+    hex_encode(result->value, result->value_len, hex);
+    json_object_set_new(json, "value_hex", json_string(hex));
+    free(hex);
+}

@@ -1,0 +1,495 @@
+/* collection.c: the commands `collection create`, `set`, `rename`, `drop` and `ls`.
+ *
+ * The replica count and the separator of a collection determine how its records are stored, so they
+ * cannot be changed. Instead, the admin copies the records to a new collection, which then takes
+ * over the name with `rename --take-over`. */
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/output/table.h"
+#include "client/ops/cluster/collection.h"
+#include "client/ops/health/reserved.h"
+
+/* --- Create and set --------------------------------------------------------------------------- */
+
+static const char *const compression_names[] = {
+    [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd"};
+
+/* Each of the parsers returns false after printing an error. */
+static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
+{
+    const char *quota = args_text(args, "quota");
+    if (quota == NULL || strcmp(quota, "off") == 0)
+        return true;
+    if (!args_size(args, "quota", ret_bytes))
+        return false;
+    if (*ret_bytes == 0 || *ret_bytes > INT64_MAX) {
+        report_message("--quota takes a size above 0, such as 20G, or 'off', not '%s'", quota);
+        return false;
+    }
+    return true;
+}
+
+static bool parse_compression(const struct args *args, enum kho_compression *ret_compression)
+{
+    const char *text = args_text(args, "compression");
+    if (text == NULL)
+        return true;
+    for (enum kho_compression c = KHO_COMPRESSION_LZ4; c <= KHO_COMPRESSION_ZSTD; c++) {
+        if (strcmp(text, compression_names[c]) == 0) {
+            *ret_compression = c;
+            return true;
+        }
+    }
+    report_message("--compression takes 'lz4' or 'zstd', not '%s'", text);
+    return false;
+}
+
+/* Stores 1 if the option has the value `set_by`, and 0 if it has the other one or is absent. */
+static bool parse_switch(const struct args *args, const char *name, const char *set_by,
+                         int *ret_set)
+{
+    const char *text = args_text(args, name);
+    if (text != NULL && strcmp(text, "on") != 0 && strcmp(text, "off") != 0) {
+        report_message("--%s takes 'on' or 'off', not '%s'", name, text);
+        return false;
+    }
+    *ret_set = text != NULL && strcmp(text, set_by) == 0;
+    return true;
+}
+
+/* Reads the options that can be changed later, and stores in *ret_which those that are given. */
+static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
+                           unsigned *ret_which)
+{
+    const char *retention = args_text(args, "retention");
+    if (!parse_switch(args, "expiry", "on", &settings->expiry) ||
+        !parse_switch(args, "audit", "off", &settings->unaudited) ||
+        !parse_switch(args, "hold", "on", &settings->held) ||
+        !parse_compression(args, &settings->compression))
+        return false;
+    *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
+                 (args_flag(args, "expiry") ? KHO_SET_EXPIRY : 0) |
+                 (args_flag(args, "audit") ? KHO_SET_AUDIT : 0) |
+                 (args_flag(args, "hold") ? KHO_SET_HOLD : 0) |
+                 (args_flag(args, "compression") ? KHO_SET_COMPRESSION : 0) |
+                 (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0) |
+                 (args_flag(args, "quota") ? KHO_SET_QUOTA : 0);
+    bool keeps_records = retention != NULL && strcmp(retention, "off") == 0;
+    return (keeps_records || args_period(args, "retention", 1, &settings->retention_s)) &&
+           args_period(args, "keep-deletes", DAY_S, &settings->keep_deletes_s) &&
+           parse_quota(args, &settings->quota_bytes);
+}
+
+/* Reads the options that are fixed at creation. */
+static bool parse_layout(const struct args *args, struct kho_collection_info *settings)
+{
+    const char *separator = args_text(args, "separator");
+    uint64_t replicas = 0;
+    if (!args_number(args, "replicas", 1, 7, &replicas))
+        return false;
+    if (separator != NULL && strlen(separator) != 1) {
+        report_message("--separator takes one byte, not '%s'", separator);
+        return false;
+    }
+    settings->replicas = (unsigned)replicas;
+    settings->separator = separator != NULL ? (unsigned char)*separator : -1;
+    return true;
+}
+
+static int create_run(const struct args *args)
+{
+    struct kho_collection_info settings = {.name = args->words[0]};
+    unsigned which;
+    int code;
+    if (refuse_reserved_collection(settings.name) || !parse_layout(args, &settings) ||
+        !parse_settings(args, &settings, &which))
+        return EXIT_USAGE;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    struct ops_error error;
+    int rc = collection_create(connection, &settings, args_flag(args, "if-missing"), &error);
+    connection_close(connection);
+    if (rc != 0)
+        return report_failure(&error);
+    print_json_result(json_pack("{s:s}", "collection", settings.name), false);
+    return EXIT_OK;
+}
+
+static int set_run(const struct args *args)
+{
+    struct kho_collection_info settings = {.name = args->words[0]};
+    unsigned which;
+    int code;
+    if (!parse_settings(args, &settings, &which))
+        return EXIT_USAGE;
+    if (refuse_reserved_collection(settings.name))
+        return EXIT_USAGE;
+    if (which == 0) {
+        report_message("nothing to set; give --quota, --audit, --hold, --compression, --retention, "
+                       "--expiry or --keep-deletes");
+        return EXIT_USAGE;
+    }
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    struct ops_error error;
+    int rc = collection_set(connection, &settings, which, &error);
+    connection_close(connection);
+    if (rc != 0)
+        return report_failure(&error);
+    print_json_result(json_pack("{s:s}", "collection", settings.name), false);
+    return EXIT_OK;
+}
+
+/* --- Rename ----------------------------------------------------------------------------------- */
+
+static int rename_run(const struct args *args)
+{
+    const char *name = args->words[0], *to = args->words[1];
+    int code;
+    if (refuse_reserved_collection(name) || refuse_reserved_collection(to))
+        return EXIT_USAGE;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    struct ops_error error;
+    int rc = collection_rename(connection, name, to, args_flag(args, "take-over"), &error);
+    connection_close(connection);
+    if (rc == -EALREADY)
+        report_message("%s", error.message);
+    else if (rc != 0)
+        return report_failure(&error);
+    bool changed = rc == 0 && strcmp(name, to) != 0;
+    if (!changed)
+        report_unchanged();
+    print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changed), false);
+    return EXIT_OK;
+}
+
+/* --- Drop ------------------------------------------------------------------------------------- */
+
+/* Returns true if the user confirms at the terminal, or has given --yes. */
+static bool confirm_drop(const struct args *args, const char *name,
+                         const struct collection_size *size)
+{
+    struct small_text records, bytes;
+    char reply[8];
+    if (args_flag(args, "yes"))
+        return true;
+    human_count(size->records, &records);
+    human_bytes(size->bytes, &bytes);
+    if (!isatty(STDIN_FILENO)) {
+        report_message("%s has %s records (including tombstones) and a total size of %s, which "
+                       "would be permanently deleted; add --yes to drop it",
+                       name, records.text, bytes.text);
+        return false;
+    }
+    fprintf(stderr,
+            "%s has %s records (including tombstones) and a total size of %s.\nDrop it "
+            "permanently? [y/N] ",
+            name, records.text, bytes.text);
+    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
+        return true;
+    report_message("nothing was dropped");
+    return false;
+}
+
+static void print_dropped(const struct args *args, const char *name,
+                          const struct collection_size *size)
+{
+    bool plan = args_flag(args, "plan");
+    struct small_text records, bytes;
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s, s:b, s:I, s:I}", "collection", name, "planned", plan,
+                                    "records", (json_int_t)size->records, "bytes",
+                                    (json_int_t)size->bytes),
+                          false);
+    else
+        printf("%s: %s records (including tombstones), %s in total\n",
+               plan ? "would drop" : "dropped", human_count(size->records, &records),
+               human_bytes(size->bytes, &bytes));
+}
+
+static int drop_run(const struct args *args)
+{
+    const char *name = args->words[0];
+    struct collection_size size = {.records = 0};
+    int code;
+    if (refuse_reserved_collection(name))
+        return EXIT_USAGE;
+    /* The nodes would first deny the count of the records, and name the roles that may count. */
+    if (!args_flag(args, "plan") && !certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    struct ops_error error;
+    int rc = collection_plan_drop(connection, name, &size, &error);
+    bool plan = args_flag(args, "plan");
+    if (rc == 0 && plan && (rc = connection_plan_status(connection, &terminal_observer)) != 0)
+        ops_fail(&error, rc, "%s: %s", name, kho_strerror(rc));
+    bool proceed = rc == 0 && (plan || confirm_drop(args, name, &size));
+    if (proceed && !plan)
+        rc = collection_drop(connection, name, &error);
+    connection_close(connection);
+    if (rc == KHO_ENOCOLLECTION) {
+        if (!args_flag(args, "if-exists")) {
+            report_message("collection '%s' is not in the cluster map", name);
+            report_unchanged();
+        }
+        if (args_flag(args, "json"))
+            print_dropped(args, name, &size);
+        return EXIT_OK;
+    }
+    if (rc != 0 || !proceed)
+        return rc != 0 ? report_failure(&error) : EXIT_USAGE;
+    print_dropped(args, name, &size);
+    return EXIT_OK;
+}
+
+/* --- List ------------------------------------------------------------------------------------- */
+
+static uint32_t keep_deletes_s(const struct kho_collection_info *info)
+{
+    return info->keep_deletes_s > DAY_S ? info->keep_deletes_s : DAY_S;
+}
+
+static json_t *collection_json(const struct kho_collection_info *info)
+{
+    char separator[2] = {(char)info->separator, '\0'};
+    json_t *json = abort_if_null(json_object());
+    json_object_set_new(json, "name", json_string(info->name));
+    json_object_set_new(json, "id", json_integer(info->id));
+    json_object_set_new(json, "replicas", json_integer(info->replicas));
+    json_object_set_new(json, "separator",
+                        info->separator < 0 ? json_null() : text_json(separator, 1));
+    json_object_set_new(json, "retention_s",
+                        info->retention_s == 0 ? json_null() : json_integer(info->retention_s));
+    json_object_set_new(json, "expiry", json_boolean(info->expiry));
+    json_object_set_new(json, "keep_deletes_s", json_integer(keep_deletes_s(info)));
+    json_object_set_new(json, "quota_bytes",
+                        info->quota_bytes == 0 ? json_null()
+                                               : json_integer((json_int_t)info->quota_bytes));
+    json_object_set_new(json, "audit", json_boolean(!info->unaudited));
+    json_object_set_new(json, "hold", json_boolean(info->held));
+    json_object_set_new(json, "compression", json_string(compression_names[info->compression]));
+    return json;
+}
+
+/* The last four columns appear only if some collection differs from the default. Without them, the
+ * table fits into 80 characters. */
+struct optional_columns {
+    bool quota, audit, hold, compression;
+};
+
+static struct optional_columns collection_table_init(struct table *table,
+                                                     const struct kho_cluster_info *info)
+{
+    const char *titles[TABLE_COLUMNS_MAX] = {"COLLECTION", ">ID",    ">REPLICAS",   "SEPARATOR",
+                                             "RETENTION",  "EXPIRY", "KEEP-DELETES"};
+    size_t count = 7;
+    struct optional_columns shown = {false};
+    for (size_t i = 0; i < info->collection_count; i++) {
+        const struct kho_collection_info *one = &info->collections[i];
+        shown.quota |= one->quota_bytes != 0;
+        shown.audit |= one->unaudited && !collection_is_reserved(one->name);
+        shown.hold |= one->held != 0;
+        shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
+    }
+    if (shown.quota)
+        titles[count++] = ">QUOTA";
+    if (shown.audit)
+        titles[count++] = "AUDIT";
+    if (shown.hold)
+        titles[count++] = "HOLD";
+    if (shown.compression)
+        titles[count++] = "COMPRESSION";
+    table_init(table, titles, count);
+    return shown;
+}
+
+static void table_add_collection(struct table *table, const struct kho_collection_info *info,
+                                 struct optional_columns shown)
+{
+    uint8_t byte = (uint8_t)info->separator;
+    struct key_text separator;
+    struct small_text text;
+    table_add(table, info->name);
+    table_addf(table, "%u", info->id);
+    table_addf(table, "%u", info->replicas);
+    table_add(table, info->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
+    table_add(table, info->retention_s == 0 ? "off" : period_text(info->retention_s, &text));
+    table_add(table, info->expiry ? "on" : "off");
+    table_add(table, period_text(keep_deletes_s(info), &text));
+    if (shown.quota)
+        table_add(table, info->quota_bytes == 0 ? "off" : human_bytes(info->quota_bytes, &text));
+    if (shown.audit)
+        table_add(table, info->unaudited ? "off" : "on");
+    if (shown.hold)
+        table_add(table, info->held ? "on" : "off");
+    if (shown.compression)
+        table_add(table, compression_names[info->compression]);
+}
+
+static void print_collections(const struct kho_cluster_info *info, bool json)
+{
+    json_t *list = json ? abort_if_null(json_array()) : NULL;
+    struct table table;
+    struct optional_columns shown = collection_table_init(&table, info);
+    for (size_t i = 0; i < info->collection_count; i++) {
+        const struct kho_collection_info *one = &info->collections[i];
+        if (collection_is_reserved(one->name))
+            continue;
+        if (json)
+            json_array_append_new(list, collection_json(one));
+        else
+            table_add_collection(&table, one, shown);
+    }
+    if (json)
+        print_json_result(json_pack("{s:o}", "collections", list), true);
+    else if (table.count > 0)
+        table_print(&table);
+    table_fini(&table);
+}
+
+static int collection_ls_run(const struct args *args)
+{
+    struct kho_cluster_info info;
+    int code;
+    struct connection *connection = connection_open(args, &code);
+    if (connection == NULL)
+        return code;
+    int rc = kho_cluster(connection->client, &info);
+    if (rc == 0)
+        print_collections(&info, args_flag(args, "json"));
+    else
+        report_error(rc, "%s", kho_strerror(rc));
+    connection_close(connection);
+    return exit_code_for_status(rc);
+}
+
+/* `collection set` has the same options, apart from the first ones. */
+enum { CREATE_ONLY_OPTIONS = 3 };
+static const struct option_spec create_options[] = {
+    {"if-missing", NULL, "Succeed if the collection already exists."},
+    {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
+    {"separator", "BYTE",
+     "Keys with the same prefix before this character, such as '/', share a partition."},
+    {"retention", "TIME",
+     "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
+    {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
+    {"keep-deletes", "TIME",
+     "How long deletions are remembered, and so how long a feed cursor stays valid (default and "
+     "minimum: 1d)."},
+    {"quota", "SIZE",
+     "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
+     "uncompressed and once, however many replicas there are."},
+    {"audit", "on|off", "Whether a secured cluster logs each access to the records (default: on)."},
+    {"hold", "on|off",
+     "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
+     "expires, and the collection cannot be dropped."},
+    {"compression", "lz4|zstd",
+     "How small records are compressed in the background (default: lz4). With zstd they take less "
+     "disk space, and reading them from the disk takes more CPU time."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_collection_create = {
+    .words = "collection create",
+    .arguments = "NAME",
+    .summary = "Create a collection.",
+    .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'. Names that "
+               "start with 'kho.' are reserved for kho itself.",
+    .examples = "kho collection create notes\n"
+                "kho collection create permits --retention 5y\n"
+                "kho collection create orders --separator / --if-missing",
+    .options = create_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = create_run,
+};
+
+const struct command command_collection_set = {
+    .words = "collection set",
+    .arguments = "NAME",
+    .summary = "Change the settings of a collection.",
+    .details = "Settings that are not given keep their values; 'kho collection ls' shows them. "
+               "A retention also applies to the records that already exist. The repair daemon "
+               "deletes expired records once per hour. A year has 365.25 days.\n\n"
+               "After a change of --compression, each node rewrites its small records once, while "
+               "its load is low.",
+    .examples = "kho collection set permits --retention 5y\n"
+                "kho collection set permits --compression zstd\n"
+                "kho collection set sessions --expiry on --keep-deletes 7d\n"
+                "kho collection set notes --quota 20G\n"
+                "kho collection set permits --hold on",
+    .options = create_options + CREATE_ONLY_OPTIONS,
+    .words_min = 1,
+    .words_max = 1,
+    .run = set_run,
+};
+
+static const struct option_spec rename_options[] = {
+    {"take-over", NULL,
+     "If a collection named NEW exists, first rename that one to NEW.ID, where ID is its number in "
+     "'kho collection ls'."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_collection_rename = {
+    .words = "collection rename",
+    .arguments = "OLD NEW",
+    .summary = "Rename a collection.",
+    .details =
+        "The rename is atomic: a service that reads NEW switches in one step to the records of "
+        "OLD. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
+        "The replica count and the separator of a collection cannot be changed. Instead, create "
+        "another collection, stop the writers, copy the records with 'kho export --format records' "
+        "and 'kho import', and rename the copy with --take-over.",
+    .examples = "kho collection rename drafts notes\n"
+                "kho collection rename notes-v2 notes --take-over",
+    .options = rename_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = rename_run,
+};
+
+static const struct option_spec drop_options[] = {
+    {"plan", NULL, "Show what would be deleted, and change nothing."},
+    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
+    {"if-exists", NULL, "Print no message if the collection does not exist."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_collection_drop = {
+    .words = "collection drop",
+    .arguments = "NAME",
+    .summary = "Permanently delete a collection and its records.",
+    .details =
+        "Services that still use the collection get the error ENOCOLLECTION. The nodes free its "
+        "space in the background; an unreachable node does so when it is back. If the command is "
+        "interrupted, run it again. It also succeeds if the collection does not exist.",
+    .examples = "kho collection drop drafts --plan\n"
+                "kho collection drop drafts --yes",
+    .options = drop_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = drop_run,
+};
+const struct command command_collection_ls = {
+    .words = "collection ls",
+    .arguments = "",
+    .summary = "List the collections.",
+    .examples = "kho collection ls",
+    .words_min = 0,
+    .words_max = 0,
+    .run = collection_ls_run,
+};

@@ -1,0 +1,151 @@
+/* list.c: `kho ls` prints the records of a collection, page by page as they arrive.
+ *
+ * If a record's header cannot be read, the error is printed and determines the exit code. The
+ * listing continues with the next record. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/record_json.h"
+
+enum { PAGE_RECORDS = 1000 };
+
+struct listing {
+    const struct args *args;
+    struct input group; /* `bytes` is NULL for the whole collection */
+    uint64_t records_left;
+    struct kho_cursor cursor;
+    int exit;
+    int status;
+    bool page_done;
+    bool end;
+};
+
+static void print_line(const struct listing *listing, const struct kho_result *result)
+{
+    struct key_text key;
+    struct small_text count, time;
+    key_escape(result->key, result->key_len, &key);
+    if (args_flag(listing->args, "keys"))
+        puts(key.text);
+    else
+        printf("%12s  %19s  %s\n", human_count(result->value_len, &count),
+               version_time(result->version, &time), key.text);
+}
+
+static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
+                    const struct kho_cursor *next, int done, void *arg)
+{
+    struct listing *listing = arg;
+    (void)client;
+    listing->page_done = true;
+    listing->status = status;
+    for (size_t i = 0; status == 0 && i < count && listing->records_left > 0; i++) {
+        listing->records_left--;
+        listing->exit =
+            more_serious_exit_code(listing->exit, exit_code_for_status(results[i].status));
+        if (args_flag(listing->args, "json")) {
+            print_json_line(result_json(&results[i], false));
+        } else if (results[i].status != 0) {
+            struct key_text key;
+            report_message("%s/%s: %s", listing->args->words[0],
+                           key_escape(results[i].key, results[i].key_len, &key),
+                           kho_strerror(results[i].status));
+        } else {
+            print_line(listing, &results[i]);
+        }
+    }
+    if (status == 0)
+        listing->cursor = *next;
+    listing->end = status != 0 || done != 0 || listing->records_left == 0;
+}
+
+static int request_page(struct listing *listing, const struct connection *connection)
+{
+    const char *collection = listing->args->words[0];
+    size_t limit =
+        listing->records_left < PAGE_RECORDS ? (size_t)listing->records_left : PAGE_RECORDS;
+    listing->page_done = false;
+    if (listing->group.bytes != NULL)
+        return kho_list_group(connection->client, collection, listing->group.bytes,
+                              listing->group.len, &listing->cursor, limit, 0,
+                              connection->deadline_ms, page_cb, listing, NULL);
+    return kho_list(connection->client, collection, &listing->cursor, limit, 0,
+                    connection->deadline_ms, page_cb, listing, NULL);
+}
+
+/* Parses --group. Returns 0, or an exit code after printing an error. A UUID is text here, as it is
+ * at the start of a longer key. */
+static int parse_group(const struct args *args, struct input *ret_group)
+{
+    const char *text = args_text(args, "group");
+    if (text != NULL && args_flag(args, "escaped"))
+        return input_key(args, text, ret_group);
+    *ret_group = (struct input){.bytes = text, .len = text != NULL ? strlen(text) : 0};
+    return 0;
+}
+
+static int ls_run(const struct args *args)
+{
+    if (args->word_count == 0 &&
+        (args_flag(args, "limit") || args_flag(args, "keys") || args_flag(args, "group"))) {
+        report_message("--group, --limit and --keys need a collection: kho ls COLLECTION");
+        return EXIT_USAGE;
+    }
+    if (args->word_count == 0)
+        return command_collection_ls.run(args);
+    struct listing listing = {.args = args, .records_left = UINT64_MAX};
+    if (!args_number(args, "limit", 1, UINT64_MAX, &listing.records_left))
+        return EXIT_USAGE;
+    int code = parse_group(args, &listing.group);
+    struct connection *connection = code == 0 ? connection_open(args, &code) : NULL;
+    if (connection == NULL) {
+        input_fini(&listing.group);
+        return code;
+    }
+    connection_refresh_if_missing(connection, args->words[0]);
+    while (!listing.end) {
+        int rc = request_page(&listing, connection);
+        if (rc != 0) {
+            listing.status = rc;
+            break;
+        }
+        connection_wait(connection, &listing.page_done);
+        if (!print_flush())
+            break;
+    }
+    if (listing.status != 0) {
+        report_error(listing.status, "%s: %s", args->words[0], ops_strerror(listing.status));
+        listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
+    }
+    connection_close(connection);
+    input_fini(&listing.group);
+    return listing.exit;
+}
+
+static const struct option_spec ls_options[] = {
+    {"group", "KEY", "List only the keys that equal KEY up to the collection's separator."},
+    {"escaped", NULL, "Read the KEY of --group as kho prints keys: %XX stands for one byte."},
+    {"keys", NULL, "Print only the keys."},
+    {"limit", "N", "List at most N records."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_ls = {
+    .words = "ls",
+    .arguments = "[COLLECTION]",
+    .summary = "List the records of a collection, or the collections.",
+    .details = "Prints each record's length, write time and key, in the order of the key hashes. A "
+               "record that was acknowledged before the listing began, and is not deleted, appears "
+               "exactly once. With --json, each record is one object on its own line.",
+    .examples = "kho ls\n"
+                "kho ls notes --keys --limit 10\n"
+                "kho ls dossiers --group 001090012345",
+    .options = ls_options,
+    .words_min = 0,
+    .words_max = 1,
+    .run = ls_run,
+};

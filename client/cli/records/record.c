@@ -1,0 +1,554 @@
+/* record.c: the commands `put`, `get`, `stat`, `del` and `append`.
+ *
+ * Each command prints the results in the callback of its call, because they are valid only
+ * there. For a write in doubt it prints the token and the command that retries the write. */
+#include <string.h>
+
+#include <stdlib.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/record_json.h"
+#include "client/ops/base/clock.h"
+
+typedef int (*records_call)(struct kho *client, const char *collection,
+                            const struct kho_item *items, size_t count, uint32_t deadline_ms,
+                            kho_records_cb cb, void *arg, kho_call_id *ret_call);
+
+struct request {
+    const struct args *args;
+    const char *collection;
+    /* Prints one successful result. */
+    void (*print)(struct request *request, const struct kho_result *result);
+    size_t printed;     /* the number of results printed so far */
+    bool writes;        /* the command is put, del or append */
+    bool several_keys;  /* the command has more than one key */
+    bool text_key;      /* an argument in UUID form turned out to name a text key */
+    bool generates_key; /* an append without --key */
+    uint64_t failed;    /* the number of failed writes */
+    bool done;
+    int exit;
+};
+
+enum { REPORTED_MAX = 10 }; /* the number of failed writes that are reported individually */
+
+/* Prints how to retry a write in doubt. A token belongs to one write, so each of several keys needs
+ * its own command. */
+static void report_in_doubt(struct request *request, const struct kho_result *result)
+{
+    struct key_text text, word;
+    bool escaped;
+    char token[2 * sizeof result->token.bytes + 1];
+    hex_encode(result->token.bytes, sizeof result->token.bytes, token);
+    const char *key = key_escape(result->key, result->key_len, &text);
+    if (request->generates_key) {
+        report_message("%s: %s: run the same command with --key %s --token %s", request->collection,
+                       kho_strerror(KHO_EINDOUBT), key, token);
+        return;
+    }
+    if (!request->several_keys) {
+        report_message("%s/%s: %s: run the same command with %s--token %s", request->collection,
+                       key, kho_strerror(KHO_EINDOUBT), request->text_key ? "--literal " : "",
+                       token);
+        return;
+    }
+    key_shell_word(result->key, result->key_len, &word, &escaped);
+    report_message("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
+                   kho_strerror(KHO_EINDOUBT), request->args->command->words, request->collection,
+                   word.text, escaped ? " --escaped" : "", token);
+}
+
+static void report_changed(const struct request *request, const char *key,
+                           struct kho_version current)
+{
+    struct small_text version;
+    if (current.counter == 0)
+        report_message("%s/%s: nothing was written, because the key has no record",
+                       request->collection, key);
+    else
+        report_message("%s/%s: nothing was written, because the key has a record of version %s",
+                       request->collection, key, version_text(current, &version));
+}
+
+static void explain_failure(struct request *request, const struct kho_result *result)
+{
+    struct key_text text;
+    const char *key = key_escape(result->key, result->key_len, &text);
+    if (request->writes && ++request->failed > REPORTED_MAX)
+        return;
+    /* If no retry can ever tell the outcome, none is suggested. */
+    bool final = result->status == KHO_EUNDECIDABLE;
+    if (result->status == KHO_ECHANGED)
+        report_changed(request, key, result->version);
+    else if (request->writes && result->outcome == KHO_IN_DOUBT && !final)
+        report_in_doubt(request, result);
+    else if (result->status == KHO_EDENIED && result->detail != NULL)
+        report_message("%s/%s: access denied: %s", request->collection, key, result->detail);
+    else
+        report_message("%s/%s: %s", request->collection, key, ops_strerror(result->status));
+}
+
+static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct request *request = arg;
+    struct small_text more;
+    (void)client;
+    for (size_t i = 0; i < count; i++) {
+        const struct kho_result *result = &results[i];
+        int code = exit_code_for_status(result->status);
+        request->exit = more_serious_exit_code(request->exit, code);
+        if (result->status != 0)
+            explain_failure(request, result);
+        if (args_flag(request->args, "json"))
+            print_json_line(result_json(result, request->writes));
+        else if (result->status == 0)
+            request->print(request, result);
+    }
+    if (request->failed > REPORTED_MAX)
+        report_message(
+            "%s more writes failed or are in doubt; --json reports each one with its token",
+            human_count(request->failed - REPORTED_MAX, &more));
+    request->done = true;
+}
+
+static void print_nothing(struct request *request, const struct kho_result *result)
+{
+    (void)request;
+    (void)result;
+}
+
+static void print_key(struct request *request, const struct kho_result *result)
+{
+    struct key_text key;
+    (void)request;
+    puts(uuid_format(result->key, &key));
+}
+
+static void print_stat(struct request *request, const struct kho_result *result)
+{
+    struct small_text count, version, time;
+    struct key_text key;
+    char hash[33];
+    hex_encode(result->hash, sizeof result->hash, hash);
+    if (request->printed++ > 0)
+        putchar('\n');
+    printf("key:      %s\n", key_escape(result->key, result->key_len, &key));
+    printf("length:   %s\n", human_count(result->value_len, &count));
+    printf("written:  %s\n", version_time(result->version, &time));
+    if (result->expires_s != 0)
+        printf("expires:  %s\n", clock_time(result->expires_s * UINT64_C(1000), true, &time));
+    printf("version:  %s\n", version_text(result->version, &version));
+    printf("hash:     %s\n", hash);
+}
+
+/* The lookup of the two keys that an argument in UUID form can name: its text and its 16 bytes. */
+struct key_lookup {
+    bool done;
+    bool text_exists;
+    int error;        /* 0, or why it is unknown whether the text key exists */
+    int bytes_status; /* the result for the 16-byte key */
+};
+
+static void key_lookup_cb(struct kho *client, const struct kho_result *results, size_t count,
+                          void *arg)
+{
+    struct key_lookup *lookup = arg;
+    (void)client;
+    for (size_t i = 0; i < count; i++) {
+        int status = results[i].status;
+        if (results[i].key_len == UUID_SIZE)
+            lookup->bytes_status = status;
+        else if (status == 0)
+            lookup->text_exists = true;
+        else if (status != KHO_ENOTFOUND)
+            lookup->error = status;
+    }
+    lookup->done = true;
+}
+
+/* If `argument` has the form of a UUID and a record has that text as its key, makes the text the
+ * key of `item`. Returns 0, or an exit code after printing an error. */
+static int resolve_key(struct connection *connection, struct request *request, const char *argument,
+                       struct kho_item *item)
+{
+    uint8_t bytes[UUID_SIZE];
+    if (args_flag(request->args, "literal") || args_flag(request->args, "escaped") ||
+        !uuid_parse(argument, bytes))
+        return 0;
+    const struct kho_item both[] = {{.key = argument, .key_len = strlen(argument)},
+                                    {.key = bytes, .key_len = sizeof bytes}};
+    struct key_lookup lookup = {0};
+    int rc = kho_stat(connection->client, request->collection, both, 2, connection->deadline_ms,
+                      key_lookup_cb, &lookup, NULL);
+    if (rc == 0) {
+        connection_wait(connection, &lookup.done);
+        rc = lookup.error;
+    }
+    if (rc == 0 && lookup.text_exists && lookup.bytes_status != KHO_ENOTFOUND)
+        rc = lookup.bytes_status;
+    if (rc != 0) {
+        report_error(rc, "%s/%s: %s", request->collection, argument, ops_strerror(rc));
+        return exit_code_for_status(rc);
+    }
+    if (!lookup.text_exists)
+        return 0;
+    if (lookup.bytes_status == 0)
+        return report_error(OPS_EUSAGE,
+                            "%s/%s names two records; add --literal for the one whose key is this "
+                            "text, or --escaped for the one whose key is the 16 bytes",
+                            request->collection, argument);
+    item->key = argument;
+    item->key_len = strlen(argument);
+    request->text_key = true;
+    return 0;
+}
+
+/* Connects, runs `call` on the items and returns an exit code. `arguments` holds each item's key as
+ * it was typed, for resolve_key(). If it is NULL, the keys are used as they are. */
+static int send_request(struct request *request, records_call call, kho_records_cb cb,
+                        const char *const *arguments, struct kho_item *items, size_t count)
+{
+    int code;
+    if (request->writes && refuse_reserved_collection(request->collection))
+        return EXIT_USAGE;
+    struct connection *connection = connection_open(request->args, &code);
+    if (connection == NULL)
+        return code;
+    for (size_t i = 0; arguments != NULL && i < count; i++) {
+        code = resolve_key(connection, request, arguments[i], &items[i]);
+        if (code != 0) {
+            connection_close(connection);
+            return code;
+        }
+    }
+    int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
+                  cb, request, NULL);
+    if (rc == 0) {
+        connection_wait(connection, &request->done);
+    } else {
+        report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
+        request->exit = exit_code_for_status(rc);
+    }
+    connection_close(connection);
+    return request->exit;
+}
+
+/* Each of the parsers fills in its part of the item, and returns false after printing an error. */
+static bool parse_token(const struct args *args, struct kho_token *token, struct kho_item *item)
+{
+    const char *text = args_text(args, "token");
+    if (text == NULL)
+        return true;
+    if (!hex_decode(text, token->bytes, sizeof token->bytes)) {
+        report_message("--token takes the %zu hex digits that an in-doubt write printed",
+                       2 * sizeof token->bytes);
+        return false;
+    }
+    item->token = token;
+    return true;
+}
+
+static bool parse_condition(const struct args *args, struct kho_item *item)
+{
+    const char *version = args_text(args, "if-version");
+    bool absent = args_flag(args, "if-absent");
+    if (version != NULL && absent) {
+        report_message("--if-version and --if-absent contradict each other; give one of them");
+        return false;
+    }
+    if (version != NULL && !version_parse(version, &item->version)) {
+        report_message("--if-version takes a version as 'kho stat' prints it, not '%s'", version);
+        return false;
+    }
+    item->condition = version != NULL ? KHO_IF_VERSION : absent ? KHO_IF_ABSENT : KHO_ALWAYS;
+    return true;
+}
+
+static bool parse_expiry(const struct args *args, struct kho_item *item)
+{
+    uint32_t period_s = 0;
+    if (!args_period(args, "expires", 1, &period_s))
+        return false;
+    uint64_t expires_s = period_s != 0 ? wall_clock_ms() / 1000 + period_s : 0;
+    if (expires_s > UINT32_MAX) {
+        report_message("--expires %s ends after February 2106, which is the latest expiry time",
+                       args_text(args, "expires"));
+        return false;
+    }
+    item->expires_s = (uint32_t)expires_s;
+    return true;
+}
+
+/* Parses all options of a write. `token` is the storage for item->token. */
+static bool parse_write_options(const struct args *args, struct kho_token *token,
+                                struct kho_item *item)
+{
+    return parse_token(args, token, item) && parse_condition(args, item) &&
+           parse_expiry(args, item);
+}
+
+/* Makes a call whose keys are all the arguments after the collection. Returns an exit code. */
+static int run_for_keys(const struct args *args, records_call call,
+                        void (*print)(struct request *, const struct kho_result *), bool writes)
+{
+    size_t count = args->word_count - 1, parsed = 0;
+    struct input *keys = abort_if_null(calloc(count, sizeof *keys));
+    struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
+    struct kho_token token;
+    struct kho_item common = {0};
+    int code = parse_write_options(args, &token, &common) ? 0 : EXIT_USAGE;
+    if (code == 0 && count > 1 && (common.token != NULL || common.condition == KHO_IF_VERSION)) {
+        report_message("--%s belongs to a single write; give only one key",
+                       common.token != NULL ? "token" : "if-version");
+        code = EXIT_USAGE;
+    }
+    for (; code == 0 && parsed < count; parsed++) {
+        code = input_key(args, args->words[1 + parsed], &keys[parsed]);
+        items[parsed] = common;
+        items[parsed].key = keys[parsed].bytes;
+        items[parsed].key_len = keys[parsed].len;
+    }
+    struct request request = {.args = args,
+                              .collection = args->words[0],
+                              .print = print,
+                              .writes = writes,
+                              .several_keys = count > 1};
+    if (code == 0)
+        code = send_request(&request, call, records_cb, &args->words[1], items, count);
+    for (size_t i = 0; i < parsed; i++)
+        input_fini(&keys[i]);
+    free(keys);
+    free(items);
+    return code;
+}
+
+static int put_run(const struct args *args)
+{
+    struct input key, value;
+    struct kho_token token;
+    struct kho_item item = {0};
+    if (!parse_write_options(args, &token, &item))
+        return EXIT_USAGE;
+    int code = input_key(args, args->words[1], &key);
+    if (code != 0)
+        return code;
+    code = input_value(args->words[2], &value);
+    if (code == 0) {
+        item.key = key.bytes;
+        item.key_len = key.len;
+        item.value = value.bytes;
+        item.value_len = value.len;
+        struct request request = {
+            .args = args, .collection = args->words[0], .print = print_nothing, .writes = true};
+        code = send_request(&request, kho_put, records_cb, &args->words[1], &item, 1);
+        input_fini(&value);
+    }
+    input_fini(&key);
+    return code;
+}
+
+static int append_run(const struct args *args)
+{
+    struct input key = {0}, value;
+    struct kho_token token;
+    struct kho_item item = {0};
+    const char *given = args_text(args, "key");
+    uint8_t key_bytes[UUID_SIZE];
+    if (!parse_write_options(args, &token, &item))
+        return EXIT_USAGE;
+    if (given != NULL) {
+        int len = key_unescape(given, key_bytes, sizeof key_bytes);
+        if (len != (int)sizeof key_bytes) {
+            report_message("--key takes the UUID that an earlier append printed, not '%s'", given);
+            return EXIT_USAGE;
+        }
+        key = (struct input){.bytes = key_bytes, .len = sizeof key_bytes};
+    }
+    if (item.token != NULL && given == NULL) {
+        report_message("--token requires the --key that the in-doubt append printed");
+        return EXIT_USAGE;
+    }
+    int code = input_value(args->words[1], &value);
+    if (code != 0)
+        return code;
+    item.key = key.bytes;
+    item.key_len = key.len;
+    item.value = value.bytes;
+    item.value_len = value.len;
+    struct request request = {.args = args,
+                              .collection = args->words[0],
+                              .print = print_key,
+                              .writes = true,
+                              .generates_key = given == NULL};
+    code = send_request(&request, kho_append, records_cb, NULL, &item, 1);
+    input_fini(&value);
+    return code;
+}
+
+static int del_run(const struct args *args)
+{
+    return run_for_keys(args, kho_del, print_nothing, true);
+}
+
+static int stat_run(const struct args *args)
+{
+    return run_for_keys(args, kho_stat, print_stat, false);
+}
+
+/* `get` writes the value and nothing else, so it has its own callback. */
+static void get_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct request *request = arg;
+    (void)client;
+    for (size_t i = 0; i < count; i++) {
+        request->exit = exit_code_for_status(results[i].status);
+        bool json = args_flag(request->args, "json");
+        if (results[i].status != 0)
+            explain_failure(request, &results[i]);
+        if (!json && results[i].status == 0)
+            print_bytes(results[i].value, results[i].value_len);
+        if (!json)
+            continue;
+        json_t *object = result_json(&results[i], false);
+        if (results[i].status == 0)
+            result_json_add_value(object, &results[i]);
+        print_json_line(object);
+    }
+    request->done = true;
+}
+
+static int get_run(const struct args *args)
+{
+    struct input key;
+    int code = input_key(args, args->words[1], &key);
+    if (code != 0)
+        return code;
+    struct request request = {.args = args, .collection = args->words[0]};
+    struct kho_item item = {.key = key.bytes, .key_len = key.len};
+    code = send_request(&request, kho_get, get_cb, &args->words[1], &item, 1);
+    input_fini(&key);
+    return code;
+}
+
+#define ESCAPED                                                                                    \
+    {                                                                                              \
+        "escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."          \
+    }
+#define LITERAL                                                                                    \
+    {                                                                                              \
+        "literal", NULL, "Read keys as text, even if they look like UUIDs."                        \
+    }
+#define TOKEN                                                                                      \
+    {                                                                                              \
+        "token", "HEX", "Retry a write in doubt (exit code 4) with its token."                     \
+    }
+#define IF_VERSION                                                                                 \
+    {                                                                                              \
+        "if-version", "VERSION", "Write only if the record has this version."                      \
+    }
+#define IF_ABSENT                                                                                  \
+    {                                                                                              \
+        "if-absent", NULL, "Write only if the key has no record."                                  \
+    }
+#define EXPIRES                                                                                    \
+    {                                                                                              \
+        "expires", "TIME",                                                                         \
+            "Let the record expire after this long, such as 30d. The collection needs '--expiry "  \
+            "on'."                                                                                 \
+    }
+#define CONDITION_RULE                                                                             \
+    "'kho stat' and 'kho get --json' "                                                             \
+    "show a record's version. If the condition is false, nothing is written, the error gives the " \
+    "current version, and the exit code is 9.\n\n"
+#define KEY_RULE                                                                                   \
+    "A KEY is the bytes of the argument, except that a UUID (8-4-4-4-12 hex digits) stands for "   \
+    "its 16 bytes. That is the form in which 'kho append' prints keys. But if a record has the "   \
+    "UUID's "                                                                                      \
+    "text as its key, the argument means that record. If both records exist, add --literal for "   \
+    "the text or --escaped for the 16 bytes. To create a text key, add --literal."
+
+static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
+static const struct option_spec put_options[] = {IF_VERSION, IF_ABSENT, EXPIRES,           ESCAPED,
+                                                 LITERAL,    TOKEN,     {NULL, NULL, NULL}};
+static const struct option_spec del_options[] = {IF_VERSION, IF_ABSENT, ESCAPED,
+                                                 LITERAL,    TOKEN,     {NULL, NULL, NULL}};
+static const struct option_spec append_options[] = {
+    EXPIRES,
+    {"key", "KEY", "With --token: the key of the append that ended in doubt."},
+    TOKEN,
+    {NULL, NULL, NULL},
+};
+
+const struct command command_put = {
+    .words = "put",
+    .arguments = "COLLECTION KEY VALUE|-|@FILE",
+    .summary = "Store a record.",
+    .details = "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
+               "The command prints nothing once a quorum of replicas has stored the record.\n\n"
+               "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
+               "Run the same command with the printed --token to learn whether the write was "
+               "applied; if it was not, run the command again without the token.\n\n" CONDITION_RULE
+                   KEY_RULE,
+    .examples = "kho put notes greeting 'hello, world'\n"
+                "kho put photos cat.jpg @cat.jpg\n"
+                "date | kho put notes today -\n"
+                "kho put permits 17 granted --if-version 1876543210987654321-1a2b3c4d",
+    .options = put_options,
+    .words_min = 3,
+    .words_max = 3,
+    .run = put_run,
+};
+const struct command command_get = {
+    .words = "get",
+    .arguments = "COLLECTION KEY",
+    .summary = "Write a record's value to standard output.",
+    .details = "The output is the exact bytes of the value. With --json, the value is in the "
+               "member 'value' if it is UTF-8 text, and otherwise in 'value_hex'.\n\n" KEY_RULE,
+    .examples = "kho get notes greeting\n"
+                "kho get photos cat.jpg > cat.jpg\n"
+                "kho get events 3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803",
+    .options = key_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = get_run,
+};
+const struct command command_stat = {
+    .words = "stat",
+    .arguments = "COLLECTION KEY...",
+    .summary = "Show the length, version and hash of records.",
+    .details = "The hash is the XXH3-128 of the value. The write time comes from the nodes' "
+               "clocks. An expiry time is shown if the record has one of its own.\n\n" KEY_RULE,
+    .examples = "kho stat notes greeting today",
+    .options = key_options,
+    .words_min = 2,
+    .words_max = KHO_BATCH_MAX,
+    .run = stat_run,
+};
+const struct command command_del = {
+    .words = "del",
+    .arguments = "COLLECTION KEY...",
+    .summary = "Delete records.",
+    .details = "A delete writes a tombstone, which marks the key as deleted. It also succeeds if "
+               "the key does not exist.\n\n" CONDITION_RULE KEY_RULE,
+    .examples = "kho del notes greeting today",
+    .options = del_options,
+    .words_min = 2,
+    .words_max = KHO_BATCH_MAX,
+    .run = del_run,
+};
+const struct command command_append = {
+    .words = "append",
+    .arguments = "COLLECTION VALUE|-|@FILE",
+    .summary = "Store a record under a generated key.",
+    .details =
+        "The key has 16 bytes and is printed as a UUID. The other commands accept it in that form.",
+    .examples = "kho append events 'user 17 logged in'\n"
+                "kho append photos @cat.jpg",
+    .options = append_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = append_run,
+};

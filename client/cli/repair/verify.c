@@ -1,0 +1,402 @@
+/* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
+ * what to do if they differ. With --deep it first reads all records.
+ * With --values it first compares their values. */
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/cli/common/commands.h"
+#include "client/cli/common/connect.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/table.h"
+#include "client/cli/repair/repair_report.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/health/reserved.h"
+#include "client/ops/repair/verify.h"
+
+#include <internal/base/address.h>
+
+/* --- The results of --deep -------------------------------------------------------------------- */
+
+static uint64_t corrupt_records(const struct kho_replica_check *check)
+{
+    return check->records_damaged + check->records_mismatched;
+}
+
+static json_t *deep_json(const struct verify_run *run)
+{
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < run->check_count; i++) {
+        const struct kho_replica_check *check = &run->checks[i];
+        int status = corrupt_records(check) > 0 ? KHO_EDAMAGED : check->status;
+        json_array_append_new(
+            list,
+            json_pack("{s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I}", "node", check->node, "collection",
+                      check->collection, "code", status_code_name(status), "complete",
+                      check->status == 0, "records", (json_int_t)check->records, "bytes",
+                      (json_int_t)check->bytes, "damaged", (json_int_t)check->records_damaged,
+                      "mismatched", (json_int_t)check->records_mismatched));
+    }
+    return list;
+}
+
+static void deep_print(const struct verify_run *run)
+{
+    static const char *const titles[] = {"NODE",   "COLLECTION", ">CHECKED",
+                                         ">BYTES", ">CORRUPT",   "RESULT"};
+    struct table table;
+    struct small_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (size_t i = 0; i < run->check_count; i++) {
+        const struct kho_replica_check *check = &run->checks[i];
+        const char *problem = corrupt_records(check) > 0 ? "corrupt"
+                              : check->status != 0       ? "incomplete"
+                                                         : NULL;
+        table_add(&table, check->node);
+        table_add(&table, check->collection);
+        table_add(&table, human_count(check->records, &text));
+        table_add(&table, human_bytes(check->bytes, &text));
+        table_add(&table, human_count(corrupt_records(check), &text));
+        table_add_marked(&table, problem != NULL ? problem : "ok",
+                         problem != NULL ? MARK_BAD : MARK_GOOD);
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+static void report_corruption(struct kho *client, const struct kho_replica_check *check)
+{
+    struct small_text count;
+    struct kho_map_node node;
+    if (check->records_damaged > 0)
+        report_error(KHO_EDAMAGED,
+                     "node %s cannot read %s record%s of the collection %s; run 'kho repair' to "
+                     "restore the data from the other replicas, and check the node's disk",
+                     check->node, human_count(check->records_damaged, &count),
+                     plural(check->records_damaged), check->collection);
+    if (check->records_mismatched > 0 && topology_find(client, check->node, &node))
+        report_error(KHO_EDAMAGED,
+                     "node %s returns wrong content for %s record%s of the collection %s, which a "
+                     "repair cannot fix; check its memory, start it on a new directory from "
+                     "'kho-node init', and run 'kho node replace %s %s %s'",
+                     check->node, human_count(check->records_mismatched, &count),
+                     plural(check->records_mismatched), check->collection, node.name, node.name,
+                     address_format(node.address, node.port, &(struct address_text){0}));
+}
+
+/* Prints each problem and its remedy, and returns an exit code. */
+static int deep_report(const struct verify_run *run)
+{
+    const char *last_failed = ""; /* each node is named only once */
+    int code = EXIT_OK;
+    for (size_t i = 0; i < run->check_count; i++) {
+        const struct kho_replica_check *check = &run->checks[i];
+        report_corruption(run->connection->client, check);
+        if (corrupt_records(check) > 0)
+            code = EXIT_DAMAGE;
+        if (check->status != 0 && check->status != KHO_ECANCELED &&
+            strcmp(last_failed, check->node) != 0) {
+            last_failed = check->node;
+            report_error(KHO_EUNAVAILABLE, "node %s was not checked completely (%s)", check->node,
+                         status_code_name(check->status));
+            code = more_serious_exit_code(code, EXIT_UNAVAILABLE);
+        }
+    }
+    return code;
+}
+
+/* --- The results of --values ------------------------------------------------------------------ */
+
+/* The keys may come from an attacker, so they are escaped. */
+static json_t *values_json(const struct verify_run *run)
+{
+    const struct kho_verify_values_result *result = &run->values;
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < result->conflict_count; i++) {
+        const struct kho_value_conflict *conflict = &result->conflicts[i];
+        json_array_append_new(
+            list, json_pack("{s:s, s:s, s:s, s:[s, s]}", "collection", conflict->collection, "key",
+                            key_escape(conflict->key, conflict->key_len, &(struct key_text){0}),
+                            "version", version_text(conflict->version, &(struct small_text){0}),
+                            "nodes", conflict->nodes[0], conflict->nodes[1]));
+    }
+    return json_pack("{s:b, s:I, s:I, s:I, s:o}", "complete",
+                     run->values_status == 0 && result->partitions_incomplete == 0, "records",
+                     (json_int_t)result->records, "bytes", (json_int_t)result->bytes,
+                     "conflicts_found", (json_int_t)result->conflicts_found, "conflicts", list);
+}
+
+static void values_print(const struct verify_run *run)
+{
+    const struct kho_verify_values_result *result = &run->values;
+    struct small_text records, found;
+    printf("Compared the values of %s record%s, and found %s conflict%s.\n",
+           human_count(result->records, &records), plural(result->records),
+           human_count(result->conflicts_found, &found), plural(result->conflicts_found));
+}
+
+/* Prints each problem and its remedy, and returns an exit code. */
+static int values_report(const struct verify_run *run)
+{
+    const struct kho_verify_values_result *result = &run->values;
+    struct small_text text;
+    int code = EXIT_OK;
+    for (size_t i = 0; i < result->conflict_count; i++) {
+        const struct kho_value_conflict *conflict = &result->conflicts[i];
+        report_message("nodes %s and %s have different values for the key %s of the collection %s, "
+                       "version %s",
+                       conflict->nodes[0], conflict->nodes[1],
+                       key_escape(conflict->key, conflict->key_len, &(struct key_text){0}),
+                       conflict->collection, version_text(conflict->version, &text));
+    }
+    if (result->conflicts_found > result->conflict_count)
+        report_message("only the first %zu conflicts are shown", result->conflict_count);
+    if (result->conflicts_found > 0) {
+        report_error(KHO_ECONFLICT,
+                     "a faulty or malicious writer has stored different values under one version, "
+                     "which a repair cannot fix; a put of the right value or a delete heals each "
+                     "key, and 'kho grant ls' shows who may write");
+        code = EXIT_DAMAGE;
+    }
+    if (result->partitions_incomplete > 0) {
+        report_error(KHO_EUNAVAILABLE,
+                     "in %s partition%s, a replica was unreachable or could not read a record, so "
+                     "not all values were compared; see 'kho status'",
+                     human_count(result->partitions_incomplete, &text),
+                     plural(result->partitions_incomplete));
+        code = more_serious_exit_code(code, EXIT_UNAVAILABLE);
+    }
+    if (run->values_status != 0 && run->values_status != KHO_ECANCELED)
+        code = more_serious_exit_code(code, report_error(run->values_status,
+                                                         "cannot compare all values: %s",
+                                                         kho_strerror(run->values_status)));
+    return code;
+}
+
+/* --- The command ------------------------------------------------------------------------------ */
+
+struct verifying {
+    const struct args *args;
+    const struct verify_run *deep;   /* NULL without --deep */
+    const struct verify_run *values; /* NULL without --values */
+    bool done;
+    int exit;
+};
+
+static int exit_of_result(const struct kho_verify_result *result)
+{
+    if (result->partitions_differing > 0 || result->partitions_damaged > 0)
+        return EXIT_DAMAGE;
+    return result->partitions_unreached > 0 ? EXIT_UNAVAILABLE : EXIT_OK;
+}
+
+static json_t *verify_json(const struct kho_verify_result *result)
+{
+    return json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I}", "collection", result->collection,
+                     "records", (json_int_t)result->records, "bytes", (json_int_t)result->bytes,
+                     "partitions", (json_int_t)result->partitions, "differing",
+                     (json_int_t)result->partitions_differing, "unreached",
+                     (json_int_t)result->partitions_unreached, "damaged",
+                     (json_int_t)result->partitions_damaged);
+}
+
+static void add_count(struct table *table, uint64_t count, bool bad)
+{
+    struct small_text text;
+    table_add_marked(table, human_count(count, &text), bad && count > 0 ? MARK_BAD : MARK_NONE);
+}
+
+static void print_results(const struct kho_verify_result *results, size_t count)
+{
+    static const char *const titles[] = {"COLLECTION", ">RECORDS",   ">BYTES",  ">PARTITIONS",
+                                         ">DIFFERING", ">UNREACHED", ">DAMAGED"};
+    struct table table;
+    struct small_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (size_t i = 0; i < count; i++) {
+        table_add(&table, results[i].collection);
+        add_count(&table, results[i].records, false);
+        table_add(&table, human_bytes(results[i].bytes, &text));
+        add_count(&table, results[i].partitions, false);
+        add_count(&table, results[i].partitions_differing, true);
+        add_count(&table, results[i].partitions_unreached, true);
+        add_count(&table, results[i].partitions_damaged, true);
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+/* Adds the results of --deep and --values to the command's JSON object, and returns it. */
+static json_t *add_reads_json(const struct verifying *verifying, json_t *json)
+{
+    if (verifying->deep != NULL)
+        json_object_set_new(json, "replicas", deep_json(verifying->deep));
+    if (verifying->values != NULL)
+        json_object_set_new(json, "values", values_json(verifying->values));
+    return json;
+}
+
+/* Reports the problems that --deep and --values have found, and returns their exit code. */
+static int report_reads(const struct verifying *verifying)
+{
+    int code = verifying->deep != NULL ? deep_report(verifying->deep) : EXIT_OK;
+    if (verifying->values != NULL)
+        code = more_serious_exit_code(code, values_report(verifying->values));
+    return code;
+}
+
+static void report_results(struct kho *client, struct verifying *verifying, int status,
+                           const struct kho_verify_result *results, size_t count)
+{
+    const struct verify_run *deep = verifying->deep;
+    const struct verify_run *values = verifying->values;
+    int code = exit_code_for_status(status);
+    for (size_t i = 0; i < count; i++)
+        code = more_serious_exit_code(code, exit_of_result(&results[i]));
+    verifying->exit = code;
+    if (status == KHO_ENOCOLLECTION) {
+        report_no_collection(verifying->args->words[0]);
+        return;
+    }
+    if (status != 0)
+        report_error(status, "%s", kho_strerror(status));
+    if (args_flag(verifying->args, "json")) {
+        json_t *list = abort_if_null(json_array());
+        for (size_t i = 0; i < count; i++)
+            json_array_append_new(list, verify_json(&results[i]));
+        bool equal = code == EXIT_OK && (values == NULL || values->values.conflicts_found == 0);
+        json_t *json = abort_if_null(json_pack("{s:b, s:o}", "equal", equal, "collections", list));
+        print_json_result(add_reads_json(verifying, json), true);
+    } else {
+        if (count > 0)
+            print_results(results, count);
+        if (deep != NULL && deep->check_count > 0) {
+            putchar('\n');
+            deep_print(deep);
+        }
+        if (values != NULL) {
+            putchar('\n');
+            values_print(values);
+        }
+    }
+    verifying->exit = more_serious_exit_code(code, report_reads(verifying));
+    struct remedy_text remedy;
+    if (count > 0 && code == EXIT_DAMAGE)
+        report_error(KHO_EDAMAGED, "replicas differ or are damaged; %s",
+                     peers_remedy(client, "'kho repair' makes them equal", &remedy));
+    else if (count > 0 && code == EXIT_UNAVAILABLE)
+        report_error(KHO_EUNAVAILABLE, "a replica is unreachable; %s",
+                     peers_remedy(client, "'kho status' shows which node and why", &remedy));
+}
+
+/* Prints what an interrupted verification has found so far, and ends the process. */
+static void end_interrupted(const struct verifying *verifying)
+{
+    if (args_flag(verifying->args, "json"))
+        print_json_result(add_reads_json(verifying, abort_if_null(json_object())), true);
+    else if (verifying->deep != NULL)
+        deep_print(verifying->deep);
+    int code = report_reads(verifying);
+    report_error(KHO_ECANCELED, "interrupted: the remaining records were not checked");
+    print_finish(more_serious_exit_code(code, EXIT_OTHER));
+    print_flush();
+    raise(SIGINT);
+}
+
+/* Reserved collections are reported only if they are named. Probes and daemons write to them at any
+ * time, so an otherwise idle cluster would show differences. */
+static void verify_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                      size_t count, void *arg)
+{
+    struct verifying *verifying = arg;
+    struct kho_verify_result *shown = abort_if_null(calloc(count + 1, sizeof *shown));
+    size_t shown_count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (verifying->args->word_count > 0 || !collection_is_reserved(results[i].collection))
+            shown[shown_count++] = results[i];
+    report_results(client, verifying, status, shown, shown_count);
+    free(shown);
+    verifying->done = true;
+}
+
+static int verify_run(const struct args *args)
+{
+    struct verifying verifying = {.args = args};
+    const char *collection = args->word_count > 0 ? args->words[0] : NULL;
+    struct kho_verify_deep_options options = {.struct_size = sizeof options,
+                                              .collection = collection};
+    int code;
+    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep") &&
+        !args_flag(args, "values")) {
+        report_message("--max-rate requires --deep or --values");
+        return EXIT_USAGE;
+    }
+    if (!parse_max_rate(args, &options.bytes_per_second))
+        return EXIT_USAGE;
+    struct connection *connection = connection_open(args, &code);
+    if (connection == NULL)
+        return code;
+    if (collection != NULL)
+        connection_refresh_if_missing(connection, collection);
+    struct verify_run reads = {.connection = connection, .observer = &terminal_observer};
+    int rc = 0;
+    if (args_flag(args, "deep") && isatty(STDERR_FILENO))
+        verify_run_estimate(&reads, collection);
+    connection_on_interrupt(connection, verify_run_cancel, &reads);
+    if (args_flag(args, "deep")) {
+        rc = verify_run_deep(&reads, &options);
+        verifying.deep = &reads;
+    }
+    if (args_flag(args, "values") && rc == 0) {
+        verify_run_values(&reads, &options);
+        verifying.values = &reads;
+    }
+    connection_off_interrupt(connection);
+    if (rc == KHO_ECANCELED || reads.values_status == KHO_ECANCELED)
+        end_interrupted(&verifying);
+    if (rc == 0)
+        rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
+                        &verifying);
+    if (rc == 0)
+        connection_wait(connection, &verifying.done);
+    else if (rc == KHO_ENOCOLLECTION)
+        verifying.exit = report_no_collection(collection);
+    else
+        verifying.exit = report_error(rc, "%s", kho_strerror(rc));
+    connection_close(connection);
+    verify_run_fini(&reads);
+    return verifying.exit;
+}
+
+static const struct option_spec verify_options[] = {
+    {"deep", NULL, "Also read every record from every replica's disk, and check its hashes."},
+    {"values", NULL, "Also compare the bytes of each record between its replicas."},
+    {"max-rate", "SIZE",
+     "With --deep or --values: bytes read per second, or 'unlimited' (default: 64M)."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_verify = {
+    .words = "verify",
+    .arguments = "[COLLECTION]",
+    .summary = "Check that all replicas are equal.",
+    .details = "Compares the digests (checksums of keys and versions) of all replicas, and changes "
+               "nothing. The record counts include tombstones, which mark deleted keys. Under "
+               "load, the writes in flight show as differences.\n\n"
+               "The digests come from the nodes' memory, so they do not show corruption on a disk. "
+               "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
+               "found so far.\n\n"
+               "Nor do they show different values under one version, which a faulty or malicious "
+               "writer can store. --values names each such key, its version and two of its nodes. "
+               "A put of the key heals it.\n\n"
+               "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
+    .examples = "kho verify\n"
+                "kho verify notes --json\n"
+                "kho verify --deep --max-rate 200M\n"
+                "kho verify notes --values",
+    .options = verify_options,
+    .words_min = 0,
+    .words_max = 1,
+    .run = verify_run,
+};
