@@ -18,22 +18,20 @@ foreach(source ${KHO_UNIT_TESTS})
   kho_cpu_limited_test(unit.${name} unit 120 unit_${name})
 endforeach()
 
-# The client's driver runs on a real loop.
-target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/io/net.c
-  ${PROJECT_SOURCE_DIR}/client/lib/io/os.c ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c
-  ${PROJECT_SOURCE_DIR}/client/lib/api/options.c)
-target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
+# These test parts of a driver. The linker takes from an archive only the objects that a test uses.
+add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver>)
+target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgConfig::UV
+  PkgConfig::JANSSON Threads::Threads)
+foreach(name net etcd_json named_options map_view preview_memory)
+  target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
+endforeach()
+foreach(name io_engine disk capacity)
+  target_link_libraries(unit_${name}_test PRIVATE kho_node_driver)
+endforeach()
 
 # The node's I/O engines are tested on the real kernel. The test can hold up their syncs.
-target_link_libraries(unit_io_engine_test PRIVATE kho_node_driver)
 target_link_options(unit_io_engine_test PRIVATE LINKER:--wrap=fsync LINKER:--wrap=pwritev2
   LINKER:--wrap=pthread_create)
-
-# The code that executes the core's file ops runs on a fake I/O engine.
-target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/disk.c)
-
-# The node's checks of memory and disk limits.
-target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capacity.c)
 
 # The simulator's seed runner is tested with fake runs.
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
@@ -48,11 +46,6 @@ set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressu
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
   unit.net_test APPEND PROPERTY LABELS realtime)
 
-# The options and the accessors of the map need no other part of the library.
-target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/options.c
-  ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c)
-target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/map_view.c)
-
 # This test also covers the node table that the CLI prints.
 target_link_libraries(unit_status_test PRIVATE kho_commands)
 
@@ -64,8 +57,6 @@ target_link_libraries(unit_search_test PRIVATE kho_test_archive)
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 target_link_options(unit_preview_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
-target_sources(unit_preview_memory_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/preview.c
-  ${PROJECT_SOURCE_DIR}/client/lib/api/options.c ${PROJECT_SOURCE_DIR}/client/lib/io/certs.c)
 
 target_compile_definitions(unit_wire_vectors_test PRIVATE
   KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/internal/proto/wire_vectors.txt")
@@ -75,7 +66,3 @@ target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)
 
 # This test makes the allocation of the N-th response buffer fail.
 target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=buffers_get)
-
-# The JSON messages exchanged with etcd.
-target_sources(unit_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/io/etcd_json.c)
-target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)
