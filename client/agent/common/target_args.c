@@ -169,17 +169,16 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
 int target_from_args(const struct args *args, struct target *ret_target, struct ops_error *error)
 {
     const char *seeds = args_text(args, "cluster");
-    if (seeds != NULL) {
-        int rc = check_seeds(args, seeds, error);
-        return rc != 0 ? rc : target_from_args_at(args, seeds, NULL, ret_target, error);
-    }
     const char *dir = args_flag(args, "dir") ? args_text(args, "dir") : LOCAL_DIR;
-    char *local = find_local(args, dir, error);
-    int rc = local != NULL ? target_from_args_at(args, local, dir, ret_target, error) : OPS_EUSAGE;
-    if (rc == 0)
-        ret_target->owned_seeds = local;
-    else
-        free(local);
+    int rc = target_from_args_at(args, seeds, seeds == NULL ? dir : NULL, ret_target, error);
+    if (rc == 0 && seeds != NULL) {
+        rc = check_seeds(args, seeds, error);
+    } else if (rc == 0) {
+        ret_target->seeds = ret_target->owned_seeds = find_local(args, dir, error);
+        rc = ret_target->seeds != NULL ? 0 : OPS_EUSAGE;
+    }
+    if (rc != 0)
+        target_fini(ret_target);
     return rc;
 }
 

@@ -1,4 +1,4 @@
-/* repair_report.h: runs one repair to completion with a progress line, and prints its result. */
+/* repair_report.h: prints the result of a repair. */
 #ifndef KHO_CLIENT_CLI_REPAIR_REPAIR_REPORT_H
 #define KHO_CLIENT_CLI_REPAIR_REPAIR_REPORT_H
 

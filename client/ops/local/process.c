@@ -265,13 +265,14 @@ static int write_pid(const struct start *start)
     return atomic_file_write(local_path(start->local, start->node, "pid", path), text, (size_t)len);
 }
 
-/* Delays all signals until the pid file is written. If one ended this program before that, `local
+/* Delays signals until the pid file is written. If one ended this program before that, `local
  * down` could not stop the new process. For the same reason, it kills the process if the file
  * cannot be written. uv_spawn() clears the mask in the child. */
 static int spawn_daemon(uv_loop_t *loop, struct start *start, const char **argv, int log)
 {
     sigset_t all, previous;
     sigfillset(&all);
+    sigdelset(&all, SIGCHLD); /* It tells the loop that a process has exited. */
     sigprocmask(SIG_BLOCK, &all, &previous);
     int rc = spawn(loop, start, argv, log, UV_PROCESS_DETACHED);
     start->spawned = true;
