@@ -93,13 +93,6 @@ int report_no_collection(const char *name)
     return report_failure(&error);
 }
 
-int report_no_node(const char *name)
-{
-    struct ops_error error;
-    ops_no_node(&error, name);
-    return report_failure(&error);
-}
-
 void exit_out_of_memory(void)
 {
     report_message("out of memory");

@@ -33,9 +33,8 @@ void report_lines(const char *lines);
 /* Records a failure for the JSON output as report_error() does, but prints nothing. Use it if the
  * command's output already shows the failure. */
 void print_set_error(int status, const char *message);
-/* Prints that the collection or the node does not exist, and returns EXIT_NO_TARGET. */
+/* Prints that the collection does not exist, and returns EXIT_NO_TARGET. */
 int report_no_collection(const char *name);
-int report_no_node(const char *name);
 
 /* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, denied,
  * other, degraded, usage, no such collection or node, a false condition, no such record or
