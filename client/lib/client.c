@@ -54,6 +54,7 @@ static void client_apply_options(struct client *client, const struct client_opti
         options->inflight_bytes_max != 0 ? options->inflight_bytes_max : CLIENT_BYTES_MAX;
     client->retained_bytes_max =
         options->retained_bytes_max != 0 ? options->retained_bytes_max : CLIENT_BYTES_MAX;
+    client->linger_ms = options->linger_ms;
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));
     client->crypto = options->crypto;
@@ -249,6 +250,8 @@ static void client_close_check(struct client *client, struct kho_now now)
 {
     if (!client->closing || client->closed)
         return;
+    if (client->linger_ms != 0)
+        kv_calls_shorten_retained(client, now.mono_ns + client->linger_ms * CLIENT_MS_NS);
     if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->retained) &&
         queue_empty(&client->internal_calls) && relay_drain(client, now)) {
         client->drained = true;

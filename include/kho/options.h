@@ -36,6 +36,9 @@
  *     The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
  *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
  *     kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
+ * linger_ms (1 to 86,400,000)
+ *     A closing client stops sending those writes to lagging replicas after this long. By default,
+ *     it sends each until its deadline, so a node that is down delays the close by that much.
  * compress_min (a size up to 16M, or "off"; default 8000)
  *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
  *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers

@@ -141,6 +141,7 @@ static const struct option {
     OPTION(hedge_ms, parse_ms_or_off),
     OPTION(inflight_bytes_max, parse_size),
     OPTION(retained_bytes_max, parse_size),
+    OPTION(linger_ms, parse_ms),
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
     OPTION(etcd, parse_etcd),

@@ -132,6 +132,7 @@ struct client {
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
+    uint32_t linger_ms; /* 0: a closing client retains each write until its deadline */
     uint32_t compress_min;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;

@@ -26,6 +26,7 @@ struct client_options {
     uint32_t compress_min; /* UINT32_MAX means "off" */
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
+    uint32_t linger_ms;
     const char *zone;
     const struct certs *certs; /* for the driver; NULL if the client has no certificate */
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */

@@ -710,6 +710,17 @@ void kv_calls_limit_retained(struct client *client)
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }
 
+void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
+{
+    QUEUE_FOREACH_SAFE (link, &client->retained) {
+        struct call *call = &KHO_CONTAINER_OF(link, struct kv_call, retained_link)->call;
+        if (call->deadline_ns <= deadline_ns)
+            continue;
+        call->deadline_ns = deadline_ns;
+        call_timer_set(client, call, deadline_ns);
+    }
+}
+
 /* Returns the status for a key op that missed its deadline. If it was waiting for a node that
  * refused the connection because of overload, that is the node's error. Otherwise it is
  * KHO_EDEADLINE. */

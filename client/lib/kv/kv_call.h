@@ -53,6 +53,8 @@ void kv_calls_detach_all(struct client *client);
  * It abandons the oldest calls until the rest fit within options.retained_bytes_max, but always
  * keeps the newest call. */
 void kv_calls_limit_retained(struct client *client);
+/* Makes the retained writes end at `deadline_ns` at the latest. */
+void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns);
 /* Frees a kv call in any state. It is for client_destroy(). */
 void kv_call_destroy(struct client *client, struct call *call);
 

@@ -32,6 +32,27 @@ static void test_close_drains(void **state)
     fake_destroy(cluster);
 }
 
+/* With linger_ms, a closing client gives a lagging replica only that long. */
+static void test_linger(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_create();
+    struct client_options options = fake_options(cluster);
+    struct fake_done put, closed = {0};
+    options.linger_ms = 1000;
+    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+    fake_node_down(cluster, 2);
+    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 60000, &put);
+    fake_run(cluster, 5000, &closed);
+    fake_assert_succeeded(&put);
+    client_close(cluster->client, &closed, cluster->now);
+    fake_run(cluster, 500, &closed);
+    assert_false(closed.completed);
+    fake_run(cluster, 1000, &closed);
+    assert_true(closed.completed);
+    fake_destroy(cluster);
+}
+
 /* Deadlines are capped at one day, so a write retained for a lagging replica cannot block close for
  * longer. */
 static void test_longest_deadline(void **state)
@@ -220,6 +241,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_close_drains),
+        cmocka_unit_test(test_linger),
         cmocka_unit_test(test_longest_deadline),
         cmocka_unit_test(test_destroy_in_the_middle),
         cmocka_unit_test(test_flush_ends_with_its_write),
