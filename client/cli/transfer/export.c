@@ -40,6 +40,7 @@ static int export_command(const struct args *args)
     struct export_options options = {.collection = args->words[0],
                                      .file = to_file ? file : NULL,
                                      .stream = stdout,
+                                     .stream_name = "standard output",
                                      .key_field = args_text(args, "key"),
                                      .header = args_text(args, "header"),
                                      .allow_ragged = args_flag(args, "allow-ragged"),

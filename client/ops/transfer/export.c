@@ -251,7 +251,8 @@ static int export_records(struct exporting *ex, struct connection *connection,
     if (rc == ex->status)
         return ops_fail(error, rc, "%s: %s", ex->options->collection, ops_strerror(rc));
     if (file == NULL)
-        return ops_fail(error, rc, "cannot write the output: %s", kho_strerror(rc));
+        return ops_fail(error, rc, "cannot write to %s: %s", ex->options->stream_name,
+                        kho_strerror(rc));
     if (rc == OPS_EFAILED)
         return ops_fail(error, rc, "no record could be exported, so %s was not written", file);
     return ops_fail(error, rc, "cannot write %s: %s", file,

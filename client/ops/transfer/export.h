@@ -9,6 +9,7 @@ struct export_options {
     const char *collection;
     const char *file; /* replaced only by a complete export; NULL to write to `stream` */
     FILE *stream;
+    const char *stream_name; /* for messages */
     const struct format *format;
     const char *key_field; /* the field from which an import will take the keys, or NULL */
     const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
