@@ -14,6 +14,9 @@
 /* How long to wait for the map authority to confirm the map. Records can be copied without it. */
 enum { REFRESH_MS = 2000 };
 
+/* How long a closing queue waits for a replica that lacks acknowledged writes. */
+#define LINGER_MS "1000"
+
 /* Opens the queue on the cluster that the connection has found. */
 static int open_queue(struct remote *remote, struct kho_options *options)
 {
@@ -24,6 +27,7 @@ static int open_queue(struct remote *remote, struct kho_options *options)
         memcpy(remote->cluster, info.cluster, sizeof info.cluster);
         hex_encode(info.cluster, sizeof info.cluster, id);
         kho_options_set(options, "cluster_id", id);
+        kho_options_set(options, "linger_ms", LINGER_MS);
         rc = kho_queue_open(options, &remote->queue);
     }
     if (rc == 0) {

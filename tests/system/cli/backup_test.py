@@ -173,6 +173,15 @@ def test_backup_starts_a_new_chain_after_a_restore_or_a_refused_cursor(cluster, 
     run(KHO, "backup", DIR, "--check")
 
 
+def test_backup_and_restore_do_not_wait_for_a_node_that_is_down(cluster):
+    cluster.kho("collection", "create", "people")
+    load(cluster, "people", range(100), "first")
+    cluster.kill("c")
+    cluster.kho("backup", DIR, "--deadline", "10m", within=30)
+    cluster.kho("restore", DIR, "people", "--as", "copy", "--deadline", "10m", within=30)
+    check_equal(records(cluster, "copy"), records(cluster, "people"), "the copy is complete")
+
+
 def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     def configure(every):
         with open(path("backup.conf"), "w", encoding="utf-8") as conf:
