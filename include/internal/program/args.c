@@ -190,12 +190,6 @@ bool args_add_default(struct args *args, const char *name, const char *text, con
     return text == NULL || args_flag(args, name) || args_set_default(args, name, text, source);
 }
 
-void args_copy_defaults(struct args *args, const struct args *from, const char *const *names)
-{
-    for (; *names != NULL; names++)
-        args_add_default(args, *names, args_text(from, *names), args_source(from, *names));
-}
-
 const char *args_environment(const char *name)
 {
     const char *value = getenv(name);

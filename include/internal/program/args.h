@@ -92,8 +92,6 @@ const struct option_spec *args_spec_find(const struct args *args, const char *na
 bool args_set_default(struct args *args, const char *name, const char *text, const char *source);
 /* Like args_set_default(), but does nothing if the option has a value, or if `text` is NULL. */
 bool args_add_default(struct args *args, const char *name, const char *text, const char *source);
-/* Adds the values that `from` has for some options as defaults. `names` ends with NULL. */
-void args_copy_defaults(struct args *args, const struct args *from, const char *const *names);
 /* Returns an option's default, even if the command line overrides it, or NULL. */
 const struct args_default *args_default(const struct args *args, const char *name);
 /* Returns the value of an environment variable, or NULL if it is unset or empty. */
