@@ -136,12 +136,12 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
     const char *what = "closed the connection";
     if (error == -ETIMEDOUT)
         return init_node_error(init, index, KHO_EDEADLINE, "stopped responding");
-    if (session->connect_op.result < 0 || error == -ENOMEM)
+    if (error == KHO_ENOTKHO)
+        what = "sent an invalid HELLO";
+    else if (session->connect_op.result < 0 || error == -ENOMEM)
         what = "cannot be reached";
     else if (session->hello_op.result < 0)
         what = "did not accept the connection handshake (HELLO)";
-    else if (error == KHO_ENOTKHO)
-        what = "sent an invalid HELLO";
     else if (init->nodes[index].state == INIT_CONNECTING && kho_error_name(error) != NULL)
         what = "refused the connection handshake (HELLO)";
     else if (error != KHO_ECONNLIMIT && kho_error_name(error) != NULL)

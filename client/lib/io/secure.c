@@ -208,8 +208,8 @@ static void filter_received(void *filter, int32_t conn, const uint8_t *bytes, si
     struct channel *channel = channel_find(filter, conn);
     if (channel->tls != NULL)
         channel_receive(filter, channel, (struct crypto_bytes){bytes, len}, now);
-    else /* a TLS server never speaks first */
-        channel_fail(filter, channel, KHO_ENOTLS, now);
+    else /* a node never speaks first */
+        channel_fail(filter, channel, KHO_ENOTKHO, now);
 }
 
 static void filter_disconnected(void *filter, int32_t conn, int error, struct kho_now now)

@@ -247,7 +247,8 @@ static void add_failures(struct snapshot *snapshot)
                 continue;
             struct finding *problem =
                 add(snapshot, failures[failure].code, node, failure_message(snapshot, node));
-            if (!advise_on_refusal(snapshot, problem, node, node->cause))
+            /* The certificate at a moved node's old address may be another node's. */
+            if (failure == MOVED || !advise_on_refusal(snapshot, problem, node, node->cause))
                 failures[failure].advise(snapshot, problem);
         }
     }

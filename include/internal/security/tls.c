@@ -17,6 +17,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include <internal/proto/wire.h>
 #include <kho/error.h>
 
 enum {
@@ -376,7 +377,9 @@ static void handshake_continue(struct tls *tls)
         tls->input_seen = true;
         if (tls->side == TLS_CLIENT && input->data[0] != TLS_FIRST_BYTE &&
             input->data[0] != SSL3_RT_ALERT) {
-            fail(tls, KHO_ENOTLS, "the response is not TLS");
+            /* A node without a certificate responds with a plain HELLO. */
+            bool is_node = input->data[0] == (uint8_t)KHO_HELLO_MAGIC;
+            fail(tls, is_node ? KHO_ENOTLS : KHO_ENOTKHO, "the response is not TLS");
             return;
         }
     }

@@ -26,10 +26,11 @@ void tls_destroy(struct tls *tls);
  * caller must call again, even without new input; otherwise all input has been consumed.
  *
  * The errors are -ECONNRESET (the peer has ended the connection), -ENOMEM and KHO_ETLS. A client
- * can also get KHO_ENOTLS. If the node's certificate is refused, both sides get KHO_ENODEEXPIRED,
- * KHO_ENODEISSUER or KHO_ENODENAME. If the client's certificate is refused, both sides get
- * KHO_ECERTEXPIRED, KHO_ECERTISSUER or KHO_ECERTNAME. The client learns of that only after its own
- * handshake is complete. A node must have the role node, and a client must have another role. */
+ * can also get KHO_ENOTLS or KHO_ENOTKHO. If the node's certificate is refused, both sides get
+ * KHO_ENODEEXPIRED, KHO_ENODEISSUER or KHO_ENODENAME. If the client's certificate is refused, both
+ * sides get KHO_ECERTEXPIRED, KHO_ECERTISSUER or KHO_ECERTNAME. The client learns of that only
+ * after its own handshake is complete. A node must have the role node, and a client must have
+ * another role. */
 int tls_receive(struct tls *tls, struct crypto_bytes *input, uint8_t *plain, size_t capacity);
 /* Returns the peer, or NULL until the handshake is complete. */
 const struct principal *tls_peer(const struct tls *tls);

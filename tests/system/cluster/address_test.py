@@ -8,6 +8,7 @@ import threading
 
 import pytest
 
+from clusters import issue
 from harness import KHO, STATUS, path, run
 from members import free_ports
 
@@ -79,6 +80,10 @@ def kho(nodes, *args, **options):
     return run(KHO, "--cluster", " , ".join(node.address for node in nodes), *args, **options)
 
 
+def as_service(nodes, *args):
+    return kho(nodes, *args, "--certs", issue("service", "application"))
+
+
 def listed(nodes):
     table = kho(nodes, *STATUS, "--details").out.decode()
     return dict(re.findall(r"^([abc]) +(\S+:\d+) ", table, re.MULTILINE))
@@ -86,15 +91,15 @@ def listed(nodes):
 
 def form_cluster(clusters, host_of_c="127.0.0.1"):
     """Returns the nodes of a new cluster with one record. The command's lists contain spaces."""
-    # These tests rename nodes and listen with --insecure.
-    nodes = [clusters.member(name, "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",), secure=False).start()
+    nodes = [clusters.member(name, "%s:%d" % (host, free_ports(1)[0])).start()
              for name, host in zip("abc", ("127.0.0.1", "127.0.0.1", host_of_c))]
     a, b, c = nodes
     result = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
                  "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
     assert result.json()["addresses"] == ",".join(node.address for node in nodes), str(result)
     kho(nodes, "collection", "create", "t")
-    kho(nodes, "put", "t", "k", "v")
+    kho(nodes, "grant", "add", "application", "t", "write", "--purpose", "test", "--until", "1y")
+    as_service(nodes, "put", "t", "k", "v")
     return nodes
 
 
@@ -131,7 +136,7 @@ def expect_moved(nodes, moved):
 
 @pytest.mark.quick
 def test_init_rejects_addresses_that_other_machines_cannot_use(clusters, not_a_node):
-    a = clusters.member("a", options=("--insecure",), secure=False).start()
+    a = clusters.member("a").start()
     result = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
     assert "%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in result.text, \
         str(result)
@@ -171,7 +176,7 @@ def test_status_finds_two_nodes_that_swapped_their_addresses(nodes):
     swap_and_restart(a, b)
     expect_moved(nodes, (a, b))
     swap_and_restart(a, b)
-    assert kho(nodes, "get", "t", "k").out.strip() == b"v"
+    assert as_service(nodes, "get", "t", "k").out.strip() == b"v"
 
 
 @pytest.mark.quick
@@ -201,12 +206,12 @@ def test_every_node_can_restart_at_another_address(nodes):
     assert moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved
     assert listed(nodes) == {node.name: node.address for node in nodes}, \
         "the map has the new addresses"
-    assert kho(nodes, "get", "t", "k").out.strip() == b"v", "the record is still there"
+    assert as_service(nodes, "get", "t", "k").out.strip() == b"v", "the record is still there"
 
 
 def test_a_loopback_cluster_takes_no_other_address_but_can_move_to_one(external_address, clusters):
     nodes = form_cluster(clusters)
-    clusters.member("d", "10.9.9.1", options=("--insecure",), secure=False).start()
+    clusters.member("d", "10.9.9.1:7700").start()
     assert "would mix loopback" in kho(nodes, "node", "add", "d", "10.9.9.1", expect=2).text, "add"
     for node, port, warnings in zip(nodes, free_ports(3), (2, 1, 0)):
         node.stop()
@@ -221,13 +226,13 @@ def test_a_name_that_resolves_only_to_loopback_causes_a_warning(external_address
     host = loopback_name()
     if host is None:
         pytest.skip("the name of this machine does not resolve only to loopback addresses")
-    *nodes, d = [clusters.member(name, "10.9.9.1:%d" % port, options=("--insecure",), secure=False)
+    *nodes, d = [clusters.member(name, "10.9.9.1:%d" % port)
                  for name, port in zip("abcd", free_ports(4))]
     clusters.of(nodes, partitions=16)
     d.start()
-    e = clusters.member("e", "%s:%d" % (host, free_ports(1)[0]), options=("--insecure",), secure=False).start()
+    e = clusters.member("e", "%s:%d" % (host, free_ports(1)[0])).start()
     warning = "warning: %s resolves only to loopback" % host
     assert warning in kho(nodes, "node", "add", "e", e.address, "--plan").text, "add warns"
     result = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
-                 "--partitions", "16")
+                 "--names", "d,e", "--partitions", "16")
     assert result.text.count(warning) == 1, "init warns: %s" % result
