@@ -57,7 +57,9 @@ struct spec {
 #define DRIVER_BYTES ((uint64_t)2 << 20)
 /* The least memory with which the core of a shard works. */
 #define CORE_BYTES_MIN (64 * MIB)
-#define FIELD(member)  offsetof(struct options, member)
+/* What a secured shard needs in addition, for its audit log and for encryption. */
+#define SECURED_BYTES (SHARD_AUDIT_MEMORY + 2 * MIB)
+#define FIELD(member) offsetof(struct options, member)
 
 /* clang-format off */
 static const struct spec check_specs[] = {
@@ -126,7 +128,7 @@ static const struct spec run_specs[] = {
      KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {{"memory", "SIZE",
       "Memory limit for index, cache and buffers, divided among the shards; at least 72M per "
-      "shard. At the limit, new keys are refused. Default: 1G."},
+      "shard, or 100M with --certs. At the limit, new keys are refused. Default: 1G."},
      KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
     {{"connections", "N",
       "Clients served at once, 1 to 16384, plus 64 more for admins. At the limit, idle clients "
@@ -411,10 +413,8 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->clients_max = capacity_clients(clients_wanted(options, shards), shards, ret_warning);
     ret_shard->connections_max = ret_shard->clients_max + CAPACITY_ADMIN_CONNECTIONS;
     uint64_t memory = shard_memory(options, shards);
-    ret_shard->memory_max = memory - kho_min(tls_memory(options, ret_shard->connections_max),
-                                             memory - kho_min(memory, CORE_BYTES_MIN));
-    if (options->certs[0] != '\0')
-        ret_shard->memory_max = kho_max(ret_shard->memory_max, CORE_BYTES_MIN + SHARD_AUDIT_MEMORY);
+    ret_shard->memory_max =
+        memory - kho_min(memory, tls_memory(options, ret_shard->connections_max));
     ret_shard->commits_max = (uint32_t)options->commits;
     ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
     ret_shard->reserve_bytes = tuning.reserve_bytes;
@@ -433,17 +433,13 @@ struct io_engine_options options_engine(const struct options *options,
                                       .busy_poll_ns = options->busy_poll_us * 1000};
 }
 
-/* The default number of clients always passes, so that --certs alone never stops a node. */
-static int tls_memory_check(const struct options *options, uint32_t shards, char *error)
+/* Returns the least --memory per shard, in MiB, with which the node can store records. */
+static uint64_t shard_mib_min(const struct options *options)
 {
-    uint64_t need = tls_memory(options, options->connections);
-    if (options->connections <= 256 || CORE_BYTES_MIN + need <= shard_memory(options, shards))
-        return 0;
-    snprintf(error, OPTIONS_ERROR_MAX,
-             "--connections %llu needs %llu MiB per shard for TLS, which --memory does not leave; "
-             "raise --memory, or lower --connections",
-             (unsigned long long)options->connections, (unsigned long long)(need / MIB) + 1);
-    return -1;
+    uint64_t clients = options->connections != 0 ? options->connections : 256;
+    uint64_t secured = SECURED_BYTES + tls_memory(options, clients + CAPACITY_ADMIN_CONNECTIONS);
+    secured += secured / 15; /* shard_memory() sets a sixteenth aside */
+    return 72 + (options->certs[0] != '\0' ? (secured + MIB - 1) / MIB : 0);
 }
 
 int options_shards_check(const struct options *options, uint32_t shards, char *error)
@@ -458,15 +454,17 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
                  (unsigned long long)options->shards);
         return -1;
     }
-    const uint64_t need = (uint64_t)shards * 72 * MIB;
+    const uint64_t need = shards * shard_mib_min(options) * MIB;
     if (options->memory_bytes >= need)
-        return tls_memory_check(options, shards, error);
+        return 0;
     /* The minimum is printed as an exact number of MiB. units_format_size() could round it down to
      * a value that is still too small. */
     snprintf(error, OPTIONS_ERROR_MAX,
-             "--memory %s is too little for %u shard%s (72 MiB each); use at least %llu MiB",
+             "--memory %s is too little for %u shard%s (%llu MiB each); use at least %llu MiB%s",
              units_format_size(options->memory_bytes, memory), shards, shards == 1 ? "" : "s",
-             (unsigned long long)(need / MIB));
+             (unsigned long long)shard_mib_min(options), (unsigned long long)(need / MIB),
+             options->certs[0] != '\0' ? ", or lower --connections, which TLS needs memory for"
+                                       : "");
     return -1;
 }
 

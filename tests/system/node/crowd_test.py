@@ -4,12 +4,13 @@ Secured nodes serve a burst of new clients, even on a busy machine."""
 
 import contextlib
 import os
+import re
 import signal
 import time
 
 import pytest
 
-from harness import BIN, Program, raise_file_limit
+from harness import BIN, NODE, Program, raise_file_limit, run
 
 
 @pytest.fixture
@@ -22,24 +23,29 @@ def start_crowd(members, clients, size, deadline_ms):
                    str(deadline_ms), environment=members.as_service())
 
 
-def crowd(members, clients, size):
-    """Returns the node's statistics while all clients are still there."""
-    program = start_crowd(members, clients, size, 200000)
-    if program.process.stdout.readline() != b"0 failures\n":
-        program.wait()
+def crowd(members, clients, size, bursts=1):
+    """Returns the node's statistics while all clients are still there. Each burst uses the same keys."""
+    programs = []
+    for _ in range(bursts):
+        programs.append(start_crowd(members, clients // bursts, size, 200000))
+        if programs[-1].process.stdout.readline() != b"0 failures\n":
+            programs[-1].wait()
     status = members.status()["a"]
-    program.wait()
+    for program in programs:
+        program.wait()
     return status.get("stats", status)
 
 
-def test_default_options_serve_thousands_of_clients(clusters, opts):
-    """The setting `clients` is their number."""
+@pytest.mark.parametrize("secure, bursts", [(True, 4), (False, 1)])
+def test_default_options_serve_thousands_of_clients(clusters, opts, secure, bursts):
+    """The setting `clients` is their number. Only an insecure node takes them in one burst, because the
+    queue of TLS handshakes is limited to a sixteenth of the open files."""
     limit = raise_file_limit()
     if limit < opts.clients + 8192:
         pytest.skip("the limit of open files is only %d" % limit)
-    node = clusters.member("a", secure=False)  # With TLS, the default memory serves fewer clients.
-    stats = crowd(clusters.of([node]), opts.clients, 300)
-    assert stats["records"] == opts.clients, "each client stored its record: %s" % stats
+    node = clusters.member("a", secure=secure)
+    stats = crowd(clusters.of([node]), opts.clients, 300, bursts)
+    assert stats["records"] == opts.clients // bursts, "each client stored its record: %s" % stats
     assert stats["connections"] > opts.clients, "all are connected, and so is the admin: %s" % stats
     assert "connections are in use" not in node.log(), "no client was evicted or refused"
 
@@ -75,15 +81,26 @@ def test_new_clients_wait_for_nodes_on_a_busy_machine(clusters):
         loop.stop(expect=None)
 
 
-def test_default_connection_limit_leaves_memory_for_records_on_a_small_node(clusters):
-    # The memory limits and counts of this file leave no room for TLS.
-    members = clusters.loopback("a", options=("--memory", "72M"), secure=False)
+def least_memory(clusters, *options):
+    """Returns the --memory that a secured node asks for if it has too little."""
+    node = clusters.member("refused")
+    result = run(NODE, "run", node.data, *node.security, "--memory", "72M", *options, expect=2)
+    return re.search(r"use at least (\d+) MiB", result.text)[1] + "M"
+
+
+def test_secured_node_does_not_start_without_memory_for_records(clusters):
+    assert least_memory(clusters) == "100M"
+
+
+@pytest.mark.parametrize("secure, memory", [(True, "100M"), (False, "72M")])  # Each has its own minimum.
+def test_default_connection_limit_leaves_memory_for_records_on_a_small_node(clusters, secure, memory):
+    members = clusters.loopback("a", options=("--memory", memory), secure=secure)
     assert crowd(members, 3, 300)["records"] == 3
 
 
 def test_small_node_serves_a_burst_of_large_values(clusters, opts):
     """The settings are `large_clients` and `large_bytes`."""
-    connections = opts.large_clients * 2 // 3
-    members = clusters.loopback("a", options=("--memory", "72M", "--connections", str(connections)), secure=False)
+    limit = "--connections", str(opts.large_clients * 2 // 3)
+    members = clusters.loopback("a", options=("--memory", least_memory(clusters, *limit), *limit))
     stats = crowd(members, opts.large_clients, opts.large_bytes)
     assert stats["records"] == opts.large_clients, "each client stored its record: %s" % stats
