@@ -1,17 +1,17 @@
 """A node with a full disk refuses writes before acknowledging them, and reports the cause. Reads
-still succeed, deletes use the reserve, and writes resume when space is freed.
+still succeed, deletes use the reserve, and writes resume when space is freed. Once a node cannot
+write its audit log, it serves only the collections that are not audited.
 
 The disk is a small file system image that is mounted only for this test. The test is skipped
 without root or a loop device.
 """
 
 import os
-import subprocess
 
 import pytest
 
 from disks import disk, enter_mount_namespace
-from harness import NODE, STATUS, path, say, start_subprocess, wait_for
+from harness import STATUS, path, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -23,7 +23,7 @@ SIZE = 1400 * MIB  # a node keeps 1 GiB free by default
 def directory(io_engine):
     """A place for a cluster, on a small disk that its nodes share."""
     enter_mount_namespace()
-    return os.path.join(disk("shared", SIZE), "cluster")
+    return disk("shared", SIZE)
 
 
 def free():
@@ -41,9 +41,16 @@ def free_space():
     os.unlink(path("disk-shared", "ballast"))
 
 
-def put_records(cluster):
+def start_cluster(clusters, directory, *options):
+    """Returns a cluster with records in the audited collection `records` and the unaudited `public`."""
+    cluster = clusters.of([clusters.member(name, data=os.path.join(directory, name), options=options)
+                           for name in "abc"])
+    cluster.kho("collection", "create", "public", "--audit", "off")
+    cluster.admit("public")
+    cluster.kho("put", "public", "key", "value")
     for number in range(20):
         cluster.kho("put", "records", "key-%d" % number, "value %d" % number, within=20)
+    return cluster
 
 
 def wait_refused(cluster, what, *args):
@@ -62,9 +69,7 @@ def wait_accepted(cluster, what, *args):
 
 
 def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, directory):
-    # A secured node also refuses reads once it cannot write its audit log.
-    cluster = clusters.local(directory=directory, secure=False)
-    put_records(cluster)
+    cluster = start_cluster(clusters, directory)
 
     say("only the reserve is free: puts are refused, but deletes and reads succeed")
     fill(700 * MIB)
@@ -77,9 +82,9 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
     cluster.kho("get", "records", "key-19", expect=1)
     result = cluster.kho("import", "records", "-", "--format", "lines", stdin=b"x\n" * 5, expect=6)
     assert "reserved space" in result.text, "an import reports the full disk: %s" % result
-    for name in cluster.names:
-        wait_for("node %s logs the change in free space" % name,
-                 lambda: "the disk is full to its reserve" in cluster.log(name))
+    for node in cluster:
+        wait_for("node %s logs the change in free space" % node.name,
+                 lambda: "the disk is full to its reserve" in node.log())
     assert "disk low" in cluster.kho(*STATUS, expect=3).text, "kho status reports the full disk"
 
     say("less than half of the reserve is free: deletes are refused too")
@@ -87,41 +92,35 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
     wait_refused(cluster, "a del is refused", "del", "records", "key-18")
     assert cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed"
 
-    say("no space is free: nodes start and serve reads")
+    say("no space is free: nodes start, and serve the reads that they need not log")
+    for node in cluster:
+        node.stop()
     fill(0)
-    for name in cluster.names:
-        cluster.stop(name)
-        cluster.start(name)
-    assert cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed"
-    wait_refused(cluster, "a put is refused", "put", "records", "more", "v")
+    for node in cluster:
+        node.start()
+    assert cluster.kho("get", "public", "key").out == b"value", "unaudited reads still succeed"
+    wait_for("audited reads are refused",
+             lambda: cluster.kho("get", "records", "key-17", "--json", expect=None).json()["code"] == "EAUDIT")
+    wait_refused(cluster, "a put is refused", "put", "public", "more", "v")
     assert "disk full" in cluster.kho(*STATUS, expect=3).text, "kho status reports the full disk"
 
     say("writes resume when space is freed")
     free_space()
     wait_accepted(cluster, "a put is accepted", "put", "records", "more", "after")
     assert cluster.kho("get", "records", "more").out == b"after", "the new value is read back"
-    for name in cluster.names:
-        wait_for("node %s logs the change in free space" % name,
-                 lambda: "the disk has free space again" in cluster.log(name))
-        assert cluster.log(name).count("the disk is full to its reserve") == 2, \
+    for node in cluster:
+        wait_for("node %s logs the change in free space" % node.name,
+                 lambda: "the disk has free space again" in node.log())
+        assert node.log().count("the disk is full to its reserve") == 2, \
             "the full disk is logged once, and again after the restart"
+    wait_for("every node writes its audit log again",
+             lambda: not any(node["conditions"] for node in cluster.status().values()))
     cluster.kho("repair", within=60)
     cluster.kho("verify")
 
 
 def test_accepted_writes_survive_if_a_disk_without_a_reserve_fills(clusters, directory):
-    cluster = clusters.local(directory=directory, secure=False)
-    put_records(cluster)
-    cluster.kho("local", "down")
-    for name in cluster.names:
-        address = "127.0.0.1:%d" % cluster.port(name)
-        with open(path(name + ".log"), "ab") as log:
-            process = start_subprocess(
-                [NODE, "run", cluster.data(name), "--listen", address, "--reserve", "0"],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        with open(os.path.join(cluster.dir, name, "pid"), "w", encoding="ascii") as file:
-            file.write("%d\n" % process.pid)  # lets `kho local` manage the process
-    wait_accepted(cluster, "the cluster serves", *STATUS)
+    cluster = start_cluster(clusters, directory, "--reserve", "0")
     fill(40 * MIB)  # a segment is 32 MiB, so only one node can create another
     with open(path("blob"), "wb") as blob:
         blob.write(os.urandom(4 * MIB))

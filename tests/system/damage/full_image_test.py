@@ -1,7 +1,8 @@
 """No acknowledged write is lost when a disk fills to its last block under load.
 
 Each node has its own small ext4 file system. One disk fills, and then all. Writes fail with
-ENOSPACE, and resume when space is freed. Every operation is checked.
+ENOSPACE, and resume when space is freed. Every operation is checked. If the collection is audited,
+reads and writes fail with EAUDIT instead, as soon as the nodes cannot log them.
 
 Settings for --set: rounds=N, seed=N, json=FILE.
 
@@ -42,13 +43,15 @@ def free_space(member):
 
 
 def put(members):
-    return members.kho("--deadline", "3s", "put", "others", "probe", "v", expect=None, within=30)
+    return members.kho("--deadline", "3s", "put", "probes", "probe", "v", expect=None, within=30)
 
 
-def full(member, log_offset):
-    """Returns True if the node has logged that it has no space for a segment, whether the
-    allocation failed or the node foresaw that."""
+def full(member, log_offset, audited):
+    """Returns True if the node refuses the load. Without auditing, it logs that it has no space for
+    a segment, whether the allocation failed or the node foresaw that."""
     output = member.log()[log_offset:]
+    if audited:
+        return any("audit" in line and "failed, and is tried again" in line for line in output.splitlines())
     return "no disk space for " in output or "too few for another segment" in output
 
 
@@ -67,26 +70,32 @@ def kill_on_full_disk(story, member):
         story.fired("start_refused")
 
 
-def refused(members, load):
+def refused(members, load, audited):
     assert load.process.poll() is None, "the load is still running"
-    return put(members).code == 6
+    result = put(members)
+    return "cannot write to its audit log" in result.text if audited else result.code == 6
 
 
-def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, settings):
+@pytest.mark.parametrize("audited", [True, False], ids=["audit_on", "audit_off"])
+def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, settings, audited):
     opts = settings(rounds=1, seed=1, json="")
     random.seed(opts.seed)
     enter_mount_namespace()
     ports = free_ports(3)
-    # A secured node also refuses reads once it cannot write its audit log.
     members = clusters.of([
         clusters.member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
-                        data=os.path.join(disk(name, 400 * MIB), "data"), secure=False)
+                        data=os.path.join(disk(name, 400 * MIB), "data"))
         for name, port in zip("abc", ports)])
-    members.kho("collection", "create", "others")
+    members.kho("collection", "set", "records", "--audit", "on" if audited else "off")
+    members.kho("collection", "create", "others", "--audit", "off")
+    members.admit("others")
+    members.kho("collection", "create", "probes", "--audit", "on" if audited else "off")
+    members.admit("probes")
+    refusal = "EAUDIT" if audited else "ENOSPACE"
     members.kho("put", "others", "known", "before")
     # A write to a full disk may fail like any other write, after which the shard is read-only (R4).
     story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
-                  allowed=OUTAGE_ERRORS | {"ENOSPACE", "EREADONLY"})
+                  allowed=OUTAGE_ERRORS | {"ENOSPACE", "EREADONLY", refusal})
     story.expect_faults("one_full", "all_full", "refused", "space_freed", "kill_while_full")
 
     for _ in range(opts.rounds):
@@ -96,7 +105,7 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
         say("the disk of %s is full" % one.name)
         log_offset = len(one.log())
         fill(one)
-        wait_for("the node reports that its disk is full", lambda: full(one, log_offset), 90)
+        wait_for("the node reports that its disk is full", lambda: full(one, log_offset, audited), 90)
         story.fired("one_full")
         story.wait_for_progress(load, 1000)
         assert free(one) < MIB, "the disk is completely full: %d bytes are free" % free(one)
@@ -109,17 +118,17 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
         for member in members:
             if member is not one:
                 fill(member)
-        wait_for("writes are refused", lambda: refused(members, load), 90)
+        wait_for("writes are refused", lambda: refused(members, load, audited), 90)
         story.fired("all_full")
         load.stop()
-        assert story.statuses.get("ENOSPACE", 0) > 0, "clients got ENOSPACE: %s" % story.statuses
-        story.fired("refused", story.statuses["ENOSPACE"])
-        # Reads succeed, except those that need a rewrite.
-        reads = story.load(rate=2000, operations=4000).wait()
-        assert reads["read"] + reads["absent"] > 300, \
-            "reads succeed while the disks are full: %s" % reads
+        assert story.statuses.get(refusal, 0) > 0, "clients got %s: %s" % (refusal, story.statuses)
+        story.fired("refused", story.statuses[refusal])
+        if not audited:  # Reads succeed, except those that need a rewrite.
+            reads = story.load(rate=2000, operations=4000).wait()
+            assert reads["read"] + reads["absent"] > 300, \
+                "reads succeed while the disks are full: %s" % reads
         assert members.kho("get", "others", "known").out == b"before", \
-            "a record that all replicas have is readable"
+            "an unaudited record that all replicas have is readable"
 
         say("space is freed")
         for member in members:
