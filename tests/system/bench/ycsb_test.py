@@ -62,6 +62,7 @@ def interrupt(scratch, *args):
 def test_all_workloads_run_on_local_nodes(scratch):
     result = run(*YCSB, "--records", "100", "--operations", "400", "--threads", "4", "--json", "-",
                  within=200)
+    assert result.json()["security"] == "service", "the default is the production configuration"
     phases = {phase["name"]: phase for phase in result.json()["phases"]}
     found = {name: [each["name"] for each in phase["operations"]] for name, phase in phases.items()}
     assert (found == {"load": ["insert"], "a": ["read", "update"], "b": ["read", "update"], "c": ["read"],
