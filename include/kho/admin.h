@@ -174,8 +174,8 @@ struct kho_node_status {
     /* `stat_count` names, parallel to `stats`; see kho_stat_description. */
     const char *const *stat_names;
     const uint64_t *stats;
-    /* The version of kho-node, such as "0.1.0". It is NULL if the node did not respond or is too
-     * old to report it; `commit_latency` is then NULL too, and `operation_count` is 0. */
+    /* The version of kho-node, such as "0.1.0". It is NULL if the node did not respond or sent
+     * invalid metrics; `commit_latency` is then NULL too, and `operation_count` is 0. */
     const char *version;
     const struct kho_latency
         *commit_latency; /* from starting a commit's write until it is durable */
@@ -506,8 +506,9 @@ KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t d
  * hold.
  *
  * Writes in flight to a name that passes to another collection end with KHO_ECOLLECTIONGONE, and
- * may be retried. The call ends with KHO_ENOCOLLECTION if `name` does not exist, which is also the
- * result of repeating a successful call. */
+ * may be retried. Those that a replica may have stored end in doubt instead. The call ends with
+ * KHO_ENOCOLLECTION if `name` does not exist, which is also the result of repeating a successful
+ * call. */
 KHO_API int kho_collection_rename(struct kho *client, const char *name, const char *to,
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

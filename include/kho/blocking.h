@@ -77,7 +77,8 @@ struct kho_blocking_scan;
 KHO_API int kho_blocking_scan_open(struct kho_blocking *client, const char *collection,
                                    size_t memory_max, struct kho_blocking_scan **ret_scan);
 /* Fetches the next page, sets ret->records and ret->done, and returns like kho_blocking_list. After
- * a failed page, call it again to continue: no record is skipped or repeated. */
+ * a failed page, call it again to continue: no record is skipped or repeated. After -ENOMEM, all
+ * later pages may fail. */
 KHO_API int kho_blocking_scan_next(struct kho_blocking_scan *scan, uint32_t deadline_ms,
                                    struct kho_completion *ret);
 /* Frees a scan, complete or not. NULL is allowed. */

@@ -36,7 +36,8 @@ enum kho_feed_start {
 KHO_API int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
                                  struct kho_feed_cursor *ret_cursor);
 /* Returns the time, in milliseconds since 1970 by the nodes' clocks, up to which everything has
- * been delivered. Returns 0 if the first round has not ended or the cursor is damaged. */
+ * been delivered. After a clock fault, it can be in the future (R15). Returns 0 if the first round
+ * has not ended or the cursor is damaged. */
 KHO_API uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor);
 
 /* Creates a feed that starts at `from` (copied; NULL is the start). The caller frees *ret_feed with

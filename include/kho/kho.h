@@ -1,13 +1,15 @@
 /* kho.h: the part of libkho that a service needs to store and read records.
  *
  * This header has the calls for programs with a libuv loop. blocking.h has the same calls for
- * programs without an event loop, and queue.h has them for other event loops and for bindings. The
- * other installed headers are options.h (a client's options), observe.h (its counters and log
- * events), admin.h (inspecting, repairing and changing a cluster) and error.h (the error codes).
+ * programs without an event loop, and queue.h has them for other event loops and for bindings. See
+ * also options.h (a client's options), observe.h (its counters and log events), admin.h
+ * (inspecting, repairing and changing a cluster) and error.h (the error codes).
  *
  * The guarantee: a write that ends with KHO_APPLIED is on stable storage on a majority of the
  * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
- * one. No option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R15.
+ * one. No option weakens this. It assumes that disks keep what they have synced
+ * (node/doc/durability.md), and that keys do not collide (KHO_ECOLLISION). GLOSSARY.md defines the
+ * terms, and INVARIANTS.md the rules R1 to R15.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.
@@ -21,7 +23,8 @@
  * - The data passed to a callback (results, keys, values) is valid only until the callback returns.
  * - Each call ends by its deadline, which is in milliseconds from now. 0 selects the option
  *   deadline_ms. A longer deadline than KHO_DEADLINE_MAX_MS is shortened to that. While a
- *   majority of the replicas is unreachable, calls fail immediately, so wait before you retry.
+ *   majority of the replicas is unreachable, calls fail immediately, so wait before you retry. If
+ *   those replicas accept connections but hang, calls wait until their deadline.
  * - A batch is not atomic. Each record has its own result, in the order of the items. Items with
  *   equal keys are applied in array order. One client sends its puts of a key in submission order,
  *   with increasing versions.
@@ -52,8 +55,8 @@ struct kho;
 struct kho_scan;
 
 /* The version of a record. Writes to one key are ordered by counter, then by writer. A counter is
- * the time in milliseconds since 1970 times 2^20, unless it had to be higher to exceed the key's
- * previous version. */
+ * about the nodes' time in milliseconds since 1970 times 2^20. It can be ahead of that time: by
+ * seconds after a crash or a slow write, and by more after a clock fault (R15). */
 struct kho_version {
     uint64_t counter;
     uint32_t writer;
@@ -68,8 +71,12 @@ enum kho_outcome {
 
 /* Identifies a write that is in doubt. A token is plain bytes, so it may be stored and used by
  * another process. A retry with the token and the same collection, key and value needs no condition
- * and never writes the value. It reports that the write was applied, or KHO_ENOTAPPLIED if it must
- * be repeated without the token, or KHO_EUNDECIDABLE if it stays permanently in doubt. */
+ * and never applies the write twice, but it may finish the first attempt. It reports that the write
+ * was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or KHO_EUNDECIDABLE if
+ * it stays permanently in doubt. Retry promptly: two later writes of the key hide the outcome, and
+ * so may one that could not read its predecessor, a purge of tombstones, or an accepted loss of
+ * data. A token identifies its collection only by name, so do not use it after that name has passed
+ * to another collection. */
 struct kho_token {
     uint8_t bytes[64];
 };
@@ -169,13 +176,15 @@ KHO_API void kho_reload_certs(struct kho *client);
 KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The
- * client waits until every acknowledged write has reached all replicas or its deadline. It then
- * closes its connections, runs `closed` (which may be NULL) and frees itself. Call this function
- * only once, and do not use the client after `closed` has run. A NULL client is allowed. */
+ * client waits until every acknowledged write has reached all replicas or its deadline, or until
+ * the option linger_ms ends that wait. It then closes its connections, runs `closed` (which may be
+ * NULL) and frees itself. Call this function only once, and do not use the client after `closed`
+ * has run. A NULL client is allowed. */
 KHO_API void kho_close(struct kho *client, kho_done_cb closed, void *arg);
 
-/* Cancels a call. Its callback runs with KHO_ECANCELED, and writes that were already sent have the
- * outcome KHO_IN_DOUBT. Cancelling a call that has ended has no effect. */
+/* Cancels a call. Records that have ended keep their results. A write that a replica may have
+ * stored ends with KHO_EINDOUBT, and everything else with KHO_ECANCELED. Cancelling a call that has
+ * ended has no effect. */
 KHO_API void kho_cancel(struct kho *client, kho_call_id call);
 
 /* --- Records ---------------------------------------------------------------------------------- */
@@ -192,23 +201,28 @@ KHO_API void kho_cancel(struct kho *client, kho_call_id call);
  * -ENOMEM, -EINVAL, and KHO_EBUSY if the option inflight_bytes_max is reached (wait with
  * kho_on_capacity). A call never gets KHO_EBUSY while nothing else is in flight.
  *
- * Errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
+ * The usual errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
- * KHO_EDAMAGED, -ENOMEM. get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write
- * with a token KHO_ENOTAPPLIED or KHO_EUNDECIDABLE. */
+ * KHO_EDAMAGED, KHO_EDENIED, KHO_EAUDIT, -ENOMEM. A write can also report KHO_ECHANGED,
+ * KHO_ENOEXPIRY, KHO_EQUOTA, KHO_EHELD, KHO_ETOOFAR and, even without a token, KHO_EUNDECIDABLE.
+ * get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write with a token
+ * KHO_ENOTAPPLIED. */
 KHO_API int kho_put(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
 KHO_API int kho_del(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
-/* Stores each value under a new 16-byte key, which the result contains. This takes one round trip,
- * whereas a put takes two. */
+/* Stores each value under a new 16-byte key, which the result contains. This normally takes one
+ * round trip, whereas a put takes two. It takes more if the caller passes the key, the partition is
+ * rebalancing, the collection is under a legal hold, versions are ahead of the clocks, or the
+ * replicas refuse the first ballot (R8.10). */
 KHO_API int kho_append(struct kho *client, const char *collection, const struct kho_item *items,
                        size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                        kho_call_id *ret_call);
 /* Reads the newest value of each key, and verifies it against the content hash that its writer
- * computed. */
+ * computed. If the replicas disagree, the call first rewrites the record (R8.7), so it can fail if
+ * they refuse writes. With KHO_ENOTFOUND, the result may have the version of a deletion. */
 KHO_API int kho_get(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
@@ -229,9 +243,11 @@ KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 /* Waits until all writes submitted earlier are on all R replicas. The callback then receives 0.
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
- * replica was unreachable for too long or the option retained_bytes_max was reached. kho_repair
- * copies such writes. Such a write does not make this flush fail if another flush had already
- * failed because of it before this one began. */
+ * replica refused it or was unreachable for too long, or the option retained_bytes_max was reached.
+ * A service in a secured cluster also gives up if the map changes. kho_repair copies such writes. A
+ * write that ended in doubt has the same effect on a flush, even if it has been resolved since.
+ * Such a write does not make this flush fail if another flush had already failed because of it
+ * before this one began. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Listing ---------------------------------------------------------------------------------- */
@@ -259,8 +275,8 @@ enum { KHO_LIST_WITH_VALUES = 1 };
  *
  * A page can fail like a get, and also with:
  * - KHO_ECOLLECTIONGONE: the earlier pages came from another collection that had this name.
- * - KHO_EFULL, KHO_ENOSPACE or KHO_EREADONLY: a record must be copied to more replicas before it
- *   can be returned (read repair), and those rejected the copy until the deadline. */
+ * - KHO_EFULL, KHO_ENOSPACE or KHO_EREADONLY: the replicas disagree about a record, so it must be
+ *   rewritten before it can be returned (R8.7), and too many of them refused that. */
 KHO_API int kho_list(struct kho *client, const char *collection, const struct kho_cursor *from,
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);

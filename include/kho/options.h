@@ -21,7 +21,8 @@
  *     The deadline of calls whose own deadline is 0.
  * unavailable_after_ms (1 to 86,400,000; default 2,000)
  *     Calls fail with KHO_EUNAVAILABLE if a majority of the replicas has not responded for this
- *     long and fresh connection attempts have failed. A busy node counts as responding.
+ *     long and fresh connection attempts have failed. A busy node counts as responding. If a
+ *     majority accepts connections but hangs, calls wait until their deadline instead.
  * hedge_ms (1 to 86,400,000, or "off"; default 50)
  *     A read first queries only a quorum of the replicas. If a request takes longer than the recent
  *     99th percentile (at least 1 ms), the client hedges: it also sends the request to another

@@ -13,7 +13,7 @@ _~/.config/kho/kho.conf_
 
 *kho*(1) takes each global option from the first of these sources that sets it:
 the command line, the environment, the user's file, and the system's file. The
-repair daemon and the monitor read the system's file too. The library reads
+jobs of *kho-agent*(8) read the same files. The library reads
 neither file.
 
 Each line has the form _name_ = _value_, and is at the top of the file or in the

@@ -67,7 +67,7 @@ missing.
 	Store or delete records.
 
 *kho_append*()
-	Stores values under generated keys, in one round trip instead of two.
+	Stores values under generated keys, normally in one round trip instead of two.
 
 *kho_get*(), *kho_stat*()
 	Read records, or only their lengths, versions and hashes.
@@ -93,11 +93,12 @@ record has its own status. Every call ends by its deadline.
 	The write is durable on a quorum.
 
 *KHO_NOT_APPLIED*
-	No replica has the write, and none ever will.
+	No read has returned the write, and none ever will.
 
 *KHO_IN_DOUBT*
 	The write may be stored now or later. Retry it with the token in its result,
-	so that it takes effect only once.
+	which tells whether it was applied. After *KHO_ENOTAPPLIED*, repeat it without
+	the token. After *KHO_EUNDECIDABLE*, later writes hide the outcome for ever.
 
 # RETURN VALUE
 
