@@ -17,7 +17,8 @@ THREADS_ON_DEMAND = 4 + len(os.sched_getaffinity(0))
 def load(script, cluster, operation, in_flight, calls):
     """Runs a load and checks that it is flat. Returns its highest number of threads."""
     samples = run(script, "load", cluster.seeds(), "records", operation,
-                  str(in_flight), "1", str(calls), path("values"), within=300).json()["samples"]
+                  str(in_flight), "1", str(calls), path("values"), within=300,
+                  environment=cluster.as_service()).json()["samples"]
     rss, fds, threads = ([each[name] for each in samples] for name in ("rss_bytes", "fds", "threads"))
     say(f"{calls} {operation}s, {in_flight} in flight: MiB {[size >> 20 for size in rss]}, "
         f"descriptors {fds}, threads {threads}")
@@ -32,7 +33,7 @@ def load(script, cluster, operation, in_flight, calls):
 @pytest.mark.unsanitized
 def test_resources_stay_flat(script, clusters, settings):
     calls = settings(calls=1_000_000).calls
-    cluster = clusters.local(secure=False)  # The load takes no certificates.
+    cluster = clusters.local()
     with open(path("values"), "wb") as values:
         values.writelines(b"%0300d" % number for number in range(1000))
     load(script, cluster, "put", 512, calls)

@@ -12,11 +12,6 @@ EXAMPLE_LINES_MAX = 40
 EXAMPLES = {"python": "example*.py", "go": "example*/**/*.go", "java": "Example.java"}
 
 
-@pytest.fixture
-def cluster(clusters):
-    return clusters.local(None, secure=False)  # The programs take no certificates.
-
-
 def test_example_is_short(language):
     examples = glob.glob(f"{ROOT}/client/bindings/{language}/**/{EXAMPLES[language]}",
                          recursive=True)
@@ -28,13 +23,16 @@ def test_example_is_short(language):
 
 
 @pytest.mark.unsanitized
-def test_example_can_run_twice(script, cluster):
+def test_example_can_run_twice(script, clusters):
+    cluster = clusters.local(None, secure=False)  # The examples are written for a trial cluster.
     for _ in range(2):  # The second run finds that its collection exists.
         say(run(script, "example", cluster.seeds()).text)
 
 
 @pytest.mark.unsanitized
-def test_binding_passes_its_own_tests(script, cluster):
+def test_binding_passes_its_own_tests(script, clusters):
+    """The tests create collections, so they run as an admin."""
+    cluster = clusters.local(None)
     pids = " ".join(str(cluster.pid(name)) for name in cluster.names)
-    tests = Program(script, "test", cluster.seeds(), environment={"KHO_NODE_PIDS": pids})
+    tests = Program(script, "test", cluster.seeds(), environment={"KHO_NODE_PIDS": pids, "KHO_CERTS": cluster.admin})
     say(tests.wait(within=240).text)

@@ -30,7 +30,7 @@ func TestEndedContextWritesNothing(t *testing.T) {
 	cancelled, cancel := context.WithCancel(background)
 	cancel()
 	expect(t, errorOf(client.Delete(cancelled, collection, key)), context.Canceled, kho.ErrCanceled)
-	expect(t, errorOf(kho.Open(cancelled, cluster)), context.Canceled)
+	expect(t, errorOf(kho.Open(cancelled, cluster, certs)), context.Canceled)
 	must(client.Get(background, collection, key))
 }
 
@@ -41,7 +41,7 @@ func TestContextEndsCallInFlight(t *testing.T) {
 		return errorOf(client.Get(ctx, collection, key))
 	}), context.Canceled, kho.ErrCanceled)
 	expect(t, interrupt(func(ctx context.Context) error {
-		return errorOf(kho.Open(ctx, cluster))
+		return errorOf(kho.Open(ctx, cluster, certs))
 	}), context.Canceled)
 
 	ctx, cancel := context.WithTimeout(background, 50*time.Millisecond)

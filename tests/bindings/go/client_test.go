@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 	if os.Args[len(os.Args)-1] != "child" {
 		os.Exit(m.Run())
 	}
-	client, err := kho.Open(background, cluster)
+	client, err := kho.Open(background, cluster, certs)
 	if err != nil {
 		fmt.Println(errors.Is(err, kho.ErrLibrary), err, kho.ErrNotFound)
 		return

@@ -22,6 +22,7 @@ import (
 var (
 	background = context.Background()
 	cluster    = os.Getenv("KHO_CLUSTER")
+	certs      = kho.WithOption("certs", os.Getenv("KHO_CERTS"))
 	key, value = []byte("key"), []byte("value")
 )
 
@@ -48,6 +49,7 @@ func expect(t *testing.T, err error, targets ...error) {
 // connect opens a client whose calls wait for paused nodes.
 func connect(options ...kho.Option) *kho.Client {
 	return must(kho.Open(background, cluster, append([]kho.Option{
+		certs,
 		kho.WithOption("deadline_ms", "100000"),
 		kho.WithOption("unavailable_after_ms", "100000"),
 	}, options...)...))

@@ -496,6 +496,7 @@ final class ClientTest {
     /** Opens a client that keeps waiting for stopped nodes, however slow this machine is. */
     private static Client open(Map<String, String> options) {
         Map<String, String> all = new HashMap<>(options);
+        all.put("certs", System.getenv("KHO_CERTS"));
         all.put("deadline_ms", "60000");
         all.put("unavailable_after_ms", "60000");
         return Client.open(cluster, all);

@@ -9,6 +9,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiConsumer;
@@ -42,7 +43,8 @@ final class Load {
     public static void main(String[] args) throws IOException {
         long calls = Long.parseLong(args[5]);
         long warmUp = calls / 4;
-        try (Client client = Client.open(args[0])) {
+        String certs = System.getenv("KHO_CERTS");
+        try (Client client = Client.open(args[0], certs == null ? Map.of() : Map.of("certs", certs))) {
             Load load = new Load(client, args);
             load.new Phase(0, warmUp).run();
             List<String> samples = new ArrayList<>(List.of(sample(0)));

@@ -30,6 +30,7 @@ import kho
 from kho import _calls, _native, _retries
 
 CLUSTER = sys.argv.pop(1)
+CERTS = os.environ["KHO_CERTS"]
 NOTES = f"python.{os.getpid()}"
 PAGED = f"{NOTES}.paged"
 CAS = f"{NOTES}.cas"
@@ -38,10 +39,18 @@ PAGED_KEYS = sorted(b"%d" % i for i in range(200))
 PATIENT = {"deadline_ms": 60_000, "unavailable_after_ms": 60_000}
 
 
+def connect(certs=CERTS, **options):
+    return kho.connect(CLUSTER, certs=certs, **options)
+
+
+def connect_async(**options):
+    return kho.connect_async(CLUSTER, certs=CERTS, **options)
+
+
 def setUpModule():
     logging.getLogger("kho").addHandler(logging.NullHandler())
     logging.getLogger("asyncio").setLevel(logging.ERROR)
-    with kho.connect(CLUSTER) as client:
+    with connect() as client:
         client.create_collection(NOTES)
         client.create_collection(CAS, expiry=True)
         client.create_collection(PAGED)
@@ -115,7 +124,8 @@ def increment(value):
 
 def run_python(program, **environment):
     return subprocess.run(
-        [sys.executable, "-c", inspect.cleandoc(program), CLUSTER, NOTES],
+        [sys.executable, "-c", inspect.cleandoc(program)]
+        + [CLUSTER, NOTES, CERTS],
         env=os.environ | environment,
         capture_output=True,
         text=True,
@@ -166,9 +176,9 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(calls(kho.Client), calls(kho.AsyncClient))
 
     def test_an_option_may_be_a_path_or_none(self):
-        kho.connect(CLUSTER, certs=None, purpose=None).close()
+        connect(certs=Path(CERTS), purpose=None).close()
         with self.assertRaisesRegex(kho.Error, "/nonexistent/cert.pem"):
-            kho.connect(CLUSTER, certs=Path("/nonexistent"))
+            connect(certs=Path("/nonexistent"))
 
     def test_missing_or_old_library_says_how_to_install_it(self):
         program = "import kho; print('imported'); kho.connect('localhost')"
@@ -180,15 +190,15 @@ class PackageTest(unittest.TestCase):
     def test_exit_with_open_clients_and_calls_in_flight(self):
         result = run_python("""
             import asyncio, kho, sys, threading
-            _, cluster, notes = sys.argv
-            client, busy = kho.connect(cluster), threading.Event()
+            _, cluster, notes, certs = sys.argv
+            client, busy = kho.connect(cluster, certs=certs), threading.Event()
             def write():
                 while client.put(notes, "exit", "value"):
                     busy.set()
             threading.Thread(target=write, daemon=True).start()
             async def main():
                 global other, task
-                other = await kho.connect_async(cluster)
+                other = await kho.connect_async(cluster, certs=certs)
                 task = asyncio.create_task(other.put(notes, "exit", "value"))
                 await asyncio.sleep(0)
             asyncio.run(main())
@@ -200,11 +210,12 @@ class PackageTest(unittest.TestCase):
         result = run_python("""
             import contextlib, kho, os, resource, sys
             kho._native.library()
+            _, cluster, _, certs = sys.argv
             def status_of_child(prepare):
                 if os.fork() == 0:
                     prepare()
                     with contextlib.suppress(kho.Error):
-                        kho.connect(sys.argv[1], timeout=0.1).close()
+                        kho.connect(cluster, certs=certs, timeout=0.1).close()
                     os._exit(0)
                 return os.wait()[1]
             print({status_of_child(lambda: os.closerange(0, 3))} | {
@@ -218,7 +229,7 @@ class PackageTest(unittest.TestCase):
 
     def test_a_signal_in_the_event_loop_loses_no_completion(self):
         async def start():
-            client = await kho.connect_async(CLUSTER)
+            client = await connect_async()
             return client, asyncio.gather(
                 *(client.put(NOTES, "signal", "value") for _ in range(20))
             )
@@ -235,7 +246,7 @@ class PackageTest(unittest.TestCase):
 
 class ClientTest(Checks, unittest.TestCase):
     def setUp(self):
-        self.client = self.enterContext(kho.connect(CLUSTER, **PATIENT))
+        self.client = self.enterContext(connect(**PATIENT))
         self.client.put(NOTES, "key", "value")
         self.client.flush()
 
@@ -259,7 +270,7 @@ class ClientTest(Checks, unittest.TestCase):
             (TypeError, lambda: client.get(NOTES, "key", timeout="1")),
             (TypeError, lambda: client.delete_batch(NOTES, "key")),
             (TypeError, lambda: client.resolve(None)),
-            (TypeError, lambda: kho.connect(CLUSTER, zone=[])),
+            (TypeError, lambda: connect(zone=[])),
             (ValueError, lambda: kho.connect(CLUSTER + "\0")),
             (ValueError, lambda: client.flush(timeout=float("nan"))),
             (ValueError, lambda: client.list(NOTES, cursor=b"short")),
@@ -410,7 +421,7 @@ class ClientTest(Checks, unittest.TestCase):
     def test_threads_wait_for_room(self):
         keys = [f"thread {i}" for i in range(64)]
         with (
-            kho.connect(CLUSTER, inflight_bytes_max=1) as client,
+            connect(inflight_bytes_max=1) as client,
             ThreadPoolExecutor(8) as pool,
         ):
             list(pool.map(lambda key: client.put(NOTES, key, key), keys))
@@ -419,7 +430,7 @@ class ClientTest(Checks, unittest.TestCase):
 
     def test_close_ends_the_calls_of_other_threads(self):
         before = resources()
-        client, started = kho.connect(CLUSTER), threading.Barrier(5)
+        client, started = connect(), threading.Barrier(5)
         pages = client.scan(PAGED)
 
         def write():
@@ -443,7 +454,7 @@ class ClientTest(Checks, unittest.TestCase):
 
     def test_garbage_collection_closes_a_client_and_its_scan(self):
         before = resources()
-        pages = kho.connect(CLUSTER).scan(PAGED)
+        pages = connect().scan(PAGED)
         next(pages)
         self.assertFalse(are_released(before))
         del pages
@@ -456,7 +467,7 @@ class ClientTest(Checks, unittest.TestCase):
                 with self.assert_fails("ECLOSED"):
                     self.client.get(NOTES, "key")
                 self.client.close()
-                with kho.connect(CLUSTER) as client:
+                with connect() as client:
                     client.put(NOTES, "key", "child")
             finally:
                 os._exit(0)
@@ -474,7 +485,7 @@ class ClientTest(Checks, unittest.TestCase):
 
     def test_the_loss_of_a_node_is_logged(self):
         with (
-            kho.connect(CLUSTER, unavailable_after_ms=300) as client,
+            connect(unavailable_after_ms=300) as client,
             self.assertLogs("kho", logging.WARNING) as logs,
         ):
             with paused_nodes(1):
@@ -488,7 +499,7 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
         self.client = await self.connect()
 
     async def connect(self, **options):
-        client = await kho.connect_async(CLUSTER, **PATIENT, **options)
+        client = await connect_async(**PATIENT, **options)
         self.addAsyncCleanup(client.close)
         await client.put(NOTES, "key", "value")
         await client.flush()
@@ -647,7 +658,7 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
 
     async def test_garbage_collection_closes_a_client(self):
         before = resources()
-        client = await kho.connect_async(CLUSTER)
+        client = await connect_async()
         task = await self.start(client.put(NOTES, "key", "orphan"))
         del client
         gc.collect()

@@ -75,7 +75,8 @@ async def main(cluster, collection, operation, in_flight, batch, calls, path):
     values = [data[start:start + VALUE_SIZE] for start in starts]
     put = {"put": True, "get": False}[operation]
     counts = int(in_flight), int(batch), int(calls)
-    async with await kho.connect_async(cluster) as client:
+    certs = os.environ.get("KHO_CERTS")
+    async with await kho.connect_async(cluster, certs=certs) as client:
         print(json.dumps(await load(client, collection, put, *counts, values)))
 
 

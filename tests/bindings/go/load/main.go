@@ -95,7 +95,11 @@ func main() {
 	calls := must(strconv.Atoi(os.Args[6]))
 	values := must(os.ReadFile(os.Args[7]))
 	ctx := context.Background()
-	client := must(kho.Open(ctx, os.Args[1]))
+	var options []kho.Option
+	if certs := os.Getenv("KHO_CERTS"); certs != "" {
+		options = append(options, kho.WithOption("certs", certs))
+	}
+	client := must(kho.Open(ctx, os.Args[1], options...))
 	defer client.Close()
 
 	// The worker that completes the warm-up, or a fifth of the run, takes a sample. No worker pauses.
