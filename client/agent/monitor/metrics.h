@@ -1,4 +1,4 @@
-/* metrics.h: renders a snapshot in Prometheus's text format. node/doc/monitoring.md lists the
+/* metrics.h: renders a snapshot in Prometheus's text format. node/doc/monitoring.md introduces the
  * metrics. */
 #ifndef KHO_CLIENT_AGENT_MONITOR_METRICS_H
 #define KHO_CLIENT_AGENT_MONITOR_METRICS_H
