@@ -7,6 +7,7 @@ core              quick  unit tests, scenarios, simulator, crash states and fuzz
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of Go and Java
+docs              ci     the guides build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged
 guards            ci     the system tests that guard durability and access
 asan              ci     unit tests and fuzz replays with ASan and UBSan
@@ -101,6 +102,8 @@ stage_format() {
         if reason=$($script check); then $script lint; else echo "SKIPPED $script lint: $reason"; fi
     done
 }
+
+stage_docs() { node/dist/build-site; }
 
 stage_abi() {
     build_release

@@ -1,0 +1,125 @@
+"""Lets MkDocs build the guides from their places in the source tree, and checks their links.
+
+The guides are written for GitHub. MkDocs's own parser treats lists and anchors differently, so a
+CommonMark parser renders the pages. Each fault is logged as a warning, which fails a strict build.
+"""
+
+import functools
+import logging
+import os
+import pathlib
+import re
+from urllib.parse import unquote, urlsplit
+
+from markdown_it import MarkdownIt
+from mkdocs.structure.files import File
+from mkdocs.structure.toc import get_toc
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/*/*.md", "node/doc/*.md", "tests/*.md")
+DISPLAYED = (".md", ".html", ".png", ".svg")  # Other files get the suffix .txt, so that browsers show them.
+PARSER = MarkdownIt("commonmark").enable("table")
+log = logging.getLogger("mkdocs.kho")
+
+
+@functools.cache
+def parse(page):
+    return PARSER.parse((ROOT / page).read_text(encoding="utf-8"))
+
+
+@functools.cache
+def headings(page):
+    """Returns the opening token and the text of each heading, by the anchor that GitHub gives it."""
+    found, tokens = {}, parse(page)
+    for opening, inline in zip(tokens, tokens[1:]):
+        if opening.type == "heading_open":
+            text = "".join(child.content for child in inline.children)
+            anchor = stem = re.sub(r"[^\w -]", "", text.lower()).replace(" ", "-")
+            repeats = 0
+            while anchor in found:
+                repeats += 1
+                anchor = f"{stem}-{repeats}"
+            found[anchor] = opening, text
+    return found
+
+
+@functools.cache
+def links(page):
+    """Returns (token, attribute, target, anchor) for each link or image that names no other site.
+    The target is a path from the root of the source tree."""
+    found = []
+    for token in (child for block in parse(page) for child in block.children or ()):
+        attribute = {"link_open": "href", "image": "src"}.get(token.type)
+        if attribute and not (url := urlsplit(token.attrs[attribute])).scheme:
+            target = os.path.join(os.path.dirname(page), unquote(url.path)) if url.path else page
+            found.append((token, attribute, os.path.normpath(target), unquote(url.fragment)))
+    return found
+
+
+def exists(target):
+    return not target.startswith(("/", "../")) and (ROOT / target).is_file()
+
+
+def section(directory):
+    """Returns a directory's README.md, and the pages below the directory that it links to."""
+    index = directory + "README.md"
+    linked = [target for _, _, target, _ in links(index)
+              if target.startswith(directory) and target.endswith(".md") and exists(target)]
+    return list(dict.fromkeys([index, *linked]))
+
+
+def expand_menu(menu):
+    """Replaces each directory in the menu with its pages, and returns all pages of the menu."""
+    pages = []
+    for entry in menu:
+        (title, path), = entry.items()
+        if path.endswith("/"):
+            entry[title] = section(path)
+            pages += entry[title]
+        else:
+            pages.append(path)
+    return pages
+
+
+def on_files(files, config):
+    """Adds the pages, and the files that they link to."""
+    pages = set(expand_menu(config["nav"]))
+    guides = {str(path.relative_to(ROOT)) for pattern in GUIDES for path in ROOT.glob(pattern)}
+    for page in sorted(guides - pages):
+        log.warning(f"{page} is not in the menu; link to it from its README.md, or add it to mkdocs.yml")
+    linked = {target for page in pages for _, _, target, _ in links(page) if exists(target)}
+    for path in sorted(pages | linked):
+        name = path if path.endswith(DISPLAYED) else path + ".txt"
+        file = File(name, str(ROOT), config["site_dir"], use_directory_urls=False)
+        file.src_uri, file.abs_src_path = path, str(ROOT / path)
+        files.append(file)
+    return files
+
+
+def on_page_markdown(markdown, page, **_):
+    """Sets the title, and leaves nothing for MkDocs's own parser."""
+    page.title = page.title.replace("`", "")
+    return ""
+
+
+def on_page_content(html, page, files, **_):
+    """Checks and renders a page."""
+    path = page.file.src_uri
+    for token, attribute, target, anchor in links(path):
+        file = files.get_file_from_path(target)
+        if file is None:
+            log.warning(f"{path} links to {target}, which is not a file of the source tree")
+        elif anchor and not (target.endswith(".md") and anchor in headings(target)):
+            log.warning(f"{path} links to {target}#{anchor}, but there is no such heading")
+        else:
+            token.attrs[attribute] = file.url_relative_to(page.file) + ("#" + anchor if anchor else "")
+
+    contents = []
+    for anchor, (token, text) in headings(path).items():
+        token.attrs["id"] = anchor
+        level, siblings = int(token.tag[1]), contents
+        while siblings and siblings[-1]["level"] < level:
+            siblings = siblings[-1]["children"]
+        siblings.append({"level": level, "id": anchor, "name": text, "children": []})
+    page.toc = get_toc(contents)
+    return PARSER.renderer.render(parse(path), PARSER.options, {})
