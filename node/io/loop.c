@@ -116,7 +116,7 @@ static void mailbox_read(struct driver *driver)
     struct arrival arrival;
     mailbox_collect(mailboxes, shard, &commands);
     if (commands.accept)
-        handshake_accept(driver->acceptor);
+        acceptor_start(driver->acceptor);
     if (commands.tune)
         shard_tune(driver->shard, &commands.tuning);
     if (commands.new_keys)
@@ -236,7 +236,7 @@ static bool phase_handle(struct driver *driver, enum loop_exit *ret_exit)
         serving_begin(driver);
     *ret_exit = LOOP_DONE;
     return phase != SHARD_STOPPED || !sockets_idle(driver->sockets) ||
-           !handshake_idle(driver->acceptor) || !queue_empty(&driver->done);
+           !acceptor_idle(driver->acceptor) || !queue_empty(&driver->done);
 }
 
 /* --- One step --------------------------------------------------------------------------------- */
@@ -244,7 +244,7 @@ static bool phase_handle(struct driver *driver, enum loop_exit *ret_exit)
 static void stop_begin(struct driver *driver)
 {
     driver->stopping = true;
-    handshake_stop(driver->acceptor);
+    acceptor_stop(driver->acceptor);
     sockets_stop(driver->sockets);
     shard_stop(driver->shard, driver->now);
 }
@@ -267,7 +267,7 @@ static void inputs_feed(struct driver *driver)
         shard_completed(driver->shard, KHO_CONTAINER_OF(link, struct op, link), driver->now);
     }
     sockets_recycle(driver->sockets);
-    handshake_tick(driver->acceptor);
+    acceptor_tick(driver->acceptor);
     disk_tick(driver->disk, driver->now);
     maps_synchronise(driver);
     if (driver->stop_requested && !driver->stopping && shard_phase(driver->shard) == SHARD_SERVING)
@@ -314,8 +314,7 @@ static uint64_t wait_ns(const struct driver *driver)
 {
     if (!queue_empty(&driver->done))
         return 0;
-    uint64_t deadline =
-        kho_min(shard_deadline(driver->shard), handshake_deadline(driver->acceptor));
+    uint64_t deadline = kho_min(shard_deadline(driver->shard), acceptor_deadline(driver->acceptor));
     deadline = kho_min(deadline, disk_deadline(driver->disk));
     if (driver->credentials != NULL)
         deadline = kho_min(deadline, sockets_deadline(driver->sockets));
@@ -335,7 +334,7 @@ static enum loop_exit loop(struct driver *driver)
         driver->now = time_read();
         atomic_store_explicit(due_ns, driver->now.mono_ns, memory_order_relaxed);
         sockets_set_time(driver->sockets, driver->now);
-        handshake_set_time(driver->acceptor, driver->now);
+        acceptor_set_time(driver->acceptor, driver->now);
         inputs_feed(driver);
         shard_step_end(driver->shard, driver->now);
         outputs_execute(driver);
@@ -354,7 +353,7 @@ static enum loop_exit loop(struct driver *driver)
  * may still write to their buffers. */
 static void await_pending_ops(struct driver *driver)
 {
-    handshake_stop(driver->acceptor);
+    acceptor_stop(driver->acceptor);
     sockets_stop(driver->sockets);
     for (;;) {
         while (queue_pop(&driver->done) != NULL)
@@ -450,8 +449,8 @@ static enum loop_exit driver_open(struct driver *driver)
                                          options->shard.connections_max, &driver->done);
     }
     if (driver->sockets != NULL)
-        driver->acceptor = handshake_create(driver->engine, driver->sockets, options->mailboxes,
-                                            options->shard.shard, &options->acceptor);
+        driver->acceptor = acceptor_create(driver->engine, driver->sockets, options->mailboxes,
+                                           options->shard.shard, &options->acceptor);
     if (driver->disk == NULL || driver->acceptor == NULL) {
         logger_write(LEVEL_ERROR, "cannot create shard %u: %s", options->shard.shard,
                      code != 0 ? strerror(-code) : "out of memory");
@@ -483,7 +482,7 @@ enum loop_exit loop_run(const struct loop_options *options)
     }
     io_engine_destroy(driver.engine);
     disk_destroy(driver.disk);
-    handshake_destroy(driver.acceptor);
+    acceptor_destroy(driver.acceptor);
     sockets_destroy(driver.sockets);
     shard_destroy(driver.shard);
     openssl_cipher_destroy(driver.cipher);

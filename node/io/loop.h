@@ -2,8 +2,8 @@
 #ifndef KHO_NODE_IO_LOOP_H
 #define KHO_NODE_IO_LOOP_H
 
+#include "node/io/acceptor.h"
 #include "node/io/datadir.h"
-#include "node/io/handshake.h"
 #include "node/shard.h"
 
 struct loop_options {

@@ -221,7 +221,7 @@ static void test_sockets(void **state)
     }
 }
 
-/* An accept waits for a client, and shutdown() ends it with the error that handshake.c expects. */
+/* An accept waits for a client, and shutdown() ends it with the error that acceptor.c expects. */
 static void test_accept(void **state)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};

@@ -1,4 +1,4 @@
-/* handshake.c: accepts sockets and receives their HELLO.
+/* acceptor.c: accepts sockets and receives their HELLO.
  *
  * This file owns the accept request and the sockets whose HELLO is incomplete. It receives exactly
  * the 64 bytes of the HELLO, so that all later bytes go to the shard. The HELLO names a shard. The
@@ -9,7 +9,7 @@
  * ten seconds. At that limit a new socket replaces the oldest, so that silent clients cannot lock
  * others out. A source address with many waiting sockets replaces only its own. An invalid HELLO
  * gets a response with the reason, unless it lacks the magic number. */
-#include "node/io/handshake.h"
+#include "node/io/acceptor.h"
 
 #include <errno.h>
 #include <internal/program/logger.h>
@@ -54,7 +54,7 @@ struct acceptor {
     struct acceptor_options options;
     struct task accept;
     bool accepting;           /* an accept request is in flight */
-    bool stopped;             /* handshake_stop() was called */
+    bool stopped;             /* acceptor_stop() was called */
     uint64_t accept_retry_ns; /* when to retry a failed accept; UINT64_MAX if none failed */
     uint64_t failure_log_ns;  /* the earliest time for the next log line about a failed accept */
     struct queue free, waiting, dropped;
@@ -67,9 +67,9 @@ static void hello_ended(struct task *task, int result);
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
-struct acceptor *handshake_create(struct io_engine *engine, struct sockets *sockets,
-                                  struct mailboxes *mailboxes, uint32_t shard,
-                                  const struct acceptor_options *options)
+struct acceptor *acceptor_create(struct io_engine *engine, struct sockets *sockets,
+                                 struct mailboxes *mailboxes, uint32_t shard,
+                                 const struct acceptor_options *options)
 {
     struct acceptor *acceptor = calloc(1, sizeof *acceptor);
     if (acceptor == NULL)
@@ -94,7 +94,7 @@ struct acceptor *handshake_create(struct io_engine *engine, struct sockets *sock
     return acceptor;
 }
 
-void handshake_destroy(struct acceptor *acceptor)
+void acceptor_destroy(struct acceptor *acceptor)
 {
     if (acceptor == NULL)
         return;
@@ -105,12 +105,12 @@ void handshake_destroy(struct acceptor *acceptor)
     free(acceptor);
 }
 
-void handshake_set_time(struct acceptor *acceptor, struct kho_now now)
+void acceptor_set_time(struct acceptor *acceptor, struct kho_now now)
 {
     acceptor->now = now;
 }
 
-bool handshake_idle(const struct acceptor *acceptor)
+bool acceptor_idle(const struct acceptor *acceptor)
 {
     return !acceptor->accepting && acceptor->waiting_count == 0 && queue_empty(&acceptor->dropped);
 }
@@ -279,7 +279,7 @@ static void accept_arm(struct acceptor *acceptor)
                     (struct io_request){.kind = IO_ACCEPT, .fd = acceptor->options.listen_fd});
 }
 
-void handshake_accept(struct acceptor *acceptor)
+void acceptor_start(struct acceptor *acceptor)
 {
     if (!acceptor->stopped)
         accept_arm(acceptor);
@@ -325,7 +325,7 @@ static void accept_ended(struct task *task, int result)
     }
 }
 
-void handshake_stop(struct acceptor *acceptor)
+void acceptor_stop(struct acceptor *acceptor)
 {
     if (acceptor->stopped)
         return;
@@ -339,7 +339,7 @@ void handshake_stop(struct acceptor *acceptor)
 
 /* --- Timers ----------------------------------------------------------------------------------- */
 
-void handshake_tick(struct acceptor *acceptor)
+void acceptor_tick(struct acceptor *acceptor)
 {
     while (!queue_empty(&acceptor->waiting) &&
            hello_oldest(acceptor)->deadline_ns <= acceptor->now.mono_ns) {
@@ -351,7 +351,7 @@ void handshake_tick(struct acceptor *acceptor)
         accept_arm(acceptor);
 }
 
-uint64_t handshake_deadline(const struct acceptor *acceptor)
+uint64_t acceptor_deadline(const struct acceptor *acceptor)
 {
     uint64_t first = acceptor->accept_retry_ns;
     if (!queue_empty(&acceptor->waiting))
