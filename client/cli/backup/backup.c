@@ -100,7 +100,8 @@ const struct command command_backup = {
     .details =
         "Adds one backup point to DIR for each named collection, or for all collections. The "
         "first point is a full one. Later points hold only the changes, unless they "
-        "are no longer known.\n\n"
+        "are no longer known. The unfinished copy of a restore or a mirror is backed up only if it "
+        "is named.\n\n"
         "A point has every write that was acknowledged before its backup began. It may have later "
         "ones, so it is not a snapshot. A backup that fails or is killed leaves the earlier points "
         "intact. The files are compressed. With a master key, they are also encrypted. 'kho-agent "

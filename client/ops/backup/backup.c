@@ -25,12 +25,23 @@ struct backup {
     struct remote remote;
 };
 
+/* Returns true for the temporary collection that a restore or a mirror fills. */
+static bool is_staging(const char *collection)
+{
+    char name[COLLECTION_NAME_SIZE];
+    const char *dot = strrchr(collection, '.');
+    snprintf(name, sizeof name, "%.*s", dot != NULL ? (int)(dot - collection) : 0, collection);
+    return remote_is_staging_name(collection, name, RESTORE_STAGING) ||
+           remote_is_staging_name(collection, name, MIRROR_STAGING);
+}
+
 static bool is_selected(const struct backup_options *options, const char *collection)
 {
     for (size_t i = 0; i < options->name_count; i++)
         if (strcmp(options->names[i], collection) == 0)
             return true;
-    return options->name_count == 0 && !collection_is_reserved(collection);
+    return options->name_count == 0 && !collection_is_reserved(collection) &&
+           !is_staging(collection);
 }
 
 /* --- Writing a point -------------------------------------------------------------------------- */

@@ -1,4 +1,5 @@
-/* backup.h: adds a point per collection to a directory, or checks the points there. */
+/* backup.h: backs up collections to a directory, or verifies the files there. Each backup of a
+ * collection is one file, which is called a point (point.h). */
 #ifndef KHO_CLIENT_OPS_BACKUP_BACKUP_H
 #define KHO_CLIENT_OPS_BACKUP_BACKUP_H
 
@@ -8,7 +9,9 @@
 /* All pointers are borrowed during the call. */
 struct backup_options {
     const char *dir;
-    const char *const *names; /* the collections; without any, all that are not reserved */
+    /* The collections. Without any names, all are backed up except the reserved ones and the
+     * unfinished copies of restores and mirrors. */
+    const char *const *names;
     size_t name_count;
     struct keyring keyring; /* if it is not empty, new points are encrypted */
     bool full;              /* start new chains */

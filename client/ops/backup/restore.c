@@ -169,7 +169,7 @@ static int publish(struct restore *restore)
 static int build_collection(struct restore *restore)
 {
     struct kho_collection_info staged;
-    remote_staging_name(restore->options->name, "restoring", restore->staging);
+    remote_staging_name(restore->options->name, RESTORE_STAGING, restore->staging);
     int rc = remote_create_copy(&restore->remote, restore->staging,
                                 &restore->options->chain.point.settings);
     if (rc == 0) /* This tells the queue's client about the new collection. */

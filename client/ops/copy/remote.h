@@ -44,6 +44,9 @@ int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 int remote_check_name(const char *name, struct ops_error *error);
 /* Returns random bits for a name or an id that must differ from those of other processes. */
 uint64_t remote_random_id(void);
+/* The purposes in the names of staging collections. */
+#define MIRROR_STAGING  "mirroring"
+#define RESTORE_STAGING "restoring"
 /* Makes up the name of a collection that will become `name` once it is complete. */
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);
 /* Returns true if remote_staging_name() could have returned `text`. */

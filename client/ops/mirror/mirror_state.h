@@ -10,8 +10,6 @@
 
 #include "client/ops/copy/remote.h"
 
-#define MIRROR_STAGING "mirroring" /* the purpose in the name of a staging collection */
-
 enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
 
 struct mirror_state {

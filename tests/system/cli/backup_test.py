@@ -214,3 +214,12 @@ def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     assert not [name for name in files() if name.endswith(".part")]
     cluster.kho("restore", DIR, "people", "--as", "copy")
     check_equal(records(cluster, "copy"), records(cluster, "people"), "the job's chain is restored")
+
+
+def test_unfinished_copies_are_backed_up_only_if_they_are_named(cluster):
+    staging = ["people.restoring-0123abcd", "a.b.mirroring-ffffffff"]
+    ordinary = ["people.restoring-monday", "people.exported-0123abcd", "mirroring-0123abcd"]
+    for name in staging + ordinary:
+        cluster.kho("collection", "create", name)
+    assert set(back_up(cluster)) == set(ordinary)
+    assert set(back_up(cluster, *staging)) == set(staging)
