@@ -270,21 +270,25 @@ static bool consume_sep_line(struct splitter *s, const uint8_t *line, size_t len
 }
 
 /* Almost any text parses as CSV, so a document in another format would be stored line by line.
- * Returns true if the first line starts with a bracket, a tag or a comment instead of a field. Rows
- * such as "[id],[name]", "<TICKER>,<DATE>" and "-5" do not count. */
+ * Returns true if the first line starts with a bracket, a tag or a comment instead of a field, or
+ * like an SQL dump or a deb822 file. Rows such as "[id],[name]", "<TICKER>,<DATE>" and "-5" do not
+ * count. */
 static bool starts_like_document(const uint8_t *line, size_t len)
 {
+    static const char *const openings[] = {"--", "- ", "CREATE TABLE ", "INSERT INTO ",
+                                           "Package: "};
     char text[256];
     snprintf(text, sizeof text, "%.*s", (int)len, (const char *)line);
+    for (size_t i = 0; i < sizeof openings / sizeof openings[0]; i++)
+        if (strncasecmp(text, openings[i], strlen(openings[i])) == 0)
+            return true;
     if (text[0] == '{' || text[0] == '[')
         return strchr("\"\\{}[]", text[1 + strspn(text + 1, " \t")]) != NULL;
     if (text[0] == '<' && (isalpha((uint8_t)text[1]) || text[1] == '?' || text[1] == '!')) {
         const char *close = strchr(text, '>');
         return close == NULL || strspn(close + 1, COMMON_DELIMITERS) == 0;
     }
-    if (text[0] == '%')
-        return strpbrk(text, COMMON_DELIMITERS) == NULL;
-    return text[0] == '-' && (text[1] == '-' || text[1] == ' ');
+    return text[0] == '%' && strpbrk(text, COMMON_DELIMITERS) == NULL;
 }
 
 static int csv_start(struct splitter *s)

@@ -161,6 +161,9 @@ static void test_csv_other_text(void **state)
                                             "---\n- id: 1\n",
                                             "- id: 1\n",
                                             "-- dump\nSET x;\n",
+                                            "CREATE TABLE t (\nid int\n);\n",
+                                            "insert into t values (a, b)\n",
+                                            "Package: a\nVersion: 1\n",
                                             "{\\rtf1\nx}\n",
                                             "[\n1\n]\n",
                                             "{\"id\":1,\"a\":2}\n{\"id\":2,\"a\":2}\n"};
@@ -168,6 +171,7 @@ static void test_csv_other_text(void **state)
         expect(&format_csv, NULL, documents[i],
                "!f:1: the file does not start like a table; check --format, or give --header if "
                "its first line names the columns|");
+    expect(&format_csv, NULL, "Package,Version\na,1\n", "a@2=a,1|");
 }
 
 /* Each CSV row is one record, and the key column is chosen by name or by number. */
