@@ -53,8 +53,8 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     struct audit_state *state = job->state;
     struct collector *collector = &state->collector;
     struct target target;
-    if (target_from_args(&job->started, &target, error) != 0)
-        return error->status = OPS_EUSAGE;
+    if (job_target(job, &target, error) != 0)
+        return error->status;
     int status = connection_create(&target, ret_connection, error);
     target_fini(&target);
     if (status == 0)

@@ -105,8 +105,8 @@ static int run(struct job *job, struct ops_error *error)
 {
     const struct schedule *schedule = job->state;
     struct target target;
-    if (target_from_args(&job->started, &target, error) != 0)
-        return error->status = OPS_EUSAGE;
+    if (job_target(job, &target, error) != 0)
+        return error->status;
     job_ready(job);
     job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                "backing up %s to %s", target.seeds, job->started.words[0]);

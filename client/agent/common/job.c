@@ -225,12 +225,25 @@ void job_report(struct job *job, enum log_level level, const char *event, int st
 
 /* --- Running ---------------------------------------------------------------------------------- */
 
+int job_target(const struct job *job, struct target *ret_target, struct ops_error *error)
+{
+    struct kho_options *options = NULL;
+    int rc = target_from_args(&job->started, ret_target, error);
+    /* This also loads the certificate of a local cluster's admin, which no option names. */
+    if (rc == 0 && (rc = target_options(ret_target, &options, error)) != 0)
+        target_fini(ret_target);
+    kho_options_destroy(options);
+    if (rc != 0)
+        rc = error->status = OPS_EUSAGE;
+    return rc;
+}
+
 int job_connect(struct job *job, struct connection **ret_connection, struct ops_error *error)
 {
     struct target target;
     int rc;
-    if (target_from_args(&job->started, &target, error) != 0)
-        return error->status = OPS_EUSAGE;
+    if (job_target(job, &target, error) != 0)
+        return error->status;
     while ((rc = connection_create(&target, ret_connection, error)) != 0) {
         job_report(job, LEVEL_WARNING, "no_cluster", rc, NULL,
                    "cannot get the cluster map from %s: %s; retrying", target.seeds,

@@ -76,6 +76,8 @@ bool job_supervise(struct job *job);
 /* Calls job_supervise() repeatedly for `ms` milliseconds, and returns its last result. It returns
  * early if the job must stop, and after a SIGHUP. */
 bool job_sleep(struct job *job, uint64_t ms);
+/* Like target_from_args() for job->started, but fails with OPS_EUSAGE, which prevents a restart. */
+int job_target(const struct job *job, struct target *ret_target, struct ops_error *error);
 /* Connects to the cluster of job->started, and retries until a node returns the map. The caller
  * closes *ret_connection, which becomes job->connections[0]. Returns 0, or else fills in `error`
  * and returns KHO_ECANCELED if the job must stop, or another status if an option is invalid. */

@@ -117,8 +117,8 @@ static int run(struct job *job, struct ops_error *error)
                                      .observer = job->state};
     if (remote_check_name(options.name, error) != 0)
         return error->status;
-    if (target_from_args(args, &options.source, error) != 0)
-        return error->status = OPS_EUSAGE;
+    if (job_target(job, &options.source, error) != 0)
+        return error->status;
     int rc = derive_target(args, &options.source, &options.target, error);
     if (rc == 0)
         rc = run_and_log(job, &options, error);

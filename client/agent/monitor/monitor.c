@@ -157,8 +157,8 @@ static int run(struct job *job, struct ops_error *error)
         .https_key = args_text(args, "https-key"),
         .insecure = args_flag(args, "insecure"),
     };
-    if (target_from_args(args, &monitor->target, error) != 0)
-        return error->status = OPS_EUSAGE;
+    if (job_target(job, &monitor->target, error) != 0)
+        return error->status;
     site_init(&monitor->site, now_ms());
     apply_options(monitor);
     int rc = http_start(&monitor->http, &options, respond, &monitor->site, error);

@@ -131,3 +131,12 @@ def test_job_refuses_a_certificate_with_the_wrong_role():
     refusal = run(AGENT, "repair", "--cluster", NOWHERE, "--certs", issue("monitor", "main"), "--json",
                   expect=10).json()
     assert (refusal["event"], refusal["code"]) == ("failed", "EDENIED") and "an admin" in refusal["message"]
+
+
+def test_job_does_not_wait_for_a_local_cluster_whose_admin_certificate_is_invalid(clusters):
+    local = clusters.local(collection=None, directory="local", service=False)
+    pathlib.Path(local.admin, "key.pem").write_text("damaged\n")
+    for job in (["repair"], ["backup", "backup"], ["mirror", "notes", "--to", NOWHERE],
+                ["monitor", "--listen", "127.0.0.1:%d" % free_ports(1)[0]]):
+        result = run(AGENT, *job, "--dir", path("local"), expect=2, within=20)
+        assert "key.pem" in result.text, "the error names the file: %s" % result
