@@ -53,7 +53,8 @@ static inline uint32_t audit_frame_span(uint32_t length)
     return (uint32_t)kho_round_up(AUDIT_FRAME_OVERHEAD + length, AUDIT_FRAME_ALIGNMENT);
 }
 
-/* Completes a frame whose block and hash are in place. */
+/* Encrypts a frame in place, and writes its header and checksum. The caller has stored the block,
+ * followed by its hash, at offset AUDIT_FRAME_HEADER of frame->bytes. */
 void audit_frame_encode(const struct shard_options *options, const struct cipher_key *key,
                         const struct audit_frame *frame);
 /* Decodes AUDIT_FRAME_HEADER bytes. Returns false if they cannot start a frame. */

@@ -13,8 +13,8 @@ struct threads_options {
     int listen_fd;                   /* bound, not listening yet; borrowed */
     const char *address;             /* the address of listen_fd */
     const char *description;         /* a description of the node for the "serving on" log line */
-    struct credentials *credentials; /* the first ones, or NULL; borrowed until a refresh */
-    struct keyring *keyring;         /* the first master keys, or none; wiped once copied */
+    struct credentials *credentials; /* those at startup, or NULL; borrowed until a refresh */
+    struct keyring *keyring;         /* the master keys at startup, if any; wiped once copied */
     /* Runs in the calling thread when SIGHUP arrives. If it returns true, all shards apply
      * *ret_tuning. */
     bool (*reload)(void *argument, struct shard_tuning *ret_tuning);

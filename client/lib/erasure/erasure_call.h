@@ -9,7 +9,7 @@
 
 enum erasure_step {
     ERASE_CONNECT,    /* find the newest map, and the shards that respond */
-    ERASE_SURVEY,     /* ask for progress, which shows whether the client is allowed to continue */
+    ERASE_SURVEY,     /* query each shard's progress; a client without the right is denied here */
     ERASE_LIST,       /* list the keys of the groups */
     ERASE_DELETE,     /* delete the keys that the receipt lacks */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */

@@ -95,9 +95,11 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
 
 /* --- Conditions ------------------------------------------------------------------------------- */
 
-/* Returns true if the promises alone prove the condition. A record's origin is never above its
- * ballot, which proves KHO_IF_NEWER. A ballot that equals an origin belongs to the first record
- * with that origin, which proves KHO_IF_VERSION. */
+/* Returns true if the promises prove the condition, so that the record need not be read. They
+ * report the record's ballot, whereas a condition is about its origin, which is the ballot that
+ * first proposed its value. An origin is never above the ballot, so a ballot below the condition's
+ * version proves KHO_IF_NEWER. A ballot equal to that version belongs to the first record with
+ * that origin, which proves KHO_IF_VERSION. */
 static bool cas_condition_proven(const struct key_op *key_op)
 {
     const struct proposer *proposer = proposer_of(key_op);

@@ -9,7 +9,9 @@
  * the handshake, with an alert from which the peer learns the cause.
  *
  * The first error ends the connection, and all later calls return it. A peer can neither make the
- * output grow by what it sends, nor keep a thread busy with key updates. */
+ * output grow by what it sends, nor keep a thread busy with key updates.
+ *
+ * The TLS version and the cipher suites are set in credentials.c, which owns the SSL_CTX. */
 #include <internal/security/tls.h>
 
 #include <errno.h>
