@@ -573,7 +573,8 @@ static void volumes_check(struct check *check)
 
 bool check_run(const struct options *options, const char *file_error)
 {
-    struct check check = {.options = options, .lines = json_array(), .new_fd = -1};
+    static struct check check; /* the engine outlives this call if the disk hangs */
+    check = (struct check){.options = options, .lines = json_array(), .new_fd = -1};
     char error[DATADIR_ERROR_MAX], files_warning[CAPACITY_TEXT_MAX];
     /* --config-only precedes a reload, which must work even if the disk hangs. */
     bool complete = !options->config_only && options->data[0] != '\0';
