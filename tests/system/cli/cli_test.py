@@ -638,8 +638,8 @@ def test_only_ten_failed_deletes_are_printed_each_with_a_command_that_resumes_it
         err = process.communicate(timeout=30)[1].decode()
         for pid in stopped:
             os.kill(pid, signal.SIGCONT)
-        # A node that was paused before the command connected to it gets a line of its own.
-        node_lines = len(set(re.findall(r"^kho: node ([bc]) \(", err, re.M)))
+        # A node that is paused or late while the command connects to it gets a line of its own.
+        node_lines = len(set(re.findall(r"^kho: node ([abc]) \(", err, re.M)))
         assert process.returncode in (0, 3, 4) and err.count("\n") - node_lines <= 11, \
             "at most 11 lines report the deletes: %s" % err[:3000]
         if " --token " in err:
