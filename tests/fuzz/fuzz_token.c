@@ -76,10 +76,8 @@ static void token_fix(struct kho_token *token, const struct kho_item *key_op, bo
     uint8_t *to = token->bytes;
     struct key_hash hash = key_hash(0, key_op->key, key_op->key_len, XXH3_64bits("people", 6));
     kho_store32(to, 0x546F686Bu);
-    if ((to[5] & 2) == 0) /* otherwise these bytes are a ballot's epoch */
-        kho_store32(to + 20, tombstone ? 0 : (uint32_t)key_op->value_len);
     kho_store64(to + 24, hash.low);
-    kho_store64(to + 32, hash.high);
+    kho_store32(to + 32, (uint32_t)hash.high);
     memset(to + 40, 0, 16);
     if (!tombstone)
         memcpy(to + 40, content_hash(key_op->value, key_op->value_len).bytes, 16);
@@ -121,8 +119,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     memset(to, 0, 100);
     kho_store32(to, 3);
     to[12] = 7;
-    to[13] = 1;
-    to[16 + 4] = 1;
+    to[13] = 2;
+    to[16 + 4] = 3;
     to[16 + 5] = (uint8_t)((n > 1) | (n > 3 ? 2 : 0) | (n > 4 ? 4 : 0));
     kho_store64(to + 16 + 8, 1700000000000ull << 20);
     kho_store32(to + 16 + 16, 5);

@@ -185,6 +185,12 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
     }
 }
 
+/* Identifies the call's collection among those of all clusters, whatever its name is. */
+static uint32_t cas_scope(const struct client *client, const struct key_op *key_op)
+{
+    return kho_load32(client->map.cluster.bytes) + key_op->call->collection;
+}
+
 static void cas_propose(struct client *client, struct key_op *key_op, struct version parent,
                         struct kho_now now)
 {
@@ -194,6 +200,7 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
     cas_restore_own(key_op);
     cas_set_lineage(key_op, proposer_of(key_op)->ballot, parent);
     key_op->ballot_epoch = (uint32_t)client->map.epoch;
+    key_op->ballot_scope = cas_scope(client, key_op);
     client->has_written = true;
     ballot_propose(client, key_op, now);
 }
@@ -252,7 +259,8 @@ void cas_promised(struct client *client, struct key_op *key_op, struct kho_now n
 /* --- After a read ----------------------------------------------------------------------------- */
 
 /* Returns true if a proposal may have been applied without leaving a trace: a tombstone above it
- * may have been purged, or an admin has accepted a loss of data since. */
+ * may have been purged, an admin has accepted a loss of data since, or a copy such as a restored
+ * backup has taken the place of its collection. */
 static bool cas_trace_may_be_gone(const struct client *client, const struct key_op *key_op)
 {
     struct map_collection collection;
@@ -260,6 +268,7 @@ static bool cas_trace_may_be_gone(const struct client *client, const struct key_
     KHO_ASSERT(index >= 0);
     map_collection(&client->map, (uint32_t)index, &collection);
     return key_op->ballot_epoch < collection.loss_epoch ||
+           key_op->ballot_scope != cas_scope(client, key_op) ||
            (proposer_of(key_op)->own.version.counter <= client->map.watermark &&
             !KHO_MUTATION(verdict_watermark));
 }

@@ -229,6 +229,28 @@ static void test_name_taken_over(void **state)
     story_end(s);
 }
 
+/* A collection that has taken over a name cannot tell that a write to its predecessor has failed.
+ */
+static void test_token_after_take_over(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 7);
+    story_put(s, "k", "old");
+    story_flush(s);
+    for (unsigned i = 0; i < 3; i++)
+        vdisk_faults(s->nodes[i].disk)->write_ns = 300 * SIM_MS;
+    struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "new", NULL, 50);
+    assert_int_equal(put.status, KHO_EINDOUBT);
+    story_run_ms(s, 2000);
+    assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "new", &put.token, 0).status, 0);
+    assert_int_equal(create(s, s->client, "fresh"), 0);
+    assert_int_equal(name_collection(s, "fresh", "records", true), 0);
+    assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "new", &put.token, 0).status,
+                     KHO_EUNDECIDABLE);
+    story_expect(s, "k", NULL);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -238,6 +260,7 @@ int main(void)
         cmocka_unit_test(test_writes_in_flight),
         cmocka_unit_test(test_two_admins),
         cmocka_unit_test(test_name_taken_over),
+        cmocka_unit_test(test_token_after_take_over),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

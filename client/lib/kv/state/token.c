@@ -2,20 +2,21 @@
  *
  *   off len field
  *     0   4 magic      "khoT"
- *     4   1 format     2
+ *     4   1 format     3
  *     5   1 flags      1 for a deletion; 2 for KHO_IF_NEWER
  *     6   2 reserved   0
  *     8   8 counter    the version's counter, 1 to KHO_COUNTER_CEILING
  *    16   4 writer
  *    20   4 epoch      in which the ballot was proposed
- *    24  16 key        key_hash() for collection 0, whose seed is the XXH3-64
+ *    24  12 key        key_hash() for collection 0, whose seed is the XXH3-64
  *                      of the collection's name
+ *    36   4 scope      the cluster and the collection in which it was proposed
  *    40  16 content    content hash of the value; zero for a deletion. With KHO_IF_NEWER, the
  *                      last 12 bytes are replaced by the counter and the writer of the origin
  *    56   8 checksum   XXH3-64 of the preceding 56 bytes
  *
  * The token identifies the collection by name, so it can be checked at submission, without a
- * map. */
+ * map. The scope later shows whether the name has passed to another collection. */
 #include "client/lib/kv/state/token.h"
 
 #define TOKEN_MAGIC     0x546F686Bu
@@ -28,13 +29,13 @@ static void token_key(const struct key_op *key_op, uint8_t *to)
     uint64_t seed = XXH3_64bits(name, strlen(name));
     struct key_hash hash = key_hash(0, key_op->key, key_op->key_len, seed);
     kho_store64(to, hash.low);
-    kho_store64(to + 8, hash.high);
+    kho_store32(to + 8, (uint32_t)hash.high);
 }
 
 /* What a token says about its write, beyond what the caller's item does. */
 struct token_fields {
     struct version version;
-    uint32_t ballot_epoch;
+    uint32_t ballot_epoch, ballot_scope;
     struct key_condition condition;
 };
 
@@ -43,12 +44,13 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
 {
     memset(to, 0, sizeof(struct kho_token));
     kho_store32(to, TOKEN_MAGIC);
-    to[4] = 2;
+    to[4] = 3;
     to[5] = key_op->tombstone ? TOKEN_TOMBSTONE : 0;
     kho_store64(to + 8, fields->version.counter);
     kho_store32(to + 16, fields->version.writer);
     kho_store32(to + 20, fields->ballot_epoch);
     token_key(key_op, to + 24);
+    kho_store32(to + 36, fields->ballot_scope);
     memcpy(to + 40, key_op->content_hash.bytes, 16);
     if (fields->condition.kind == KHO_IF_NEWER) {
         to[5] |= TOKEN_ORIGIN;
@@ -60,7 +62,8 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
 
 void token_make(const struct key_op *key_op, struct kho_token *ret)
 {
-    struct token_fields fields = {key_op->version, key_op->ballot_epoch, key_op_condition(key_op)};
+    struct token_fields fields = {key_op->version, key_op->ballot_epoch, key_op->ballot_scope,
+                                  key_op_condition(key_op)};
     token_encode(key_op, &fields, ret->bytes);
 }
 
@@ -70,6 +73,7 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
     struct token_fields fields = {
         .version = {kho_load64(from + 8), kho_load32(from + 16)},
         .ballot_epoch = kho_load32(from + 20),
+        .ballot_scope = kho_load32(from + 36),
     };
     if ((from[5] & TOKEN_ORIGIN) != 0)
         fields.condition =
@@ -81,6 +85,7 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
         return KHO_ETOKEN;
     key_op->version = fields.version;
     key_op->ballot_epoch = fields.ballot_epoch;
+    key_op->ballot_scope = fields.ballot_scope;
     key_op->call->conditions[key_op->index] = fields.condition;
     return 0;
 }

@@ -99,6 +99,7 @@ struct key_op {
     uint32_t stored_len;
     uint32_t expires_s;
     uint32_t ballot_epoch; /* write: the epoch in which its ballot was proposed (R8), or 0 */
+    uint32_t ballot_scope; /* and the cluster and the collection; see cas_scope() */
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
