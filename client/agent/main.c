@@ -34,9 +34,7 @@ static void print_overview(void)
         "A job logs to standard error, or with --json to standard output, one object per line. "
         "SIGHUP reloads its configuration and its certificate.\n\n"
         "The unit kho-agent@JOB runs a job with the file /etc/kho/kho-JOB.conf. To run a job "
-        "several times, append a hyphen and any name to JOB, as in mirror-notes. Such an "
-        "instance of backup or audit also needs a copy of the drop-in kho-agent-state.conf, which "
-        "gives it a writable directory.");
+        "several times, append a hyphen and any name to JOB, as in mirror-notes.");
 }
 
 /* Returns the job for a word such as "mirror" or "mirror-notes", or NULL after printing an error.

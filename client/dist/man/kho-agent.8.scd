@@ -27,8 +27,7 @@ Each instance of *kho-agent@.service* is a process with its own temporary user,
 file and certificate. An instance's name may have up to 27 of a-z, 0-9, "-" and
 "\_". *systemctl status* shows what the job is doing, or why it cannot work.
 
-Only *kho-agent@backup* and *kho-agent@audit* can keep files. Give a further
-instance of these jobs a copy of their drop-in, which *systemctl cat* shows.
+An instance can write only to its own directory, _/var/lib/kho-INSTANCE_.
 
 # FILES
 
