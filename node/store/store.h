@@ -211,7 +211,7 @@ bool store_counter_allowed(const struct store *store, const struct store_entry *
  * the cluster is rebalancing. */
 int store_fence(struct store *store, uint64_t below, struct kho_now now);
 /* Does the same in one collection (R9). Returns 0, KHO_ESTOPPING, or KHO_ETOOFAR if the counter
- * is more than a day ahead. */
+ * is more than a day ahead of both the wall clock and the limit clock. */
 int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
                            struct kho_now now);
 /* Returns the counter with which store_fence() passes all promises and fences of this shard on to

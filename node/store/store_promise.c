@@ -358,7 +358,7 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
 {
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
-    if (too_far_ahead(below, version_counter_at(store_clock(store, LOGICAL_VERSION, now)), false,
+    if (too_far_ahead(below, version_counter_at(store_clock(store, LOGICAL_LIMIT, now)), false,
                       now))
         return KHO_ETOOFAR;
     promises_raise_fence(&store->promises, collection, below);

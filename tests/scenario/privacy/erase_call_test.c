@@ -249,6 +249,7 @@ static void the_time_of_an_erasure_follows_single_keys(void **state)
 {
     (void)state;
     erase_after_clock_fault(3600 * 1000, false);
+    erase_after_clock_fault(10 * KHO_YEAR_MS, false);
 }
 
 static void the_time_of_an_erasure_follows_a_small_lead(void **state)
