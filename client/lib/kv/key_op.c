@@ -52,6 +52,8 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
             session = routing_session(client, node, shard, now);
         if (session == NULL)
             return false;
+        if (call->quorum == call->replicas)
+            session_require(session, call->call.deadline_ns);
         replica_op_reset(&key_op->replica_ops[k], key_op, session);
         key_op->replica_set += session->id_hash;
     }

@@ -73,6 +73,13 @@ bool session_overloaded(const struct session *session)
            (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
 }
 
+void session_require(struct session *session, uint64_t until_ns)
+{
+    session->needed_until_ns = kho_max(session->needed_until_ns, until_ns);
+    if (session->slow)
+        session->unreachable = session->unavailable = false;
+}
+
 /* Returns true if the node's machine has accepted the current attempt. */
 static bool attempt_accepted(const struct session *session)
 {
@@ -218,7 +225,8 @@ bool reachability_tick(const struct client *client, struct session *session, str
     session->failing |= now.mono_ns >= failing_at(session);
     session->slow |=
         attempt_accepted(session) && !wrong_node(session) && session_refusal(session) == 0;
-    session->awaited = session->slow && session->failing && node_needed(client, session);
+    session->awaited = session->slow && session->failing &&
+                       (now.mono_ns < session->needed_until_ns || node_needed(client, session));
     if (session->awaited) {
         session->down_since_ns = now.mono_ns;
         session->unreachable = false;

@@ -44,6 +44,8 @@ int session_unavailable_error(const struct session *session);
 /* Returns true if the node has closed or refused the last connection because it is overloaded.
  * `session->error` is then KHO_ECONNLIMIT or KHO_ENODEBUSY. */
 bool session_overloaded(const struct session *session);
+/* Notes that a call cannot do without this node, which is then awaited if it is slow. */
+void session_require(struct session *session, uint64_t until_ns);
 
 /* --- For session.c ---------------------------------------------------------------------------- */
 

@@ -118,6 +118,7 @@ struct session {
     bool slow;    /* the node's machine has accepted the latest attempt, but no HELLO has come */
     bool awaited; /* the node is slow, and the client cannot do without it */
     bool timeout_extended; /* the current wait was restarted because this process had been paused */
+    uint64_t needed_until_ns;  /* the latest deadline of a call that can spare no replica */
     uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
     /* Since when requests have been in flight without a byte of a response. */
     uint64_t waiting_since_ns;

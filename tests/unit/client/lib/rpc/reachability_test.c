@@ -202,6 +202,31 @@ static void test_seeds_are_queried_again(void **state)
     fake_destroy(cluster);
 }
 
+/* If a collection can spare no replica, its calls wait for a slow node. That holds even if calls on
+ * another collection have already given up on the node. */
+static void test_slow_node_with_two_replicas(void **state)
+{
+    (void)state;
+    for (int run = 0; run < 2 * FAKE_NODES; run++) {
+        struct fake_cluster *cluster = fake_open();
+        struct fake_done put;
+        cluster->two_replicas = true;
+        for (int i = 0; i < FAKE_NODES; i++)
+            fake_node_map(cluster, i, 1);
+        assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
+        cluster->nodes[run / 2].mute = true;
+        assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
+        fake_run(cluster, run % 2 * 4000, NULL);
+        fake_submit(cluster, CLIENT_PUT, "events", "k", "v", NULL, 0, &put);
+        fake_run(cluster, 5000, &put);
+        set_mute(cluster, false);
+        fake_run(cluster, 1000, &put);
+        assert_true(put.completed);
+        assert_int_equal(put.first.status, 0);
+        fake_destroy(cluster);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -212,6 +237,7 @@ int main(void)
         cmocka_unit_test(test_seeds_are_queried_again),
         cmocka_unit_test(test_hung_minority),
         cmocka_unit_test(test_slow_nodes),
+        cmocka_unit_test(test_slow_node_with_two_replicas),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
