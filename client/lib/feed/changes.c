@@ -13,7 +13,8 @@
 #include "client/lib/feed/changes.h"
 
 #define CHANGES_TIMEOUT_NS (3000 * CLIENT_MS_NS)
-#define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS) /* the wait for a replica that no quorum needs */
+#define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* the timeout after a timeout */
+#define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS)    /* the wait for a replica that no quorum needs */
 #define CHANGES_RETRY_NS   (50 * CLIENT_MS_NS)
 
 enum {
@@ -168,13 +169,16 @@ static void source_request(struct client *client, struct changes *changes,
         .fence = changes->query.fence,
     };
     wire_changes_request_encode(&request, source->body);
+    uint64_t timeout_ns = source->status == KHO_EDEADLINE && source->state == SOURCE_FAILED
+                              ? CHANGES_SLOW_NS
+                              : CHANGES_TIMEOUT_NS;
     source->request = (struct request){
         .type = WIRE_CHANGES,
         .count = 1,
         .body = source->body,
         .body_len = sizeof source->body,
-        .deadline_ns = now.mono_ns + CHANGES_TIMEOUT_NS,
-        .stall_ns = CHANGES_TIMEOUT_NS,
+        .deadline_ns = now.mono_ns + timeout_ns,
+        .stall_ns = timeout_ns,
         .frame = source_frame,
         .end = source_ended,
         .owner = changes,

@@ -11,7 +11,10 @@
 
 #include <internal/proto/value_codec.h>
 
-#define PAGE_FETCH_TIMEOUT_NS (2000 * CLIENT_MS_NS)
+/* A read may stall for half of the page's remaining time, within these bounds. On a slow link, an
+ * early retry would only compete with the response that is still arriving. */
+#define PAGE_STALL_MIN_NS (2000 * CLIENT_MS_NS)
+#define PAGE_STALL_MAX_NS (30000 * CLIENT_MS_NS)
 
 enum {
     PAGE_RECENT_MS = 10 * 60 * 1000, /* a younger record is assumed not to be reclustered yet */
@@ -253,8 +256,9 @@ static void page_fetch(struct client *client, struct page *page, struct fetch *f
     KHO_ASSERT(count > 0);
     fetch->node = node;
     fetch->collection = page->collection;
-    fetch->deadline_ns = now.mono_ns + PAGE_FETCH_TIMEOUT_NS;
-    fetch->stall_ns = PAGE_FETCH_TIMEOUT_NS;
+    uint64_t left_ns = kho_max(page->deadline_ns, now.mono_ns) - now.mono_ns;
+    fetch->stall_ns = kho_min(kho_max(left_ns / 2, PAGE_STALL_MIN_NS), PAGE_STALL_MAX_NS);
+    fetch->deadline_ns = now.mono_ns + fetch->stall_ns;
     fetch->record = page_fetched;
     fetch->end = page_fetch_ended;
     fetch->owner = page;

@@ -694,6 +694,37 @@ static void test_foreign_cursor(void **state)
     end(c);
 }
 
+/* A feed makes progress although one frame takes several seconds, if its deadline allows for that.
+ * The slow frame has a record in the first run, and a listing in the second. */
+static void test_slow_link(void **state)
+{
+    (void)state;
+    static uint64_t value[1024];
+    const struct kho_item item = {
+        .key = "k", .key_len = 1, .value = value, .value_len = sizeof value};
+    for (uint64_t i = 0, seed = 1; i < KHO_COUNT_OF(value); i++)
+        value[i] = kho_splitmix(&seed);
+    for (unsigned run = 0; run < 2; run++) {
+        struct story *s = begin(1);
+        struct call_result put = {0}, call = {0};
+        assert_int_equal(submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+        assert_int_equal(finish(s->client, &put), 0);
+        if (run == 1)
+            story_fill(s, "k", 200);
+        story_flush(s);
+        node_kill(&s->nodes[2]);
+        vnet_options(s->cluster->net)->chunk_bytes_max = 16;
+        vnet_options(s->cluster->net)->delay_ns = 32 * SIM_MS;
+        struct consumer *c = consumer(s);
+        assert_int_equal(submit_feed(&call, c->client, c->feed, 60000), 0);
+        assert_true(call_result_wait(&call, c->client, 120 * SIM_S));
+        assert_int_equal(call.status, 0);
+        assert_true(call.count > 0);
+        call_result_fini(&call);
+        end(c);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -708,6 +739,7 @@ int main(void)
         cmocka_unit_test(test_write_in_flight),
         cmocka_unit_test(test_unchosen_writes),
         cmocka_unit_test(test_nodes_down),
+        cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_wrong_clock),
         cmocka_unit_test(test_two_wrong_clocks),
         cmocka_unit_test(test_both_placements),
