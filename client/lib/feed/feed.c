@@ -71,7 +71,7 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
  * accepts any fence up to it, and writers would then have to draw their ballots above that. */
 static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
 {
-    return skew_cautious_time(client, quorum_of(replicas), now);
+    return skew_confirmed_time(client, skew_cautious_time(client, quorum_of(replicas), now), now);
 }
 
 /* Without regular relays, the fence would stay below all new versions after a clock fault, and each

@@ -26,6 +26,7 @@
 #include "client/lib/kv/replica_op.h"
 #include "client/lib/kv/write_block.h"
 #include "client/lib/rpc/clock_relay.h"
+#include "client/lib/rpc/clock_skew.h"
 
 #define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
 #define BALLOT_LOSSES_MAX     8u
@@ -118,7 +119,8 @@ static void ballot_fail(struct client *client, struct key_op *key_op, struct kho
  * An outdated report may be wrong, because the clock may have been set since. It still takes part,
  * so that it can outvote a slow clock while its node is down. It cannot move the result outside the
  * range of the recent reports, because those are a quorum. */
-static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now)
+static uint64_t ballot_node_time(const struct client *client, const struct key_op *key_op,
+                                 struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
     /* A report must not become outdated while the key op waits for the others. */
@@ -145,7 +147,7 @@ static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now
         if (placements_have_quorum(key_op->placements, reached, key_op->call->quorum))
             latest = times[k];
     }
-    return latest;
+    return key_op->call->quorum > 1 ? latest : skew_confirmed_time(client, latest, now);
 }
 
 /* Returns the counter that the next ballot must exceed. */
@@ -173,7 +175,7 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
 static uint64_t ballot_counter_in(const struct client *client, const struct key_op *key_op,
                                   uint64_t lead_ms, struct kho_now now)
 {
-    return version_counter_at(clock_relay_time(client, ballot_node_time(key_op, now), now) +
+    return version_counter_at(clock_relay_time(client, ballot_node_time(client, key_op, now), now) +
                               lead_ms);
 }
 
@@ -185,7 +187,7 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
     key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
     if (counter <= proposer_of(key_op)->ballot.counter)
         return;
-    uint64_t wall_ms = ballot_node_time(key_op, now);
+    uint64_t wall_ms = ballot_node_time(client, key_op, now);
     if (counter > version_counter_at(wall_ms + LOGICAL_LEAD_MIN_MS) &&
         counter > ballot_counter_in(client, key_op, 0, now))
         clock_relay_start(client, wall_ms, now);
@@ -200,7 +202,7 @@ static uint64_t ballot_set_aside_outlier(struct client *client, struct replica_o
     struct proposer *proposer = proposer_of(replica_op->key_op);
     if (counter <= proposer->ballot.counter)
         return counter;
-    uint64_t wall_ms = ballot_node_time(replica_op->key_op, now);
+    uint64_t wall_ms = ballot_node_time(client, replica_op->key_op, now);
     uint64_t ms = counter >> KHO_COUNTER_TIME_BITS;
     uint64_t confirmed_ms = logical_clock_read(&client->clocks.confirmed, now.mono_ns);
     if (logical_clock_credible(ms, confirmed_ms + BALLOT_WRITER_LEAD_MS, wall_ms) == ms)
@@ -223,7 +225,8 @@ static void ballot_follow_outlier(struct client *client, struct key_op *key_op,
     const struct proposer *proposer = proposer_of(key_op);
     if (proposer->outlier == 0)
         return;
-    clock_relay_start(client, ballot_node_time(key_op, now), now); /* another node may confirm it */
+    clock_relay_start(client, ballot_node_time(client, key_op, now),
+                      now); /* another node may confirm it */
     replica_mask_t others = view->able & (replica_mask_t)~proposer->outlier;
     bool lacks_record = proposer->rewriting && (others & ~key_op->responded) == 0 &&
                         version_compare(proposer->promised_version, proposer->bound) != 0;
@@ -237,7 +240,7 @@ static void ballot_note_reach(const struct client *client, struct replica_op *re
                               uint64_t counter, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(replica_op->key_op);
-    uint64_t wall_ms = ballot_node_time(replica_op->key_op, now);
+    uint64_t wall_ms = ballot_node_time(client, replica_op->key_op, now);
     uint64_t time_ms =
         kho_max(wall_ms, clock_relay_read(client, LOGICAL_LIMIT, wall_ms, now.mono_ns));
     proposer->far_replicas &= (replica_mask_t)~replica_op_bit(replica_op);
@@ -274,8 +277,9 @@ static bool ballot_may_skip_promises(const struct key_op *key_op, uint64_t wall_
 void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    uint64_t wall_ms =
-        KHO_MUTATION(version_from_client_clock) ? now.wall_ms : ballot_node_time(key_op, now);
+    uint64_t wall_ms = KHO_MUTATION(version_from_client_clock)
+                           ? now.wall_ms
+                           : ballot_node_time(client, key_op, now);
     KHO_ASSERT(key_op_running(key_op));
     KHO_ASSERT(key_op->bucket_link != NULL || KHO_MUTATION(order_swapped));
     KHO_ASSERT(proposer->rewriting || (kv_call_is_write(key_op->call) && !key_op->attested));
@@ -327,12 +331,17 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
 static void ballot_check_clocks(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     KHO_ASSERT(key_op->phase == KEY_OP_QUERY && key_op->responded == 0);
-    if (ballot_node_time(key_op, now) != 0)
+    if (ballot_node_time(client, key_op, now) != 0) {
         ballot_begin(client, key_op, now);
-    else if (!placements_have_quorum(key_op->placements,
-                                     ballot_summarise(client, key_op, now).available,
-                                     key_op->call->quorum))
+    } else if (!placements_have_quorum(key_op->placements,
+                                       ballot_summarise(client, key_op, now).available,
+                                       key_op->call->quorum)) {
         ballot_fail(client, key_op, now);
+    } else if (key_op->call->quorum == 1 && key_op_pending_replicas(key_op) == 0) {
+        /* The only replica's time needs a second node, and the responses to a relay tell theirs. */
+        (void)clock_relay_start_all(client, now.wall_ms, now);
+        cas_sleep(client, key_op, CAS_PATIENCE_NS, now);
+    }
 }
 
 /* --- Losing ----------------------------------------------------------------------------------- */
@@ -394,7 +403,7 @@ static void ballot_note_loss(struct client *client, struct key_op *key_op, struc
         proposer->ahead_ms = (uint16_t)kho_min(2 * took_ns / CLIENT_MS_NS, BALLOT_AHEAD_MAX_MS);
     if (proposer->overtaken && proposer->losses >= 2 &&
         proposer->ballot.counter >
-            version_counter_at(ballot_node_time(key_op, now) + BALLOT_RECENT_MS))
+            version_counter_at(ballot_node_time(client, key_op, now) + BALLOT_RECENT_MS))
         proposer->ahead_ms = (uint16_t)kho_max(proposer->ahead_ms, 1u << proposer->losses);
 }
 
@@ -429,10 +438,11 @@ static bool ballot_has_promises(const struct key_op *key_op)
 /* Returns true if the responses show that the ballot was drawn from a time long past. The client's
  * monotonic clock stops while its host is suspended, so the age of a report does not always reveal
  * that. The record would look old, and a retention period would end too early. */
-static bool ballot_is_outdated(const struct key_op *key_op, struct kho_now now)
+static bool ballot_is_outdated(const struct client *client, const struct key_op *key_op,
+                               struct kho_now now)
 {
     uint64_t ballot_ms = proposer_of(key_op)->ballot.counter >> KHO_COUNTER_TIME_BITS;
-    return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(key_op, now);
+    return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(client, key_op, now);
 }
 
 static void ballot_check_promises(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -441,7 +451,7 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
     const struct kv_call *call = key_op->call;
     KHO_ASSERT(key_op->phase == KEY_OP_QUERY && proposer->step == PROPOSER_PREPARING);
     if (ballot_has_promises(key_op)) {
-        if (ballot_is_outdated(key_op, now)) {
+        if (ballot_is_outdated(client, key_op, now)) {
             ballot_note_loss(client, key_op, now);
             ballot_back_off(client, key_op, now);
             return;
@@ -520,7 +530,7 @@ static bool ballot_note_too_far(struct client *client, struct key_op *key_op, ui
 {
     struct proposer *proposer = proposer_of(key_op);
     uint64_t counter = proposer->ballot.counter;
-    clock_relay_start(client, ballot_node_time(key_op, now), now);
+    clock_relay_start(client, ballot_node_time(client, key_op, now), now);
     uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
     if (counter <= ballot_counter_in(client, key_op, lead_ms, now))
         return true;

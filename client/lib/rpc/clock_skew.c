@@ -116,6 +116,13 @@ uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, str
     return count == 0 || count < nodes_min ? 0 : times[kho_min(count, majority) - 1];
 }
 
+uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, struct kho_now now)
+{
+    if (wall_ms <= now.wall_ms + KHO_COUNTER_AHEAD_MS || client->map.node_count == 1)
+        return wall_ms;
+    return kho_min(wall_ms, skew_cautious_time(client, 2, now));
+}
+
 static void report_ended(struct client *client, struct request *request, int status,
                          struct kho_now now)
 {

@@ -483,6 +483,51 @@ static void test_versions_of_another_cluster(void **state)
     story_end(s);
 }
 
+static void finish(struct call_result *result)
+{
+    assert_true(call_result_wait(result, s->client, 60 * SIM_S));
+    assert_int_equal(result->status, 0);
+    for (size_t i = 0; i < result->count; i++)
+        assert_int_equal(result->results[i].status, 0);
+    call_result_fini(result);
+    *result = (struct call_result){0};
+}
+
+/* One node's clock is wrong while a new client writes or follows a collection with one replica.
+ * That node must still serve the other collections after its next restart. */
+static void test_only_replica_has_wrong_clock(void **state)
+{
+    (void)state;
+    const struct kho_collection_info cache = {.name = "cache", .replicas = 1};
+    const struct kho_item item = {.key = "k", .key_len = 1};
+    for (unsigned i = 0; i < 6; i++) {
+        struct call_result result = {0};
+        struct kho_feed *feed;
+        unsigned wrong = i % 3;
+        begin();
+        assert_int_equal(submit_collection_create_with(&result, s->client, &cache, 0), 0);
+        finish(&result);
+        s->nodes[wrong].skew_ms = 72 * HOUR_MS;
+        sim_client_restart_as(s->client, &s->cluster->admin.crypto);
+        node_pause(&s->nodes[(wrong + 1) % 3], 900 * SIM_MS);
+        node_pause(&s->nodes[(wrong + 2) % 3], 900 * SIM_MS);
+        assert_int_equal(client_feed_open(s->client->client, "cache", &cursor, &feed), 0);
+        assert_int_equal(i < 3
+                             ? submit_records(&result, s->client, CLIENT_PUT, "cache", &item, 1, 0)
+                             : submit_feed(&result, s->client, feed, 0),
+                         0);
+        finish(&result);
+        s->nodes[wrong].skew_ms = 0;
+        node_kill(&s->nodes[wrong]);
+        story_start(s, wrong);
+        story_run_ms(s, 3000);
+        node_kill(&s->nodes[(wrong + 1) % 3]);
+        for (char key[] = "a"; key[0] < 'i'; key[0]++)
+            assert_true(put(key, "2") < LOGICAL_LEAD_MIN_MS);
+        story_end(s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -495,6 +540,7 @@ int main(void)
         cmocka_unit_test(test_fence_after_crash),
         cmocka_unit_test(test_hostile_node),
         cmocka_unit_test(test_second_signer),
+        cmocka_unit_test(test_only_replica_has_wrong_clock),
         cmocka_unit_test(test_admin_ignores_single_replica),
         cmocka_unit_test(test_overlapping_relays),
         cmocka_unit_test(test_boundaries_starve_no_writer),
