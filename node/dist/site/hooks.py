@@ -17,7 +17,8 @@ from mkdocs.structure.toc import get_toc
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/*/*.md", "node/doc/*.md", "tests/*.md")
-DISPLAYED = (".md", ".html", ".png", ".svg")  # Other files get the suffix .txt, so that browsers show them.
+# Other files get the suffix .txt, so that browsers show them.
+DISPLAYED = (".md", ".html", ".json", ".png", ".svg")
 PARSER = MarkdownIt("commonmark").enable("table")
 log = logging.getLogger("mkdocs.kho")
 

@@ -4,9 +4,6 @@ docs_dir: assets
 use_directory_urls: false
 hooks: [hooks.py]
 extra_css: [site.css]
-plugins:
-  - search:
-      separator: '[\s_-]+' # A search for EDEADLINE also finds KHO_EDEADLINE.
 theme:
   name: material
   font: false # The theme would load its fonts from another server.
