@@ -5,7 +5,7 @@ target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_se
 
 # The imaginary site that fills an audit archive.
 add_library(kho_test_archive STATIC archive_site.c)
-target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_agent)
+target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_ops)
 
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})
 add_test(NAME layering.rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering-test ${CMAKE_C_COMPILER})
