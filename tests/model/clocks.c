@@ -1,6 +1,5 @@
 /* clocks.c: models R15. Whatever the wall clocks have shown, a service can get a promise from any
- * two replicas, unless one of them is alone far ahead. No service can push the promises further
- * than a wall clock has gone, and a compromised node can add only a DAY.
+ * two replicas, and no service can push the promises further than a wall clock has gone.
  *
  * Each wall clock jumps freely. A hostile service asks for any ballot, and relays clocks at any
  * time. A ballot may be LEAD above a replica's wall clock or limit clock. Time stands still, except
@@ -12,9 +11,9 @@
 
 #include <internal/base/base.h>
 
-enum { NODES = 3, LEAD = 1, DAY = 1, WALL_MAX = 3, RESTARTS_MAX = 2, COUNTER_MAX = 8 };
+enum { NODES = 3, LEAD = 1, WALL_MAX = 3, RESTARTS_MAX = 2, COUNTER_MAX = 8 };
 
-enum clocks_clause { FOLLOW_PROMISES, FOLLOW_MARK, WITHOUT_LEAD, RELAY, SIGNED, SECOND_SIGNER };
+enum clocks_clause { FOLLOW_PROMISES, FOLLOW_MARK, WITHOUT_LEAD, RELAY, SIGNED };
 
 static const struct clause clocks_clauses[] = {
     [FOLLOW_PROMISES] = {"follow-promises", "a promise raises the limit clock", "jumps", NULL},
@@ -24,19 +23,10 @@ static const struct clause clocks_clauses[] = {
                       "jumps", NULL},
     [RELAY] = {"relay", "a service passes a limit clock on to other replicas", "jumps", NULL},
     [SIGNED] = {"signed", "a replica adopts only a clock that a node has signed", "jumps", NULL},
-    [SECOND_SIGNER] = {"second-signer", "a clock that is over a day ahead needs two signers",
-                       "liar", NULL},
-};
-
-struct bounds {
-    uint8_t wall_max;
-    uint8_t liars; /* further nodes, which sign any clock */
 };
 
 static const struct scenario clocks_scenarios[] = {
-    {"jumps", "the wall clocks jump, a service is hostile, and two nodes restart",
-     &(const struct bounds){WALL_MAX, 0}},
-    {"liar", "a compromised node also signs any clock", &(const struct bounds){1, 1}},
+    {"jumps", "the wall clocks jump, a service is hostile, and two nodes restart", NULL},
 };
 
 struct replica {
@@ -46,7 +36,6 @@ struct replica {
 
 struct state {
     struct replica nodes[NODES];
-    struct bounds bounds;
     uint8_t restarts, violation;
     uint8_t node_names[NODES];
 };
@@ -58,39 +47,14 @@ static uint8_t time_of(const struct replica *replica)
     return (uint8_t)kho_max(replica->wall, replica->clock);
 }
 
-/* Returns true if the replica adopts this clock from the statements that a client can collect. */
-static bool adopts(struct search *search, const struct state *s, const struct replica *replica,
-                   uint8_t value, uint32_t liars)
-{
-    uint32_t signers = liars;
-    for (uint32_t k = 0; k < NODES; k++)
-        signers += value <= s->nodes[k].clock;
-    bool far = value > replica->wall + DAY && search_enabled(search, SECOND_SIGNER);
-    return signers >= (far ? 2 : 1);
-}
-
-/* Returns true if `a` refuses the promise of `b` even after a relay, although `b` is at most a day
- * ahead, or another replica has promised as much. */
-static bool is_blocked(struct search *search, const struct state *s, const struct replica *a,
-                       const struct replica *b)
-{
-    uint32_t promised = 0;
-    for (uint32_t k = 0; k < NODES; k++)
-        promised += s->nodes[k].promise >= b->promise;
-    if (b->promise <= time_of(a) + LEAD || (promised == 1 && b->promise > a->wall + DAY + LEAD))
-        return false;
-    return !search_enabled(search, RELAY) || !adopts(search, s, a, (uint8_t)(b->promise - LEAD), 0);
-}
-
 static void step(struct search *search, struct state next, uint32_t node, const char *what,
                  uint32_t value)
 {
     for (uint32_t pair = 0; pair < NODES * NODES; pair++) {
         const struct replica *a = &next.nodes[pair / NODES], *b = &next.nodes[pair % NODES];
-        if (is_blocked(search, &next, a, b))
+        if (b->promise > kho_max(time_of(a), search_enabled(search, RELAY) ? b->clock : 0) + LEAD)
             next.violation = BLOCKED;
-        if (a->promise >
-            next.bounds.wall_max + DAY * next.bounds.liars + LEAD * (1 + next.restarts))
+        if (a->promise > WALL_MAX + LEAD * (1 + next.restarts))
             next.violation = PUSHED;
     }
     search_step(search, &next, "n%d %s %u", next.node_names[node], what, value);
@@ -102,7 +66,7 @@ static void steps_with_value(struct search *search, const struct state *s, uint3
     const struct replica *replica = &s->nodes[i];
     struct state jumped = *s, promised = *s, adopted = *s;
     jumped.nodes[i].wall = promised.nodes[i].promise = adopted.nodes[i].clock = value;
-    if (value <= s->bounds.wall_max)
+    if (value <= WALL_MAX)
         step(search, jumped, i, "sets its wall clock to", value);
 
     uint64_t time = search_enabled(search, WITHOUT_LEAD) ? kho_min(value, time_of(replica)) : value;
@@ -111,8 +75,9 @@ static void steps_with_value(struct search *search, const struct state *s, uint3
     if (value > replica->promise && value <= time_of(replica) + LEAD)
         step(search, promised, i, "promises", value);
 
-    bool stated =
-        !search_enabled(search, SIGNED) || adopts(search, s, replica, value, s->bounds.liars);
+    bool stated = !search_enabled(search, SIGNED);
+    for (uint32_t k = 0; k < NODES; k++)
+        stated |= value <= s->nodes[k].clock;
     if (stated && value > replica->clock)
         step(search, adopted, i, "adopts the clock", value);
 }
@@ -132,8 +97,8 @@ static void clocks_expand(struct search *search, const void *state)
 
 static void clocks_begin(void *state, const void *bounds)
 {
-    *(struct state *)state =
-        (struct state){.bounds = *(const struct bounds *)bounds, .node_names = {0, 1, 2}};
+    (void)bounds;
+    *(struct state *)state = (struct state){.node_names = {0, 1, 2}};
 }
 
 static void clocks_sort(void *state)
@@ -146,7 +111,7 @@ static const char *clocks_violation(const void *state)
 {
     static const char *const descriptions[] = {
         [BLOCKED] = "a replica refuses a service's ballot above the promise of another one",
-        [PUSHED] = "a service or a node has pushed a promise beyond all wall clocks"};
+        [PUSHED] = "a service has pushed a promise beyond all wall clocks"};
     return descriptions[((const struct state *)state)->violation];
 }
 

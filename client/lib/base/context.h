@@ -110,11 +110,9 @@ struct client {
     struct kho_id cluster;  /* the expected cluster id; if zero, the first map received sets it */
     uint64_t ballot_serial; /* makes our ballots unique (kv/ballot.c) */
     struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
-        /* The latest clock of each kind, and then the latest limit clock of a second node. */
-        struct logical_clock latest[WIRE_CLOCK_STATEMENTS_MAX];
-        uint8_t statements[WIRE_CLOCK_STATEMENTS_MAX][WIRE_CLOCK_STATEMENT]; /* their sources */
-        struct logical_clock confirmed; /* the limit clocks of two nodes have reached it */
-        uint64_t serial;                /* counts the changes of `statements` */
+        struct logical_clock latest[LOGICAL_CLOCKS];
+        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* the sources of `latest` */
+        uint64_t serial; /* counts the changes of `statements` */
         uint64_t next_relay_ns;
         uint64_t wall_ms; /* the nodes' time when the current relay started */
         bool answered;    /* the current relay has received a statement */

@@ -147,7 +147,7 @@ static void claim_choose_time(const struct client *client, struct erasure_call *
 {
     uint64_t wall_ms = cluster_time_ms(client, now);
     uint64_t limit_ms =
-        clock_relay_read(client, LOGICAL_LIMIT, wall_ms, call->base.call.started_ns);
+        logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], call->base.call.started_ns);
     call->request.time_ms = kho_max(wall_ms, limit_ms);
     call->clock_serial = limit_ms > wall_ms && call->groups.count > 0 ? client->clocks.serial : 0;
 }

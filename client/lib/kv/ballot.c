@@ -193,48 +193,6 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
         clock_relay_start(client, wall_ms, now);
 }
 
-/* Returns the counter that the next ballot must exceed because of a replica's report. The highest
- * counter that is not credible is set aside, so that a single node cannot move the others (R15.3).
- */
-static uint64_t ballot_set_aside_outlier(struct client *client, struct replica_op *replica_op,
-                                         uint64_t counter, struct kho_now now)
-{
-    struct proposer *proposer = proposer_of(replica_op->key_op);
-    if (counter <= proposer->ballot.counter)
-        return counter;
-    uint64_t wall_ms = ballot_node_time(client, replica_op->key_op, now);
-    uint64_t ms = counter >> KHO_COUNTER_TIME_BITS;
-    uint64_t confirmed_ms = logical_clock_read(&client->clocks.confirmed, now.mono_ns);
-    if (logical_clock_credible(ms, confirmed_ms + BALLOT_WRITER_LEAD_MS, wall_ms) == ms)
-        return counter;
-    clock_relay_refresh(client, wall_ms, now);
-    uint64_t other =
-        (proposer->outlier & ~replica_op_bit(replica_op)) != 0 ? proposer->outlier_counter : 0;
-    if (counter <= other)
-        return counter;
-    proposer->outlier = replica_op_bit(replica_op);
-    proposer->outlier_counter = counter;
-    return other;
-}
-
-/* Makes the next ballot exceed the outlier's counter, if the other replicas are not enough. That
- * includes a rewrite whose record none of them has reported. */
-static void ballot_follow_outlier(struct client *client, struct key_op *key_op,
-                                  const struct ballot_view *view, struct kho_now now)
-{
-    const struct proposer *proposer = proposer_of(key_op);
-    if (proposer->outlier == 0)
-        return;
-    clock_relay_start(client, ballot_node_time(client, key_op, now),
-                      now); /* another node may confirm it */
-    replica_mask_t others = view->able & (replica_mask_t)~proposer->outlier;
-    bool lacks_record = proposer->rewriting && (others & ~key_op->responded) == 0 &&
-                        version_compare(proposer->promised_version, proposer->bound) != 0;
-    if (lacks_record ||
-        !placements_voted(key_op->placements, view->trusted & others, others, key_op->call->quorum))
-        ballot_note_counter(client, key_op, proposer->outlier_counter, now);
-}
-
 /* Notes whether an attested ballot may exceed the counter that a replica has reported (R11.7). */
 static void ballot_note_reach(const struct client *client, struct replica_op *replica_op,
                               uint64_t counter, struct kho_now now)
@@ -242,7 +200,7 @@ static void ballot_note_reach(const struct client *client, struct replica_op *re
     struct proposer *proposer = proposer_of(replica_op->key_op);
     uint64_t wall_ms = ballot_node_time(client, replica_op->key_op, now);
     uint64_t time_ms =
-        kho_max(wall_ms, clock_relay_read(client, LOGICAL_LIMIT, wall_ms, now.mono_ns));
+        kho_max(wall_ms, logical_clock_read(&client->clocks.latest[LOGICAL_LIMIT], now.mono_ns));
     proposer->far_replicas &= (replica_mask_t)~replica_op_bit(replica_op);
     if (counter >= version_counter_at(time_ms + BALLOT_READER_LEAD_MS) &&
         counter >= proposer->bound.counter + KHO_COUNTER_STEP)
@@ -300,7 +258,6 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     proposer->wake_ns = 0;
     proposer->contended = proposer->overtaken = false;
     proposer->beyond_limit = false;
-    proposer->outlier = 0;
     proposer->promised_version = (struct version){0};
     proposer->promised_state = WIRE_ABSENT;
     proposer->drawn_ns = now.mono_ns;
@@ -476,7 +433,6 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
                                 key_op->responded | view.awaited, call->quorum)) {
         ballot_wait(client, key_op, now);
     } else {
-        ballot_follow_outlier(client, key_op, &view, now);
         ballot_note_loss(client, key_op, now);
         ballot_back_off(client, key_op, now);
     }
@@ -588,8 +544,7 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
             replica_op_note_error(replica_op, KHO_EMALFORMED);
             refusal = WIRE_REFUSED_UNABLE;
         } else if (refusal != WIRE_REFUSED_UNABLE) {
-            ballot_note_counter(client, key_op,
-                                ballot_set_aside_outlier(client, replica_op, heard, now), now);
+            ballot_note_counter(client, key_op, heard, now);
             if (key_op->attested)
                 ballot_note_reach(client, replica_op, heard, now);
         }
@@ -660,7 +615,6 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
         ballot_fail(client, key_op, now);
         return;
     }
-    ballot_follow_outlier(client, key_op, &view, now);
     ballot_note_loss(client, key_op, now);
     if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
         /* The verdict cannot wait, because two later writes would hide it. */

@@ -58,7 +58,6 @@ struct proposer {
     uint8_t asks;     /* how often the read has asked again */
 
     replica_mask_t far_replicas; /* their promises are beyond the limit of an attested ballot */
-    replica_mask_t outlier;      /* the replica that alone has reported a distant counter, or 0 */
 
     uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
     uint32_t round_trip_ns; /* of the latest PREPARE or read */
@@ -72,8 +71,7 @@ struct proposer {
 
     /* The members from here on are rarely used, and are not initialised. */
     struct version base_origin;
-    uint64_t outlier_counter; /* valid if `outlier` is not 0 */
-    uint64_t first_loss_ns;   /* valid if `losses` is not 0 */
+    uint64_t first_loss_ns; /* valid if `losses` is not 0 */
     struct record own;
     uint8_t own_lineage[KHO_LINEAGE_SIZE];
 };

@@ -1,9 +1,8 @@
 /* clock_relay.c: owns the CLOCK requests of a client (clock_relay.h).
  *
  * A relay asks each shard for a statement of its clocks, and keeps the latest statement for each
- * clock. It also keeps the latest limit clock of a second node, which confirms them. Every shard
- * that has responded then gets those statements, and gets them again if a later one arrives. A slow
- * shard therefore delays no other.
+ * clock. Every shard that has responded then gets those statements, and gets them again if a later
+ * one arrives. A slow shard therefore delays no other.
  *
  * Failed requests are not repeated. A caller that still needs the relay starts another one. */
 #include "client/lib/rpc/clock_relay.h"
@@ -15,44 +14,6 @@
 
 #define RELAY_INTERVAL_NS (200 * CLIENT_MS_NS)
 #define RELAY_TIMEOUT_NS  (10000 * CLIENT_MS_NS)
-#define RELAY_REPEAT_NS   (10000 * CLIENT_MS_NS)
-
-/* The slots of struct client_clocks are those of enum logical_clock_kind, and then this one. */
-enum { SLOT_SECOND = LOGICAL_CLOCKS };
-
-/* Returns true if the statement belongs in the slot, instead of the one that is there. */
-static bool slot_wants(const struct client *client, int slot, const uint8_t *statement,
-                       struct kho_now now)
-{
-    const struct client_clocks *clocks = &client->clocks;
-    uint64_t ms = logical_clock_read(&clocks->latest[slot], now.mono_ns);
-    if (slot != SLOT_SECOND)
-        return wire_clock_time(statement, slot) > ms;
-    return wire_clock_time(statement, LOGICAL_LIMIT) > ms &&
-           clock_statements_independent(&client->map, statement, clocks->statements[LOGICAL_LIMIT]);
-}
-
-/* Puts a valid statement into each slot that wants it. */
-static void slots_update(struct client *client, const uint8_t *statement, struct kho_now now)
-{
-    struct client_clocks *clocks = &client->clocks;
-    const uint8_t *first = clocks->statements[LOGICAL_LIMIT];
-    if (slot_wants(client, LOGICAL_LIMIT, statement, now) &&
-        clock_statements_independent(&client->map, statement, first)) {
-        clocks->latest[SLOT_SECOND] = clocks->latest[LOGICAL_LIMIT];
-        memcpy(clocks->statements[SLOT_SECOND], first, WIRE_CLOCK_STATEMENT);
-    }
-    for (int slot = 0; slot <= SLOT_SECOND; slot++) {
-        if (!slot_wants(client, slot, statement, now))
-            continue;
-        uint64_t ms = wire_clock_time(statement, slot == SLOT_SECOND ? LOGICAL_LIMIT : slot);
-        logical_clock_raise(&clocks->latest[slot], ms, now.mono_ns);
-        memcpy(clocks->statements[slot], statement, WIRE_CLOCK_STATEMENT);
-    }
-    const struct logical_clock *second = &clocks->latest[SLOT_SECOND];
-    logical_clock_raise(&clocks->confirmed, second->ms, second->raised_ns);
-    clocks->serial++;
-}
 
 static void relay_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
@@ -61,22 +22,27 @@ static void relay_frame(struct client *client, struct request *request,
     struct client_clocks *clocks = &client->clocks;
     if (request->count != 0 || header->count != 1 || len != WIRE_CLOCK_STATEMENT)
         return;
-    for (int kind = 0; kind < LOGICAL_CLOCKS; kind++)
-        if (!logical_clock_plausible(wire_clock_time(body, kind), clocks->wall_ms))
-            return;
     bool is_new = !clocks->answered;
-    for (int slot = 0; slot <= SLOT_SECOND; slot++)
-        is_new |= slot_wants(client, slot, body, now);
+    for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
+        uint64_t ms = wire_clock_time(body, kind);
+        if (!logical_clock_plausible(ms, clocks->wall_ms))
+            return;
+        is_new |= ms > logical_clock_read(&clocks->latest[kind], now.mono_ns);
+    }
     /* If the shards refused the statement, they would refuse all ballots from its time too. */
     if (!is_new || (map_is_signed(&client->map) &&
                     clock_statement_verify(client->crypto, &client->map, body) != 0))
         return;
     /* The results of an earlier relay are dropped, because their node or epoch may be gone. */
-    if (!clocks->answered) {
+    if (!clocks->answered)
         memset(clocks->latest, 0, sizeof clocks->latest);
-        memset(clocks->statements, 0, sizeof clocks->statements);
+    for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
+        if (logical_clock_raise(&clocks->latest[kind], wire_clock_time(body, kind), now.mono_ns) ||
+            !clocks->answered) {
+            memcpy(clocks->statements[kind], body, len);
+            clocks->serial++;
+        }
     }
-    slots_update(client, body, now);
     clocks->answered = true;
 }
 
@@ -93,7 +59,7 @@ static void relay_send(struct client *client, struct session *session, bool tell
     session->clock_answered = false;
     session->clock_request =
         (struct request){.type = WIRE_CLOCK,
-                         .count = tell ? WIRE_CLOCK_STATEMENTS_MAX : 0,
+                         .count = tell ? LOGICAL_CLOCKS : 0,
                          .body = (const uint8_t *)client->clocks.statements,
                          .body_len = tell ? sizeof client->clocks.statements : 0,
                          .deadline_ns = now.mono_ns + RELAY_TIMEOUT_NS,
@@ -132,13 +98,6 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
     client->clocks.answered &= overlaps;
     QUEUE_FOREACH_SAFE (link, &client->sessions)
         relay_send(client, KHO_CONTAINER_OF(link, struct session, link), false, now);
-}
-
-void clock_relay_refresh(struct client *client, uint64_t wall_ms, struct kho_now now)
-{
-    uint64_t next_ns = client->clocks.next_relay_ns;
-    if (next_ns == 0 || now.mono_ns >= next_ns + RELAY_REPEAT_NS)
-        clock_relay_start(client, wall_ms, now);
 }
 
 int clock_relay_start_all(struct client *client, uint64_t wall_ms, struct kho_now now)

@@ -283,33 +283,6 @@ static void add_condition(struct snapshot *snapshot, const struct snapshot_node 
     }
 }
 
-/* Returns true if the node's versions are so far ahead that the other nodes do not follow them
- * (R15). A node that did not respond may confirm the lead, and a clock that is behind only feigns
- * one. */
-static bool leads_alone(const struct snapshot *snapshot, const struct snapshot_node *node)
-{
-    LIST_EACH (other, snapshot->nodes)
-        if (other != node &&
-            (other->status != 0 || node->stats[STAT_version_lead_ms] <=
-                                       other->stats[STAT_version_lead_ms] + KHO_COUNTER_AHEAD_MS))
-            return false;
-    return snapshot->nodes.count > 1 && node->stats[STAT_clock_behind_ms] == 0;
-}
-
-static void add_lone_lead(struct snapshot *snapshot, const struct snapshot_node *node)
-{
-    struct small_text lead;
-    human_seconds((double)node->stats[STAT_version_lead_ms] / 1000, &lead);
-    struct finding *problem =
-        add(snapshot, "versions_ahead", node,
-            ops_format("The versions of node %s alone are %s ahead, so it refuses new writes.",
-                       node->name, lead.text));
-    finding_advise(
-        problem, "reinitialise",
-        "The next write usually ends this. Only if it persists after writes, run 'kho repair', and "
-        "then start node {node} on a new data directory from 'kho-node init'.");
-}
-
 static void add_probe_failure(struct snapshot *snapshot)
 {
     const struct probe_result *probe = &snapshot->probe;
@@ -336,9 +309,6 @@ static void add_problems(struct snapshot *snapshot)
         LIST_EACH (node, snapshot->nodes)
             if (snapshot_node_has(node, condition))
                 add_condition(snapshot, node, condition);
-    LIST_EACH (node, snapshot->nodes)
-        if (leads_alone(snapshot, node))
-            add_lone_lead(snapshot, node);
     if (blocker != NULL) {
         struct finding *problem = add(snapshot, "rebalance_blocked", blocker,
                                       ops_format("Node %s blocks the rebalance.", blocker->name));

@@ -12,15 +12,6 @@ static inline struct attestation_subject clock_statement_subject(const uint8_t *
                      .high = wire_clock_time(statement, LOGICAL_LIMIT)}};
 }
 
-/* Returns true if two statements confirm each other (R15.3). They must come from different nodes,
- * unless the cluster has only one. */
-static inline bool clock_statements_independent(const struct map *map, const uint8_t *a,
-                                                const uint8_t *b)
-{
-    return attestation_node(a + WIRE_CLOCK_TIMES) != attestation_node(b + WIRE_CLOCK_TIMES) ||
-           map->node_count == 1;
-}
-
 /* Checks that a node of the map has signed the statement in the map's epoch. Returns 0,
  * KHO_ESIGNATURE or -ENOMEM. */
 static inline int clock_statement_verify(const struct crypto *crypto, const struct map *map,

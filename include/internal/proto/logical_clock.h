@@ -43,12 +43,4 @@ static inline bool logical_clock_plausible(uint64_t ms, uint64_t wall_ms)
     return version_counter_at(ms) < version_counter_limit(wall_ms, 0);
 }
 
-/* Returns how much of the time `ms` is believed if one node states it (R15.3). `confirmed_ms` is
- * the latest time that the limit clocks of two nodes have reached. The day counts from the wall
- * clock, so that a series of statements gains no more than one. */
-static inline uint64_t logical_clock_credible(uint64_t ms, uint64_t confirmed_ms, uint64_t wall_ms)
-{
-    return ms <= wall_ms + KHO_COUNTER_AHEAD_MS ? ms : kho_min(ms, confirmed_ms);
-}
-
 #endif

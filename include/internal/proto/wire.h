@@ -104,11 +104,10 @@
  *   request   { counter 8 }, count 1
  *   response  { highest 8 }, count 1
  *
- * CLOCK with count 0 asks for a statement of the shard's logical clocks (R15). With count 1 to 3,
- * it raises them to those of other shards' statements, and the response is empty. A time that is
- * over a day ahead counts only as far as a second node confirms it. The status is KHO_ETOOFAR if a
- * time is 100 years ahead, and KHO_ESIGNATURE if an attestation is invalid. Unless the map is
- * signed, the attestation is zero except for the node's index, and is not checked.
+ * CLOCK with count 0 asks for a statement of the shard's logical clocks (R15). With count 1 or 2,
+ * it raises them to those of other shards' statements, and the response is empty. Its status is
+ * KHO_ETOOFAR if a time is 100 years ahead, and KHO_ESIGNATURE if an attestation is invalid. The
+ * attestation is zero, and is not checked, unless the map is signed.
  *   request   { version_ms 8, limit_ms 8, attestation 100 } x count
  *   response  one such statement, count 1
  *
@@ -621,7 +620,6 @@ enum {
     WIRE_FENCE_BODY = 8,
     WIRE_CLOCK_TIMES = 16, /* the part of a statement before its attestation */
     WIRE_CLOCK_STATEMENT = 116,
-    WIRE_CLOCK_STATEMENTS_MAX = 3,
     WIRE_STATUS_RESPONSE = 8,  /* for WRITE, MARKER_CLEAR, DISCARD and PURGE */
     WIRE_PURGE_GENERATION = 8, /* precedes each record with KHO_FRAME_COPY */
     WIRE_BLOCK_HEADER = 16,    /* in WRITE_BLOCKS */

@@ -84,10 +84,8 @@ int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare 
 int attested_sign_clocks(struct conn *conn, uint8_t statement[WIRE_CLOCK_STATEMENT])
 {
     struct attestation_subject subject = clock_statement_subject(statement);
-    if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF) {
-        kho_store16(statement + WIRE_CLOCK_TIMES, (uint16_t)store_map_self(conn->shared->store));
+    if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF)
         return 0;
-    }
     attested_charge(conn, 1);
     return sign(server_of(conn), ATTESTATION_CLOCK, &subject, statement + WIRE_CLOCK_TIMES);
 }

@@ -18,7 +18,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <internal/proto/clock_statement.h>
 
 static_assert(KHO_FRAME_ENTRIES_MAX * WIRE_PREPARE_RESPONSE <= KHO_FRAME_RAW_MAX,
               "the responses to a PREPARE fit in server->raw_blocks");
@@ -264,9 +263,8 @@ static void clock_report(struct conn *conn, const struct wire_header *header)
     conn_frame_end(conn, 0, 0);
 }
 
-/* Returns 1 if a statement is valid and ahead, 0 if it is not ahead, or an error. Correct clocks
- * therefore cost no check of a signature. */
-static int clock_check(struct conn *conn, const uint8_t *statement)
+/* A statement that is not ahead is ignored, so that correct clocks cost no check of a signature. */
+static int clock_adopt(struct conn *conn, const uint8_t *statement)
 {
     struct store *store = server_of(conn)->store;
     struct kho_now now = conn->shared->now;
@@ -280,58 +278,25 @@ static int clock_check(struct conn *conn, const uint8_t *statement)
     if (!ahead || KHO_MUTATION(clock_not_adopted))
         return 0;
     int status = attested_check_clocks(conn, statement);
-    return status != 0 ? status : 1;
-}
-
-/* Returns the latest time that a second node confirms. That node may be this one. */
-static uint64_t clock_confirmed(const struct store *store, const uint8_t *const *statements,
-                                uint32_t count, struct kho_now now)
-{
-    uint64_t ms = store_clock(store, LOGICAL_LIMIT, now);
-    for (uint32_t i = 0; i < count; i++)
-        for (uint32_t k = 0; k <= i; k++)
-            if (clock_statements_independent(store_map(store), statements[i], statements[k]))
-                ms = kho_max(ms, kho_min(wire_clock_time(statements[i], LOGICAL_LIMIT),
-                                         wire_clock_time(statements[k], LOGICAL_LIMIT)));
-    return ms;
-}
-
-static int clock_adopt(struct conn *conn, const uint8_t *body, uint32_t len)
-{
-    struct store *store = server_of(conn)->store;
-    struct kho_now now = conn->shared->now;
-    const uint8_t *ahead[WIRE_CLOCK_STATEMENTS_MAX] = {0};
-    uint32_t count = 0;
-    for (uint32_t at = 0; at < len; at += WIRE_CLOCK_STATEMENT) {
-        int status = clock_check(conn, body + at);
-        if (status < 0)
-            return status;
-        if (status > 0)
-            ahead[count++] = body + at;
-    }
-    uint64_t confirmed_ms = clock_confirmed(store, ahead, count, now);
-    for (uint32_t i = 0; i < count; i++) {
-        for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
-            uint64_t ms = wire_clock_time(ahead[i], kind);
-            store_clock_raise(store, kind, logical_clock_credible(ms, confirmed_ms, now.wall_ms),
-                              now);
-        }
-    }
-    return 0;
+    for (int kind = 0; kind < LOGICAL_CLOCKS && status == 0; kind++)
+        store_clock_raise(store, kind, wire_clock_time(statement, kind), now);
+    return status;
 }
 
 enum frame_result handle_clock(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len)
 {
-    if (header->count > WIRE_CLOCK_STATEMENTS_MAX ||
-        len != header->count * (uint32_t)WIRE_CLOCK_STATEMENT)
+    int status = 0;
+    if (header->count > LOGICAL_CLOCKS || len != header->count * (uint32_t)WIRE_CLOCK_STATEMENT)
         return FRAME_MALFORMED;
     if (!backpressure_check_signatures(conn))
         return FRAME_WAIT;
+    for (uint32_t at = 0; at < len && status == 0; at += WIRE_CLOCK_STATEMENT)
+        status = clock_adopt(conn, body + at);
     if (header->count == 0)
         clock_report(conn, header);
     else
-        request_send_status(conn, WIRE_CLOCK, header->request, clock_adopt(conn, body, len));
+        request_send_status(conn, WIRE_CLOCK, header->request, status);
     return FRAME_DONE;
 }
 

@@ -194,8 +194,7 @@ static int request(unsigned node, uint8_t type, const uint8_t *body, size_t len,
     const uint8_t *response;
     struct raw raw;
     assert_int_equal(raw_open(&raw, &s->nodes[node], NULL, 0), 0);
-    uint16_t count = type == WIRE_CLOCK && len > WIRE_CLOCK_STATEMENT ? 2 : len > 0;
-    raw_send(&raw, type, 0, count, raw.hello.epoch, raw.hello.map_hash, body, len);
+    raw_send(&raw, type, 0, len > 0, raw.hello.epoch, raw.hello.map_hash, body, len);
     assert_int_equal(raw_receive(&raw, &header, &response), 0);
     if (ret_body != NULL)
         memcpy(ret_body, response, header.length - KHO_FRAME_HEADER);
@@ -276,7 +275,8 @@ static void lead_alone(unsigned node, int64_t lead_ms)
     s->nodes[node].skew_ms = 0;
 }
 
-/* Writes follow a single node only if its time is signed, and is at most a day ahead. */
+/* Writes follow a single node only if its time is signed. The node would otherwise refuse them all.
+ */
 static void test_hostile_node(void **state)
 {
     (void)state;
@@ -288,60 +288,9 @@ static void test_hostile_node(void **state)
             s->nodes[0].credentials.crypto.node_sign = sign_wrongly;
         for (char key[] = "a"; key[0] < 'z'; key[0]++)
             put(key, "2");
-        assert_int_equal(put("new", "2") > 1000, is_signed && is_near);
+        assert_int_equal(put("new", "2") > 1000, is_signed);
         story_end(s);
     }
-}
-
-/* Returns how far the limit clock of a node's first shard is ahead, and copies its statement. */
-static int64_t limit_lead(unsigned node, uint8_t *ret_statement)
-{
-    assert_int_equal(request(node, WIRE_CLOCK, NULL, 0, ret_statement), 0);
-    return (int64_t)(wire_clock_time(ret_statement, LOGICAL_LIMIT) -
-                     node_now(&s->nodes[node]).wall_ms);
-}
-
-/* A shard adopts a distant time only as far as two different nodes have signed it. */
-static void test_second_signer(void **state)
-{
-    (void)state;
-    uint8_t both[2 * WIRE_CLOCK_STATEMENT], *second = both + WIRE_CLOCK_STATEMENT;
-    begin();
-    lead_alone(0, 5 * DECADE_MS);
-    lead_alone(1, DECADE_MS);
-    limit_lead(0, both);
-    limit_lead(0, second);
-    assert_int_equal(request(2, WIRE_CLOCK, both, sizeof both, NULL), 0);
-    second[WIRE_CLOCK_TIMES] = 1; /* the signer */
-    assert_int_equal(request(2, WIRE_CLOCK, both, sizeof both, NULL), KHO_ESIGNATURE);
-    assert_true(limit_lead(2, second) <= 0);
-    limit_lead(1, second);
-    assert_int_equal(request(2, WIRE_CLOCK, both, sizeof both, NULL), 0);
-    assert_in_range(limit_lead(2, second), DECADE_MS - 10000, DECADE_MS);
-    story_end(s);
-}
-
-/* An admin's ballots may go far ahead. After a lost ballot, they still ignore a single replica's
- * distant promise, unless no quorum exists without that replica. */
-static void test_admin_ignores_single_replica(void **state)
-{
-    (void)state;
-    uint8_t statement[WIRE_CLOCK_STATEMENT];
-    begin();
-    writer = s->client;
-    for (char key[] = "a"; key[0] < 'i'; key[0]++)
-        put(key, "1");
-    lead_alone(0, 5 * DECADE_MS);
-    node_kill(&s->nodes[1]); /* its promise mark then refuses each first ballot */
-    story_start(s, 1);
-    story_run_ms(s, 3000);
-    for (char key[] = "a"; key[0] < 'i'; key[0]++)
-        assert_true(put(key, "2") < LOGICAL_LEAD_MIN_MS);
-    assert_true(limit_lead(2, statement) < LOGICAL_LEAD_MIN_MS);
-    node_kill(&s->nodes[1]);
-    for (char key[] = "a"; key[0] < 'i'; key[0]++)
-        story_put(s, key, "3");
-    story_end(s);
 }
 
 /* A relay starts while the only shard that leads still has a request of the previous one. It is not
@@ -539,9 +488,7 @@ int main(void)
         cmocka_unit_test(test_hostile_service),
         cmocka_unit_test(test_fence_after_crash),
         cmocka_unit_test(test_hostile_node),
-        cmocka_unit_test(test_second_signer),
         cmocka_unit_test(test_only_replica_has_wrong_clock),
-        cmocka_unit_test(test_admin_ignores_single_replica),
         cmocka_unit_test(test_overlapping_relays),
         cmocka_unit_test(test_boundaries_starve_no_writer),
         cmocka_unit_test(test_purge),

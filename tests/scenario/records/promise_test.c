@@ -141,9 +141,6 @@ static void test_floor_years_ahead(void **state)
     story_fill(s, "more-", 20);
     put_promptly(s, "new");
     story_start(s, 2);
-    /* The writes have followed node 0 only once node 2 was unreachable (R15.3), so the client needs
-     * time to connect again. */
-    story_run_ms(s, 2500);
     assert_int_equal(story_repair(s, NULL), 0);
     node_kill(&s->nodes[0]);
     story_expect_filled(s, s->client, "more-", 20);

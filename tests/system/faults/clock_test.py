@@ -219,12 +219,10 @@ def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, restarte
     if restarted == "abc":
         assert status["health"] == "healthy" and abs(status["version_lead_ms"] - hours * 3600000) < 120000
         assert "Warning: New versions are up to" in cluster.kho(*STATUS).text
-    if status["health"] == "healthy":
-        say("the cluster tolerates a failure, as the verdict promises")
-        nodes["c"].kill()
-        assert put("old").code == 0 and put("without c").code == 0
-    else:
-        assert [problem["code"] for problem in status["problems"]] == ["versions_ahead"]
+    assert status["health"] == "healthy"
+    say("the cluster tolerates a failure, as the verdict promises")
+    nodes["c"].kill()
+    assert put("old").code == 0 and put("without c").code == 0
 
 
 def test_status_is_not_healthy_if_clocks_that_agree_end_a_grant_early(clusters):

@@ -119,7 +119,6 @@ def prepare_entries():
 
 def clock_statement():
     WIRE.says("{ version_ms 8, limit_ms 8, attestation 100 } x count")
-    WIRE.says("the attestation is zero except for the node's index")
     return numbers((8, WALL_MS), (8, WALL_MS + 1)) + Description("attestation.h").pack(100, (0, 2, "node", 2))
 
 

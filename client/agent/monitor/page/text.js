@@ -102,9 +102,6 @@ const TEXT = {
   "problem.clock_ahead": ["The clock of {node} is ahead", "Đồng hồ của nút {node} chạy nhanh"],
   "problem.probe_failed": ["A test write or read failed", "Phép thử ghi và đọc thất bại"],
   "problem.rebalance_blocked": ["The rebalance is blocked", "Việc tái cân bằng đang bị chặn"],
-  "problem.versions_ahead": [
-    "The versions of {node} alone are far ahead, so it refuses new writes",
-    "Phiên bản của riêng nút {node} đi trước quá xa nên nút từ chối ghi mới"],
   "problem.no_response": ["No node responds", "Không nút nào phản hồi"],
 
   "warning.zones_shared": ["Some partitions have two replicas in one zone.",
@@ -226,12 +223,6 @@ const TEXT = {
     "Quá nhiều bản sao bị hỏng nên một số lần ghi có thể đã mất. Để chép các bản ghi còn " +
       "lại sang mọi bản sao, hãy chấp nhận mất mát. Lệnh sẽ sửa những gì sửa được, liệt kê " +
       "phần còn lại rồi hỏi xác nhận."],
-  "next.reinitialise": [
-    "The next write usually ends this. Only if it persists after writes, run 'kho repair', " +
-      "and then start node {node} on a new data directory from 'kho-node init'.",
-    "Lần ghi tiếp theo thường chấm dứt tình trạng này. Chỉ khi nó vẫn còn sau các lần ghi, " +
-      "hãy chạy 'kho repair', rồi chạy nút {node} trên thư mục dữ liệu mới do 'kho-node init' " +
-      "tạo."],
   "next.check_node": [
     "Check the address and the log of node {node}.",
     "Kiểm tra địa chỉ và nhật ký của nút {node}."],

@@ -244,7 +244,7 @@ static void admin_request_make(struct hostile *h, struct probe_attack *a)
         break;
     case WIRE_CLOCK: { /* If a shard adopted this time, the writers' versions would show it. */
         uint8_t *statement = body_extend(a, WIRE_CLOCK_STATEMENT);
-        kho_store64(statement, h->w->cluster->wall_ms + KHO_COUNTER_AHEAD_MS);
+        kho_store64(statement, h->w->cluster->wall_ms + 30 * KHO_YEAR_MS);
         statement[WIRE_CLOCK_TIMES + 2] = ATTESTATION_CLOCK;
         break;
     }

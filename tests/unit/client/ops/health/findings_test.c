@@ -153,14 +153,12 @@ static void test_advice_details(void **state)
     snapshot_destroy(snapshot);
 }
 
-/* Versions that lead on several nodes are harmless. A lead of over a day on one node is not. */
+/* A lead of the versions stops no write, because the other nodes follow it. */
 static void test_version_lead(void **state)
 {
     const uint64_t day_ms = 86400000;
     (void)state;
     expect(with_stat(healthy(), "b", STAT_version_lead_ms, day_ms), "healthy", "", "");
-    expect(with_stat(healthy(), "b", STAT_version_lead_ms, day_ms + 1), "degraded",
-           "versions_ahead", "");
     struct snapshot *snapshot = with_stat(healthy(), "b", STAT_version_lead_ms, 9 * day_ms);
     expect(with_stat(snapshot, "c", STAT_version_lead_ms, 9 * day_ms), "healthy", "", "");
 }
