@@ -108,7 +108,7 @@ static bool shard_all_ended(const struct shard *shard)
            (audit_phase(shard) == AUDIT_STOPPED || audit_phase(shard) == AUDIT_UNUSABLE);
 }
 
-/* If either part cannot start, the shard has failed once the other has no op in flight. */
+/* If the store or the audit log cannot start, the shard fails once neither has an op in flight. */
 enum shard_phase shard_phase(const struct shard *shard)
 {
     enum store_phase phase = store_phase(shard->store);

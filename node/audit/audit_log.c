@@ -90,7 +90,7 @@ static bool file_is_listed(const struct audit_log *log)
 static bool state_is_due(const struct audit_log *log)
 {
     bool awaited = log->saved.next < log->awaited && log->awaited <= log->state.next;
-    /* A file that is being created needs another save anyway. */
+    /* Wait while an audit file is being created, since the state must then be saved again. */
     bool creating = log->write_busy && log->write_op.kind == OP_OPEN;
     return !atomic_file_busy(&log->state_file) && !creating &&
            (log->state_dirty || awaited || !key_is_current(log));
@@ -129,7 +129,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 {
     if (audit_log_next(log) >= next)
         return true;
-    /* Waiting for the highest sequence could go on forever, because requests keep raising it. */
+    /* Wait for the lowest requested sequence. New requests could raise the highest for ever. */
     if (log->awaited <= log->saved.next || next < log->awaited)
         log->awaited = next;
     if (!retry_failing(&log->write_retry))
@@ -416,8 +416,9 @@ static uint32_t map_log_bytes(const struct audit_log *log, const struct map *map
     return bytes;
 }
 
-/* Each change gets a note with its collection's id, which a search for accesses shows. Without a
- * previous map, it is unknown who has made the change, and when. */
+/* Logs a note for each collection whose auditing was turned on or off. The note has the
+ * collection's id, so a search for accesses to that collection shows it. Without a previous map,
+ * the note names no signer, because it is unknown who made the change. */
 static void settings_log(struct audit_log *log, const struct map *map,
                          const struct audit_client *signer, struct kho_now now)
 {
@@ -487,8 +488,8 @@ static void unlink_submit(struct audit_log *log, uint64_t id)
     submit(log, &log->unlink_op);
 }
 
-/* Without an auditor, a quarter of the limit stays free, so that adding the first one does not make
- * the log full at once. */
+/* Returns true if the file may be freed. Without an auditor, the log keeps a quarter of its size
+ * limit free, so that it is not full as soon as the first auditor is added. */
 static bool file_is_unnecessary(const struct audit_log *log, const struct audit_file *file)
 {
     if (file->first == file->next)
@@ -626,7 +627,7 @@ void audit_log_step(struct audit_log *log, struct kho_now now)
     if (now.mono_ns >= log->expiry_check_ns) {
         log->expiry_check_ns = now.mono_ns + SECOND_NS;
         log->state_dirty |= audit_retention_expire(&log->state, now.wall_ms);
-        log->free_due = true; /* also because the limit may have changed */
+        log->free_due = true; /* an auditor may have expired, or the size limit changed */
     }
     if (log->free_due && !log->unlink_busy && log->phase == AUDIT_RUNNING)
         free_step(log, now);

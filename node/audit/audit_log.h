@@ -61,8 +61,8 @@ struct audit_log {
     struct audit_saved {
         uint64_t next;      /* auditors may get the blocks below it */
         uint64_t last_file; /* 0 until the state file shows that this process runs */
-        /* The master key that the state file may need, or zero. A write counts from its start,
-         * because it may replace the file even if it never completes. */
+        /* The master key that the state file may need, or zero. The first write sets this field at
+         * its start, because it may replace the file even if it never completes. */
         struct kho_id key_id;
         bool key_in_doubt; /* a write with another key has begun, so the file may need either */
     } saving, saved;

@@ -19,7 +19,7 @@ void audit_log_acknowledge(struct audit_log *log, const char *name, uint64_t seq
         sequence = kho_min(sequence, log->state.next - 1);
     if (sequence >= audit_log_next(log) && !KHO_MUTATION(audit_ack_unbounded))
         return;
-    /* It is saved with the next change. If a crash loses it, the auditor repeats it. */
+    /* The next write of the state file saves this. After a crash, the auditor sends it again. */
     audit_retention_acknowledge(&log->state, name, sequence);
     log->free_due = true;
 }

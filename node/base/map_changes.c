@@ -317,7 +317,7 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
                  plural(changes.omitted));
 }
 
-/* A crash may have lost the entry that said when a collection's auditing was turned off. */
+/* Lists the unaudited collections, because a crash may have lost the entries that named them. */
 static void unaudited_list(struct changes *changes)
 {
     add(changes, "the map in use, without a previous one to compare with");
@@ -329,7 +329,7 @@ static void unaudited_list(struct changes *changes)
     }
 }
 
-/* An auditor who has missed the map learns from these statements which logs it lacks. */
+/* Names the new data directories, so that an auditor who missed the map knows of their logs. */
 static void directories_list(struct changes *changes)
 {
     for (uint32_t i = 0; i < changes->after->node_count; i++) {

@@ -26,7 +26,7 @@ void certs_describe(const struct credentials *credentials, char ret[CERTS_TEXT_M
 /* Loads the directory for a node that starts. It returns what certs_load() does, and logs the
  * outcome. The key is copied. */
 int certs_init(struct certs *certs, const char *directory, const struct node_key *key);
-/* It also accepts a structure that is zeroed, or whose certs_init() has failed. */
+/* `certs` may also be zeroed, or left from a failed certs_init(). */
 void certs_fini(struct certs *certs);
 /* Reloads the directory if its files have changed, or if `requested` is set, and publishes the
  * outcome in the mailboxes. Call it about once per second. */

@@ -282,8 +282,8 @@ static bool may_lock_any_amount(void)
     return syscall(SYS_capget, &header, data) == 0 && (data[0].effective >> CAP_IPC_LOCK & 1) != 0;
 }
 
-/* The need is computed, not tried, because a running node of the same user already counts against
- * the limit. */
+/* Compares the size of the I/O buffers with RLIMIT_MEMLOCK. It does not try to lock them, because a
+ * running node of the same user would already use up a part of that limit. */
 static void locked_memory_check(struct check *check)
 {
     struct io_area areas[IO_AREAS_MAX];

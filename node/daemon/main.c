@@ -35,7 +35,7 @@ struct settings {
     struct options options; /* those in effect */
     uint32_t shards;
     struct datadir datadir;
-    struct keyring keyring;   /* the first master keys, until the shards start */
+    struct keyring keyring;   /* the master keys loaded at startup, until the shards start */
     struct node_key node_key; /* zero without --certs */
     struct certs certs;       /* zero without --certs */
 };

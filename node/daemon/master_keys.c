@@ -21,7 +21,7 @@
 
 #include "node/shard.h"
 
-/* What the files of a data directory need. */
+/* Which master keys the files of a data directory need. */
 struct survey {
     const struct options *options;
     const struct keyring *keyring;
@@ -64,8 +64,8 @@ int master_keys_load(const struct options *options, struct keyring *ret_keyring,
 
 /* --- The check -------------------------------------------------------------------------------- */
 
-/* Returns 1 and the key id if a shard's file has an envelope, 0 if it would have one on an
- * encrypted node, -ENOENT if there is nothing to check, or another error. */
+/* Returns 1 and the id of the master key if a shard's file has an envelope. Returns 0 for an
+ * unencrypted manifest, -ENOENT for a file that needs no check, or another error. */
 static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *ret_id)
 {
     char text[DATADIR_NAME_MAX];
@@ -155,8 +155,8 @@ int master_keys_check(const struct options *options, const struct datadir *datad
 
 /* --- Reload ----------------------------------------------------------------------------------- */
 
-/* Logs a reload. A source that lacks the current key is accepted with a warning. The next start
- * will read that source, and only the running node can still encrypt the envelopes for it. */
+/* Logs a reload. A key source that lacks the current key causes only a warning. The next start will
+ * have only that source's keys, so the running node must encrypt its envelopes with them now. */
 static void reload_log(const struct keyring *old, const struct keyring *wanted)
 {
     uint32_t from = key_id_short(&old->keys[0].id), to = key_id_short(&wanted->keys[0].id);
@@ -178,7 +178,7 @@ bool master_keys_reload(const struct options *options, const struct datadir *dat
     struct keyring wanted;
     struct kho_id stored;
     int status = master_keys_load(options, &wanted, error);
-    /* An earlier reload may have failed after it had replaced the file. */
+    /* Check the node key's file too, because a failed reload may already have replaced it. */
     if (status == 0 &&
         (!kho_id_equal(&keyring->keys[0].id, &wanted.keys[0].id) ||
          node_key_master_id(datadir, &stored) != 1 || !kho_id_equal(&stored, &wanted.keys[0].id)))

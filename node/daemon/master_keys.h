@@ -10,9 +10,9 @@ enum { MASTER_KEYS_TEXT_MAX = 1024 }; /* the size of every `error` and `ret_text
 /* Reads the keys that the options name; the keyring is empty if they name none. It may block.
  * Returns the result of key_source_load(). */
 int master_keys_load(const struct options *options, struct keyring *ret_keyring, char *error);
-/* Checks that the keyring has the key of every envelope in the data directory, and that it meets no
- * unencrypted data. It changes nothing, and a node may be running.
- * Returns 0 and says which keys are in use, or KHO_EWRONGKEY and gives the cause and the remedy. */
+/* Checks that the keyring has the key of every envelope in the data directory, and that a node with
+ * keys has no unencrypted data. It changes nothing, and a node may be running. Returns 0 and says
+ * which keys are in use, or KHO_EWRONGKEY and gives the cause and the remedy. */
 int master_keys_check(const struct options *options, const struct datadir *datadir,
                       const struct keyring *keyring, char *ret_text);
 /* Reads the keys again, stores the node key under the first, and replaces *keyring. It may block,

@@ -1,7 +1,7 @@
 /* datadir.h: a node's data directory, with its identity, its lock and one subdirectory per shard.
  *
  *      DIR/node         the identity, written once (datadir.c describes the format)
- *      DIR/node-key     the node key, once the node has a certificate or a master key
+ *      DIR/node-key     the node key, if the node is secured
  *      DIR/lock         locked with flock() by the running node; contains its pid
  *      DIR/shard-000/   segment-<id>, manifest, map, audit-<id>, audit-state, and temporary files
  *                       ending in ".new" */

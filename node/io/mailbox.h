@@ -3,7 +3,7 @@
  *
  * Every function may be called from any thread. None is on the path of a request: a socket is
  * handed over once, maps change rarely, and a step only loads the epochs without a lock. A shard
- * polls its eventfd in its ring, and reads its mailbox when the eventfd is readable. */
+ * polls its eventfd with its I/O engine, and reads its mailbox when the eventfd is readable. */
 #ifndef KHO_NODE_IO_MAILBOX_H
 #define KHO_NODE_IO_MAILBOX_H
 
@@ -34,7 +34,7 @@ struct arrival {
     struct wire_hello_client hello;
 };
 
-/* Copies the first master keys. Returns 0, -ENOMEM, or the -errno of eventfd(). */
+/* Copies the initial master keys. Returns 0, -ENOMEM, or the -errno of eventfd(). */
 int mailbox_create(uint32_t shards, const struct keyring *keyring,
                    struct mailboxes **ret_mailboxes);
 /* NULL is allowed. Sockets that are still in a mailbox are closed. */

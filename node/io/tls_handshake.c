@@ -199,7 +199,7 @@ static struct pending *started_add(struct tls_handshaker *handshaker, uint64_t n
         pending = pending_of(source->waiting.next);
         waiting_remove(handshaker, pending);
         source->started_count++;
-        queue_remove(&source->link); /* equal sources take turns */
+        queue_remove(&source->link); /* sources with equally many handshakes take turns */
         queue_push(&handshaker->sources, &source->link);
         pending->started_ns = now_ns;
         queue_push(&handshaker->started, &pending->link);

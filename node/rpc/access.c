@@ -49,16 +49,16 @@ static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_FLUSH] = ACCESS_CONNECT,
     [WIRE_CLOCK] = ACCESS_CONNECT,
 
-    /* Each key of these is checked as well, for the kind in the comment. */
+    /* Each key of these requests is also checked, for the ACCESS_* kind in the comment. */
     [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER, or OBSERVE for a key hash of zero */
     [WIRE_READ] = ACCESS_CONNECT,         /* HEADER or READ by key, LIST by fingerprint */
     [WIRE_PREPARE] = ACCESS_CONNECT,      /* DELETE, or READ if it is attested */
     [WIRE_WRITE] = ACCESS_CONNECT,        /* WRITE, DELETE or COPY, or READ if it is attested */
     [WIRE_WRITE_BLOCKS] = ACCESS_CONNECT, /* WRITE, DELETE or COPY */
     [WIRE_WRITE_LARGE] = ACCESS_CONNECT,  /* like a WRITE */
-    [WIRE_DATA] = ACCESS_CONNECT,         /* the last one, like its WRITE_LARGE */
+    [WIRE_DATA] = ACCESS_CONNECT,         /* the last frame is checked like its WRITE_LARGE */
 
-    /* These name one collection, or all. */
+    /* These requests name one collection, or all collections. */
     [WIRE_LIST] = ACCESS_LIST,
     [WIRE_CHANGES] = ACCESS_LIST,
     [WIRE_STREAM] = ACCESS_LIST,

@@ -14,7 +14,7 @@
 enum { ACCOUNT_SIGNATURE_OPERATIONS = 100 };
 
 /* A token bucket, which holds the tokens of one second. Work is charged after it is done, so the
- * bucket can be in debt. Its level is stored as a time, which needs no refilling. */
+ * bucket can be in debt. Its level is derived from `empty_ns`, so no timer has to refill it. */
 struct token_bucket {
     uint64_t rate;     /* tokens per second for the whole node, or 0 for no limit */
     uint64_t empty_ns; /* when it has exactly 0 tokens; before that time, it is in debt */

@@ -6,10 +6,9 @@
  * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
  * evicts other connections until the reserve is free again.
  *
- * In a secured cluster, the principal that uses most of a scarce resource loses it first. Even a
- * busy connection of it is evicted for a principal that has fewer. No principal evicts a connection
- * of one that has fewer. If a principal lacks memory, another that holds far more loses its largest
- * connections.
+ * In a secured cluster, the principal that uses most of a scarce resource loses it first. Even its
+ * busy connections are evicted for a principal with fewer connections, but never the other way
+ * round. If a principal lacks memory, another that holds far more loses its largest connections.
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
  * its deadline. */
@@ -101,8 +100,8 @@ static bool evict_idle(struct server *server, const struct account *claimant)
     return false;
 }
 
-/* Evicts a connection of the restricted principal that has the most, if that one keeps more than
- * `claimed`. It prefers an idle connection. Returns true if it evicted one. */
+/* Evicts a connection, preferably an idle one, of the restricted principal with the most
+ * connections. That principal must keep more than `claimed`. Returns true if it evicted one. */
 static bool evict_from_largest(struct server *server, uint32_t claimed)
 {
     struct conn *victim = NULL;
@@ -186,7 +185,7 @@ bool admission_reclaim_memory(struct server *server, const struct account *claim
     const struct account *largest = largest_memory_user(&server->shared);
     if (largest == NULL || largest->memory_bytes / 2 < claimant->memory_bytes + RECLAIM_MIN_BYTES)
         return false;
-    /* Connections of at least average size are closed until a quarter of its memory is free. */
+    /* Close that principal's larger connections until a quarter of its memory is freed. */
     uint64_t freed = 0, average = largest->memory_bytes / largest->references;
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);

@@ -65,7 +65,7 @@ void auditing_apply_map(struct server *server)
         (log->phase == AUDIT_IDLE && store_phase(server->store) != STORE_READY))
         return;
     for (uint32_t i = 0; log->state.auditor_count == 0 && i < accounts->count; i++)
-        accounts->table[i].audit_bytes = 0; /* use without an auditor does not count */
+        accounts->table[i].audit_bytes = 0; /* log space is charged only if there is an auditor */
     audit_log_apply_map(log, map, server->shared.now);
 }
 
@@ -89,7 +89,7 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
         return true;
     if (KHO_MUTATION(audit_fails_open))
         return false;
-    /* An auditor uses space only for what it was denied, and then loses the reserve. */
+    /* An auditor may use the reserve, unless its denied requests already take space in the log. */
     if (role == KHO_ROLE_ADMIN || (role == KHO_ROLE_AUDITOR && account->audit_bytes == 0) ||
         KHO_MUTATION(audit_no_reserve))
         return space == 0;
@@ -274,7 +274,7 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
 void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                      const struct store_entry *entries, const int32_t *statuses, uint32_t count)
 {
-    /* While keys are refused, none has been written to an audited collection. */
+    /* If the log refuses this frame, nothing was written to an audited collection. */
     if (!is_auditing(server_of(conn)) || server_of(conn)->auditing.refusing)
         return;
     for (uint32_t i = 0; i < count; i++)
@@ -303,7 +303,7 @@ void auditing_denial(struct server *server, struct account *account, const struc
                      uint32_t collection, const char *text)
 {
     struct audit_log *log = server->auditing.log;
-    /* Denials are not admitted like requests, so they must not use the admins' reserve. */
+    /* Any client can cause denials, so their entries must not use the admins' reserve. */
     if (log != NULL && !is_refused(log, &(struct account){0}) &&
         event_add(server, account, peer, AUDIT_ACTION_DENIED, collection, text))
         account->denials_audited++;
@@ -411,7 +411,7 @@ void auditing_job_end(struct request *request)
     if (first.partition == last.partition &&
         key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)
         return;
-    /* The cursor is the first key that has not been passed. */
+    /* The cursor is exclusive, but a logged range is inclusive, so subtract one from its end. */
     if (last.fingerprint.low-- == 0 && last.fingerprint.high-- == 0)
         last.partition--;
     bool values =

@@ -116,7 +116,8 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
         backpressure_wait(conn, CONN_WAIT_OWN_LIMIT);
         return false;
     }
-    /* Without the map, a paused service could not tell its limit from a cluster that is down. */
+    /* The first MAP request is exempt from the rate limit. Without the map, a throttled service
+     * could not tell whether it has reached its limit or the cluster is down. */
     bool first_map = header->type == WIRE_MAP && !conn->map_served;
     if (!first_map && conn_throttled(conn)) {
         backpressure_wait(conn, CONN_WAIT_RATE);

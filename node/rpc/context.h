@@ -71,8 +71,8 @@ struct health {
     uint64_t behind_epoch;    /* this shard's own epoch when it noticed that it was behind */
 };
 
-/* By a collection's replica count, the number of partitions that this shard holds (quota.c). A
- * number is 0 until it is first needed in the epoch. */
+/* The number of partitions that this shard holds, indexed by a collection's replica count
+ * (quota.c). Each number is 0 until it is first needed in the epoch. */
 struct quota_shares {
     uint64_t epoch;
     uint32_t partitions[KHO_MAP_REPLICAS_MAX + 1];
@@ -82,7 +82,7 @@ struct quota_shares {
 struct auditing {
     struct audit_log *log; /* NULL if the node has no certificate */
     bool refusing;         /* the current frame's keys in audited collections must be refused */
-    bool key_refused;      /* and one has been */
+    bool key_refused;      /* at least one key of the current frame was refused for that reason */
     uint64_t refusals;
     uint64_t entry;      /* identifies the frame's or the job's last KEYS entry; 0 if it has none */
     struct request *job; /* the audited listing that is running, or NULL */

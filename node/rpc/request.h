@@ -6,8 +6,8 @@
 #include "node/rpc/context.h"
 
 struct request {
-    /* In server->free_requests, server->awaiting_commit, server->awaiting_mark, conn->jobs or
-     * conn->incoming_values. */
+    /* In server->free_requests, server->map_pushes, one of the queues server->awaiting_*,
+     * conn->jobs or conn->incoming_values. */
     struct queue link;
     struct conn *conn;
     uint64_t id;
@@ -18,7 +18,7 @@ struct request {
     uint8_t flags;
     struct tally tally;     /* what request_end() counts */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
-    uint64_t mark;          /* PREPARE, FENCE: the promise mark that must be durable before it */
+    uint64_t mark;          /* PREPARE, FENCE, CHANGES: the promise mark to wait for */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
     int32_t error;          /* the error for the whole request, or 0 */
     uint32_t pending_count; /* entries (READ) or changes (admin requests) that are still pending */

@@ -62,8 +62,8 @@ void dispatch_resume(struct server *server)
         store_full = store_full || conn->wait_reason == CONN_WAIT_STORE;
         if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
-        /* A connection that has used up this step's signatures or its service's tokens goes behind
-         * those that got none. */
+        /* If the connection has had its turn and now waits for the signature limit or its rate
+         * limit, move it behind the connections that have had no turn. */
         if (conn->wait_reason == CONN_WAIT_SIGNATURES || conn->wait_reason == CONN_WAIT_RATE) {
             queue_remove(&conn->paused_link);
             queue_push(&served, &conn->paused_link);
@@ -381,7 +381,7 @@ void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *byt
 
 static bool job_allowed(const struct request *request)
 {
-    if (request->type == WIRE_READ) /* which checks the right to each record as it delivers it */
+    if (request->type == WIRE_READ) /* a READ checks the right to each record as it delivers it */
         return true;
     if (request->type == WIRE_LIST && request->query.mode == KHO_LIST_GROUP)
         return access_still_allowed(request->conn, request->query.collection, ACCESS_GROUP);

@@ -1,7 +1,7 @@
 /* dispatch.h: passes each frame and each runnable job to the handler of its request type.
  *
  * A handler receives the connection, the decoded header and the body, which is valid only during
- * the call. It returns a frame_result (backpressure.h). The handlers are in data/ and admin/. */
+ * the call. It returns a frame_result (backpressure.h). The handlers are in the subdirectories. */
 #ifndef KHO_NODE_SERVER_DISPATCH_H
 #define KHO_NODE_SERVER_DISPATCH_H
 

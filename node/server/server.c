@@ -124,7 +124,8 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         hello.epoch = map->epoch;
         hello.map_hash = map->hash;
     }
-    /* Without the id, a client would conclude that the node has lost its key. */
+    /* If the key's id cannot be computed, refuse the connection so that the client retries. A HELLO
+     * without the id would mean that the node has lost its key. */
     if (options->crypto != NULL &&
         crypto_node_key_id(options->crypto, options->crypto->node_key, &hello.key_id) != 0)
         hello.status = KHO_ECONNLIMIT;

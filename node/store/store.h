@@ -214,8 +214,8 @@ int store_fence(struct store *store, uint64_t below, struct kho_now now);
  * is more than a day ahead of both the wall clock and the limit clock. */
 int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
                            struct kho_now now);
-/* Returns the counter with which store_fence() passes all promises and fences of this shard on to
- * another one, or 0 if there are none. */
+/* Returns a counter that covers all promises and fences of this shard, or 0 if there are none. A
+ * store_fence() with it makes another shard refuse all ballots that this one refuses. */
 uint64_t store_highest_promise(const struct store *store);
 /* Returns 0 if the durable promise mark is at least `below`, or -EAGAIN if it is being raised; ask
  * again in the next step. Returns KHO_ENOSPACE, KHO_EREADONLY or -ENOMEM if that has failed. */

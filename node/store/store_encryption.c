@@ -47,7 +47,7 @@ void store_encryption_stats(const struct store *store, uint64_t *stats)
     if (!manifest_encrypts(&shared->manifest))
         return;
     stats[STAT_encrypted] += 1;
-    /* Clients add up the values of all shards. */
+    /* Only shard 0 reports the key's id, because clients add up the values of all shards. */
     if (shared->options.shard == 0)
         stats[STAT_key_id] += key_id_short(&shared->options.keyring.keys[0].id);
     stats[STAT_old_key_files] += shared->durable_generation < store->current_key_generation;

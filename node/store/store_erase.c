@@ -52,8 +52,8 @@ int store_boundary_begin(struct store *store, struct store_boundary *ret_boundar
         return KHO_ESTOPPING;
     if (shared->read_only || shared->metadata_failed)
         return KHO_EREADONLY;
-    /* The map that is being installed may add partitions. It has passed the point at which that
-     * raises the generation. */
+    /* A map that is being installed may add partitions. state_handle_new_partitions() has already
+     * run for it, so those partitions would not raise the generation above this boundary's. */
     if (store->map_install.busy)
         return KHO_EBUSY;
     erasure->generation = kho_max(erasure->generation, 1);
@@ -164,7 +164,8 @@ static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now n
     return bytes / (left_ms / 1000) * THROTTLE_COST;
 }
 
-/* A waiting boundary needs the running rewrite to end, and then a whole one of its own. */
+/* Returns the rate that meets the deadlines of all erasures. A waiting boundary needs the rest of
+ * the running rewrite, and then another rewrite of all segments. */
 static uint64_t rate_needed(const struct store_state *shared, struct kho_now now)
 {
     const struct manifest_erasure *erasure = &shared->manifest.erasure;

@@ -54,8 +54,8 @@ struct store {
     uint64_t memory_max;
     struct promises promises;
     struct logical_clock clocks[LOGICAL_CLOCKS];
-    bool lead_logged;           /* the log says that the version clock is ahead of the wall clock */
-    uint64_t promises_retry_ns; /* when to allocate their table again; 0 if that never failed */
+    bool lead_logged;           /* a log line has said that the version clock is ahead */
+    uint64_t promises_retry_ns; /* when to retry allocating the promise table; 0 if none failed */
     struct {
         uint64_t durable, writing; /* in the manifest on disk, and in the one being written */
         int error;                 /* why the last write of the manifest failed, or 0 */

@@ -126,8 +126,9 @@ void store_clock_raise(struct store *store, enum logical_clock_kind kind, uint64
         logical_clock_raise(&store->clocks[LOGICAL_LIMIT], ms, now.mono_ns);
 }
 
-/* Raises a clock towards a counter that ballots must exceed. The lead that a service may have added
- * to the counter does not count, or each of its ballots would allow a higher one. */
+/* Raises a logical clock towards a counter that ballots must exceed. A service may set its ballot
+ * up to WRITER_AHEAD_MS ahead, so that lead is subtracted first. Otherwise each ballot would raise
+ * the clock, and with it the limit for the next ballot. */
 static void clock_follow(struct store *store, enum logical_clock_kind kind, uint64_t counter,
                          struct kho_now now)
 {
@@ -235,8 +236,8 @@ static enum wire_refusal refusal_by_limit(const struct store *store,
     uint64_t counter = request->ballot.counter;
     if (!proposer->restricted) {
         known = kho_max(known, version_counter_at(store_clock(store, LOGICAL_VERSION, now)));
-        /* Only an insisting proposer may count from the key's promise. Otherwise a series of
-         * PREPAREs could gain a day with each one. */
+        /* The limit is measured from the key's promise only if the request has `insist` (wire.h).
+         * Otherwise each PREPARE of a series could move the promise another day ahead. */
         if (request->insist)
             known = kho_max(known, promise.counter);
         else if (proposer->rewrites != NULL)
@@ -312,7 +313,7 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
     if (request->release) {
         promises_release(promises, collection, key, request->ballot);
     } else if (refusal == WIRE_PROMISED) {
-        /* R8.1 */
+        /* These are the conditions for a promise (R8.1). */
         KHO_ASSERT(probe->state != WIRE_UNKNOWN && !store->shared.read_only);
         KHO_ASSERT(version_compare(request->ballot, promise) >= 0);
         KHO_ASSERT(version_compare(request->ballot, probe->version) > 0);

@@ -144,8 +144,9 @@ static struct version promise_for(const struct store *store, struct key_fingerpr
     return promises_get(&store->promises, record->collection, fingerprint);
 }
 
-/* Returns true if an unprepared write needs promises after all (R8.10). A replica that cannot vote
- * may have lost a fence. A client that was suspended does not know that its ballot is outdated. */
+/* Returns true if an unprepared write must be refused, so that its client asks for promises first
+ * (R8.10). That applies if this replica cannot vote, because it may have lost a fence. It also
+ * applies if the ballot is outdated, as when the client's process was suspended. */
 static bool needs_promises(const struct store_state *shared, uint32_t partition,
                            struct version ballot, struct kho_now now)
 {

@@ -246,7 +246,8 @@ __attribute__((format(printf, 3, 4))) static bool refuse(const struct args *args
                      args_text(args, name));
 }
 
-/* Returns true if `text` is NULL, or if it has stored its value, which is within the limits. */
+/* If `text` is not NULL, parses it into *ret_value. Returns false if the text is malformed or its
+ * value is outside the limits. */
 static bool convert(const char *text, bool (*parse)(const char *text, uint64_t *ret_value),
                     uint64_t minimum, uint64_t maximum, uint64_t *ret_value)
 {

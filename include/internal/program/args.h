@@ -80,7 +80,7 @@ void args_fini(struct args *args);
 /* Looks for a flag such as "--json" without parsing, so that it also applies to a usage error. */
 bool args_mention(int argc, char **argv, const char *flag);
 
-/* Returns option number `index`, counting the command's and then the global ones, or NULL. */
+/* Returns option number `index`, or NULL. The command's own options precede the global ones. */
 const struct option_spec *args_spec_at(const struct args *args, size_t index);
 /* Returns the option of that name. If there is none, it returns NULL, and sets *ret_similar to the
  * name of a similar option or to NULL. */

@@ -25,7 +25,7 @@ struct config_format {
  * functions that convert them. */
 bool config_read(struct args *args, const char *path, const struct config_format *format);
 
-/* Returns true if `names` contains `name`. It ends with NULL, or is NULL. */
+/* Returns true if `names` contains `name`. `names` is a NULL-terminated array, or NULL. */
 bool config_is_listed(const char *const *names, const char *name);
 
 #endif

@@ -39,7 +39,7 @@ static struct {
     bool started;
     _Atomic enum log_level level;
     _Atomic enum logger_format format;
-    struct stream streams[2]; /* by format */
+    struct stream streams[2]; /* indexed by enum logger_format */
     const char *(*code_name)(int status);
     atomic_uint lost; /* lines dropped since the last successful write */
 } logger = {.streams = {{.fd = STDERR_FILENO}, {.fd = STDERR_FILENO}}};
@@ -120,8 +120,8 @@ struct entry {
     char text[TEXT_MAX_BYTES];
 };
 
-/* Formats a line as JSON, which is valid even if there is no memory. Facts that would make the line
- * too long are omitted. */
+/* Formats a line as JSON, which is valid even if there is no memory. The extra members in
+ * entry->facts are omitted if they would make the line too long. */
 static int json_format(const struct entry *entry, const char *prefix, const char *time, char *to)
 {
     char names[112] = "", facts[MEMBERS_MAX_BYTES];

@@ -18,13 +18,13 @@ void signals_ignored(sigset_t *ret_set);
 /* Logs that the daemon ignores a signal. */
 void signals_log_ignored(int number);
 
-/* From now on, the signal only sets a mark. `flags` are those of sigaction(2). */
+/* From now on, the signal is only recorded for signals_arrived(). `flags` go to sigaction(2). */
 void signals_catch(int number, int flags);
 /* Returns true if a caught signal has arrived since signals_take() last returned it. */
 bool signals_arrived(int number);
 /* Returns true once a caught SIGTERM or SIGINT has arrived. */
 bool signals_stop_requested(void);
-/* Returns another caught signal that has arrived and clears its mark, or returns 0. */
+/* Returns and clears a recorded signal other than SIGTERM and SIGINT, or returns 0. */
 int signals_take(void);
 
 #endif

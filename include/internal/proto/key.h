@@ -2,7 +2,7 @@
  *
  * The key hash is the SHA-256 of { the cluster's seed 8, the collection id 4, the key }. Bytes 0 to
  * 7 of the digest are its low half, and bytes 8 to 15 its high half. All integers are
- * little-endian. SECURITY.md says what a collision costs, and what it does.
+ * little-endian. SECURITY.md describes the effect of a collision, and the effort to craft one.
  *
  * The placement key is the part of the key before the collection's first separator byte, or the
  * whole key by default. A key's partition is the low 64 bits of the key hash of its placement key,

@@ -8,8 +8,8 @@
 #include <internal/proto/version.h>
 
 enum logical_clock_kind {
-    LOGICAL_VERSION, /* new ballots and fences are drawn from it */
-    LOGICAL_LIMIT,   /* the limits on the ballots of services count from it (R11.7) */
+    LOGICAL_VERSION, /* new ballots and fences take their time from this clock */
+    LOGICAL_LIMIT,   /* a service's ballot may be only a little ahead of this clock (R11.7) */
     LOGICAL_CLOCKS
 };
 
@@ -37,7 +37,7 @@ static inline bool logical_clock_raise(struct logical_clock *clock, uint64_t ms,
     return true;
 }
 
-/* Returns true if another party's clock may be adopted. The limit is that of a copy (R6). */
+/* Returns true if another party's time `ms` is within the limit for copied versions (R6). */
 static inline bool logical_clock_plausible(uint64_t ms, uint64_t wall_ms)
 {
     return version_counter_at(ms) < version_counter_limit(wall_ms, 0);

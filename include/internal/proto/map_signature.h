@@ -65,7 +65,7 @@ static inline int map_signer(const struct crypto *crypto, const struct map *map,
 
 /* How far the time of a signed map may be ahead of a node's clock. */
 #define MAP_TIME_AHEAD_S 86400u
-/* The `now_s` of a client. It must be able to use a cluster whose last signer has expired. */
+/* A client passes this as `now_s`, so that it still accepts a map whose signer has expired. */
 #define MAP_NO_CLOCK UINT64_MAX
 
 static inline bool map_is_signed(const struct map *map)
@@ -116,14 +116,14 @@ static inline const char *map_signer_refusal(const struct principal *signer, con
     if (held != NULL && map_is_revoked(&held->security, signer) &&
         !KHO_MUTATION(map_signer_revoked))
         return "its signer is revoked";
-    /* Otherwise a revoked admin could forge a map that keeps all revocations. Nodes would accept
-     * the successor that a deceived admin signs. */
+    /* A map must not revoke its own signer. Otherwise a revoked admin could forge a map that keeps
+     * all revocations. If a valid admin then signed a change to that map, nodes would accept it. */
     if (map_is_revoked(&next->security, signer) && !KHO_MUTATION(map_signer_revokes_itself))
         return "it revokes its own signer";
     if (now_s != MAP_NO_CLOCK && (now_s < signer->not_before_s || now_s > signer->not_after_s) &&
         !KHO_MUTATION(map_signer_expired))
         return "its signer's certificate has expired or is not valid yet";
-    /* The held map may have dropped the revocation of such a signer. */
+    /* Maps drop the revocations of expired certificates, so this signer may have been revoked. */
     if (held != NULL && map_time_outlives(held->changed_ms, signer->not_after_s) &&
         !KHO_MUTATION(map_signer_forgotten))
         return "its signer's certificate expired before the current map was signed";

@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
- * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R15.
+ * unseeded unless a seed is named. See GLOSSARY.md for terms, and INVARIANTS.md for R1 to R15.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/internal/proto/wire_vectors.txt has examples of their bytes.

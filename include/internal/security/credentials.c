@@ -468,7 +468,7 @@ static int read_principal(const struct credentials *verifier, const char *path,
         certificate_chain_destroy(chain);
         return leave(status);
     }
-    /* A CA can be renewed with the same key, so only the certificate's own expiry is final. */
+    /* Ignore the CAs' validity periods, because a CA can be renewed with the same key. */
     while (sk_X509_num(chain) > 1)
         X509_free(sk_X509_pop(chain));
     struct certificate_name name;

@@ -4,8 +4,8 @@
 
 #include <pthread.h>
 
-/* The writer is preferred, or busy threads could delay fork() for ever. Such a lock must not be
- * taken twice by one thread, so `depth` counts the nesting. */
+/* The lock prefers writers, so that busy threads cannot delay fork() for ever. Such a lock must not
+ * be taken twice by one thread, so `depth` counts the nesting. */
 #define GUARD_INITIALIZER PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP
 
 static pthread_rwlock_t guard = GUARD_INITIALIZER;

@@ -73,7 +73,7 @@ struct tls {
 static const struct refusal {
     int verify_error; /* makes OpenSSL send `alert` */
     uint8_t alert;
-    int of_client, of_node; /* the error, by the owner of the certificate */
+    int of_client, of_node; /* the error if the refused certificate is the client's or the node's */
 } refusals[] = {
     {X509_V_ERR_CERT_HAS_EXPIRED, SSL_AD_CERTIFICATE_EXPIRED, KHO_ECERTEXPIRED, KHO_ENODEEXPIRED},
     {X509_V_ERR_INVALID_CA, SSL_AD_UNKNOWN_CA, KHO_ECERTISSUER, KHO_ENODEISSUER},
@@ -194,8 +194,8 @@ static long bio_control(BIO *bio, int command, long number, void *pointer)
     return command == BIO_CTRL_FLUSH;
 }
 
-/* Each connection has its own method, which is small. A shared one would be global state that the
- * library could never free. */
+/* Each connection has its own BIO_METHOD, which is small. A shared one would be global state that
+ * the library could never free. */
 static bool bio_attach(struct tls *tls)
 {
     tls->method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kho");
@@ -314,7 +314,7 @@ bool tls_peer_trusted(const struct tls *tls, const struct credentials *credentia
     STACK_OF(X509) *roots = X509_STORE_get1_all_certs(store);
     struct principal peer;
     bool trusted = false;
-    /* The new files may trust an intermediate CA instead of its root. */
+    /* Try every issuer, because `credentials` may trust an intermediate CA but not its root. */
     for (int issuer = 1; issuer < sk_X509_num(chain); issuer++) {
         for (int i = 0; i < sk_X509_num(roots) && !trusted; i++)
             trusted = same_ca(sk_X509_value(chain, issuer), sk_X509_value(roots, i));

@@ -22,7 +22,7 @@ static void audit_release(struct request *request)
     request->conn->account->collecting = false;
     if (server->auditing.reading == request) {
         server->auditing.reading = NULL;
-        server->more_work = true; /* for the next one */
+        server->more_work = true; /* another AUDIT request may be waiting for the reader */
     }
 }
 

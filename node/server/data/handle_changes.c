@@ -22,8 +22,8 @@ enum { CHANGES_BATCHES_MAX = 1 << 16 };
 /* Allows for the difference between this node's clock and the time that a client has derived. */
 enum { CHANGES_LEAD_MARGIN_MS = 1000 };
 
-/* Returns the highest fence that a client may set. Writers ignore a small lead of the version clock
- * (R15), so a fence that followed it would overtake all of their ballots. */
+/* Returns the highest fence that a client may set. If the version clock is only slightly ahead,
+ * writers still use the wall clock (R15). The fence must too, or it would refuse their ballots. */
 static uint64_t changes_fence_limit(const struct store *store, struct kho_now now)
 {
     uint64_t time_ms = store_clock(store, LOGICAL_VERSION, now);
@@ -145,7 +145,8 @@ static bool changes_list_batch(struct server *server, struct request *request)
     changes_write(request, changes.entries, count);
     server->work_units_left -= (uint32_t)kho_min(server->work_units_left, count);
     if (count < changes.count) {
-        /* The fingerprint of the next entry would reveal a change that is not audited (R13). */
+        /* Set the cursor just after the last listed entry. The next entry's fingerprint would
+         * reveal a change that the audit log does not show as listed (R13). */
         KHO_ASSERT(count > 0);
         cursor->fingerprint = changes.entries[count - 1].fingerprint;
         cursor->fingerprint.high += ++cursor->fingerprint.low == 0;

@@ -196,7 +196,7 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
 {
     struct request *request = large_find(conn, header->request);
     /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. A rate
-     * limit pauses only such frames, because the others complete a value that holds memory. */
+     * limit pauses only ignored frames, because pausing an accepted value would hold its memory. */
     if (request == NULL && !KHO_MUTATION(data_unlimited) && conn_throttled(conn))
         return backpressure_wait(conn, CONN_WAIT_RATE);
     if (request == NULL)

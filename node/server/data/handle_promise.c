@@ -135,8 +135,8 @@ static uint64_t prepare_entries(struct conn *conn, const struct wire_header *hea
     return mark;
 }
 
-/* Counts the promises among encoded responses. Unless the mark covers them, they become refusals
- * and lose their signatures. */
+/* Counts the promises among encoded responses. Unless the durable promise mark covers them, they
+ * become refusals and lose their signatures. */
 static void prepare_confirm(const struct request *request, uint8_t *responses, bool covered)
 {
     struct server *server = server_of(request->conn);
@@ -191,7 +191,7 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     uint64_t mark = prepare_entries(conn, header, body, responses);
-    request->tally = server->metrics.frame; /* which has the errors of the lookups */
+    request->tally = server->metrics.frame; /* the lookups recorded their errors in that tally */
     uint32_t bytes = header->count * prepare_response_size(request);
     int status = auditing_frame_status(conn);
     if (status == 0)

@@ -34,7 +34,8 @@ enum { RECORD_HASH_OFFSET = 32 }; /* see record.h */
 
 /* --- Responses -------------------------------------------------------------------------------- */
 
-/* Returns the access that an entry needs. Reading by fingerprint reveals unknown keys. */
+/* Returns the access that an entry needs. A read by fingerprint reveals a key that the client did
+ * not know, so it needs the right to list. */
 static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
 {
     if (key_len == 0 && !KHO_MUTATION(read_by_fingerprint))
@@ -108,7 +109,7 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
         size_t value = response->record_len - header;
         if (value > 0)
             memcpy(to + offset + header, record->value, value);
-        /* The content hash would confirm a guessed value. */
+        /* Hide the content hash, with which the client could confirm a guess of the value. */
         else if (!access_permits(conn, record->collection, ACCESS_READ) &&
                  !KHO_MUTATION(erase_sees_hash))
             memset(to + offset + RECORD_HASH_OFFSET, 0, sizeof record->hash);

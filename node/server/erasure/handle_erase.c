@@ -120,8 +120,9 @@ static int log_request(const struct request *request, const struct erasure_reque
     return 0;
 }
 
-/* If the limit clock leads, the receipt has its time (R15). A fence keeps later writes above that
- * time, even if their clients know only the wall clocks. The receipt would otherwise erase them. */
+/* If the limit clock is ahead of the wall clock, the receipt takes its time from the limit clock
+ * (R15.4). This function then fences the collection at that time. Otherwise a later write that uses
+ * the wall clock would seem older than the receipt, and would be erased too. */
 static int fence_later_writes(struct server *server, uint32_t collection)
 {
     struct kho_now now = server->shared.now;

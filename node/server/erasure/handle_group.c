@@ -90,7 +90,7 @@ static void group_write(struct request *request, struct wire_list_entry entry,
     if (record != NULL && whole) {
         record_encode(record, to + WIRE_LIST_ENTRY);
     } else if (record != NULL) {
-        struct record without_hash = *record; /* which would confirm a guessed value */
+        struct record without_hash = *record; /* the hash would let a client test a guessed value */
         without_hash.hash = (struct kho_id){{0}};
         record_encode_header(&without_hash, to + WIRE_LIST_ENTRY);
     }

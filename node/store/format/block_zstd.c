@@ -12,8 +12,8 @@
 #include <zstd.h>
 
 enum {
-    /* For citizen records, level 3 needs 7 % more space. Level 13 needs 2 % less, and takes eight
-     * times as long. */
+    /* The compression level. On sample records of a citizen registry, level 3 needs 7 % more space.
+     * Level 13 needs 2 % less, and takes eight times as long. */
     LEVEL = 6,
     RAW_HASH = 16,
     RECORD_AT_HASH = 32 /* the offset of the content hash in a record (proto/record.h) */

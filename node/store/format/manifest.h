@@ -272,7 +272,7 @@ struct manifest {
     struct cipher *cipher;
     const struct keyring *keyring;
     struct kho_id key_id;  /* of the master key of the file that was read; zero if it had none */
-    uint64_t nonce_prefix; /* of this start (encryption.h) */
+    uint64_t nonce_prefix; /* random for each start of the shard (encryption.h) */
     struct identity identity;
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;

@@ -2,8 +2,8 @@
  *
  * The records of a bucket form a chain from the newest to the oldest. Nothing is ever unlinked.
  * Commits are applied in order, so a chain ends at its first link to a record that was applied.
- * Each link has a filter of the keys behind it, so a search for a key that is not in flight rarely
- * reads more than the bucket.
+ * Each link has a small Bloom filter of the keys in the rest of its chain, so a search for a key
+ * that is not in flight rarely reads more than the bucket.
  *
  * Copies made by compaction are not in the table, because no write is compared with them. No
  * function here can fail. */

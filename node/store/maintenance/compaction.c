@@ -15,8 +15,8 @@ static const uint64_t RETRY_NS = 10000000ull;
 static const uint64_t BURST_NS = 10000000ull;
 static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
 static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a victim is postponed */
-/* A loose segment is sealed early once clients have been idle this long. The interval bounds the
- * cost, which is a new segment and a second copy of the records that were packed already. */
+/* A loose segment is sealed early once clients have been idle for SEAL_IDLE_NS, at most once per
+ * SEAL_INTERVAL_NS. Each time costs a new segment, and another copy of already packed records. */
 static const uint64_t SEAL_IDLE_NS = 30000000000ull;
 static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
 /* Clients have stopped writing if their last write was this long ago. */
@@ -33,8 +33,8 @@ enum {
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
     /* zstd takes six times as long as LZ4, so a step stops once it has packed this many bytes with
-     * it, which are seven or two full blocks. A limit on the number of blocks would make a commit
-     * of small blocks mostly padding. */
+     * it: seven full blocks if clients are idle, else two. A limit on the number of blocks would
+     * make a commit of small blocks mostly padding. */
     ZSTD_BYTES_IDLE = 104 << 10,
     ZSTD_BYTES_ACTIVE = 24 << 10
 };
@@ -110,8 +110,8 @@ static uint64_t records_requested(const struct compaction *compaction)
            compaction->shared->scanned_records;
 }
 
-/* Reacts as soon as clients have requested more than a whole second allows. Otherwise a burst after
- * an idle period would compete with compaction at its full rate until the next sample. */
+/* Raises the load estimate as soon as the requests since the last sample exceed a threshold.
+ * Otherwise compaction would keep its full rate during a burst, until the next sample. */
 static void notice_rising_load(struct compaction *compaction)
 {
     uint64_t requested = records_requested(compaction) - compaction->sampled_records;
@@ -192,8 +192,8 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
     return MANIFEST_NO_SLOT;
 }
 
-/* Reclustering is pointless without the buffer that sorts records by partition. Without an encoder
- * that the map calls for, its copies would be loose again. */
+/* Reclustering is pointless without the buffer that sorts records by partition. If a collection
+ * uses zstd, it also needs the encoder, because LZ4 copies would still be loose (usage.h). */
 static bool can_recluster(struct compaction *compaction)
 {
     return compaction->recluster.memory != NULL &&

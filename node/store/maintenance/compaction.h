@@ -39,7 +39,7 @@
  * minute and other segments are compacted. Copies that were already committed remain valid.
  *
  * Throttling: compaction reads up to options.compact_rate bytes per second, one slice per step, and
- * pauses while commits are queued for writing. There are three exceptions:
+ * pauses while commits are queued for writing. There are four exceptions:
  * - It is urgent if disk space is low or the dead percentage is far above the threshold. It then no
  *   longer yields to commits. It is also unthrottled if disk space is low or clients write at more
  *   than half of compact_rate, which would outrun it.

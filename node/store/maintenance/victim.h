@@ -20,7 +20,7 @@ uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now no
  * is very loose. */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
 /* Returns the oldest segment that a rewrite covers and that can be compacted now, or
- * MANIFEST_NO_SLOT. Copying a segment without dead bytes could use up the last free space. */
+ * MANIFEST_NO_SLOT. If disk space is low, only empty segments qualify, since copies need space. */
 uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
 /* Returns the bytes of small live records that have not been reclustered yet. */
 uint64_t victim_unclustered_bytes(const struct store_state *shared);

@@ -180,7 +180,7 @@ static uint32_t hold_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
 
 /* Returns true if the entry's hold is running, or has ended less than `extra_ms` ago.
  *
- * An expired hold seems to return each time the 16-bit clock wraps around. That only delays a
+ * An expired hold looks active again whenever the 16-bit clock wraps around. That only delays a
  * client briefly, and a writer only if the promised write never came. */
 static bool hold_running(const struct promises *promises, uint32_t collection,
                          const struct promise_entry *entry, uint32_t extra_ms, uint64_t mono_ns)

@@ -53,7 +53,7 @@ struct promises {
     struct promise_bucket *buckets; /* `built_in` until promises_grow() succeeds */
     uint32_t bucket_count;
     uint64_t floor;
-    uint64_t ceiling; /* a floor at this counter would refuse all that the promises refuse */
+    uint64_t ceiling;                /* a floor at this counter would cover all current promises */
     uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
     struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
     uint32_t region_count; /* 0 if all collections share the whole table */
