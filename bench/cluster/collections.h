@@ -29,8 +29,8 @@ struct collections {
     const char *service;      /* gets every right on the new collections, or NULL; borrowed */
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
-    bool zstd;  /* Otherwise compaction uses LZ4. */
-    bool audit; /* Otherwise the load cannot fill the audit logs of a real cluster. */
+    bool zstd;  /* compaction uses Zstandard instead of LZ4 */
+    bool audit; /* audit the collections, which can fill the audit logs of a real cluster */
     /* Set for --loaded. There is then only one collection, into which an earlier run has put
      * `records` records. It is neither created nor dropped. */
     bool existing;

@@ -87,7 +87,7 @@ bool driver_start(struct driver *d, struct collections collections, uint64_t rec
     collections.certs = o->secure ? d->local.admin_certs : o->certs;
     collections.service = o->secure ? LOCAL_SERVICE : NULL;
     collections.audit = o->audit;
-    if (local) /* A run may fill its own nodes. */
+    if (local) /* Skip the capacity check, because a run may fill the nodes that it has started. */
         collections.records = collections.bytes = 0;
     d->collections = collections;
     if ((local && nodes_start(d, records, cached_bytes) != 0) ||

@@ -8,7 +8,7 @@
 
 #include "bench/cluster/local_cluster.h"
 
-/* An option that only local nodes can follow must never lead to load on a real cluster. */
+/* Any option for local nodes selects them, so that such a run never loads a real cluster. */
 static bool wants_local_nodes(const struct args *args)
 {
     static const char *const names[] = {"local", "shards", "dir", "memory", "secure", "insecure"};

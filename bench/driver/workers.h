@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-enum { WORKERS_MAX = 64 + 1 }; /* the clients, and the crowd */
+enum { WORKERS_MAX = 64 + 1 }; /* the measured clients, and one process for --connect */
 
 struct workers {
     size_t count, ready_count;

@@ -158,7 +158,7 @@ static int crowd_main(struct bench *b, struct workers *workers, struct worker_re
     return error == 0 ? 0 : 1;
 }
 
-/* With --connect, the last worker is the crowd. */
+/* With --connect, the last worker runs the bursts of new clients (crowd.h). */
 static int client_main(struct workers *workers, size_t index, void *arg)
 {
     struct bench *b = arg;
@@ -302,7 +302,7 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
 
 /* --- The rounds of a run ---------------------------------------------------------------------- */
 
-/* Says what went wrong with the records. The caller may tolerate those that only failed. */
+/* Fails the run if a record is missing or wrong or, unless `tolerate_failed`, has an error. */
 static void figures_check(struct bench *b, const struct load_figures *f, bool tolerate_failed)
 {
     driver_check(&b->driver, f->call_error, "the library rejected a call");

@@ -166,8 +166,8 @@ static void options_fill_defaults(struct load_options *o)
         o->seconds = o->target.name != NULL ? 2 : 5;
     if (o->batch == 0)
         o->batch = mixed ? 1 : 256;
-    /* A capacity holds only for the limit with which it was measured. With many more calls in
-     * flight a client is slower, and may never recover from a backlog. */
+    /* --percent keeps as many calls in flight as the measurement of the capacity did. With many
+     * more, a client is slower, and may never recover from a backlog. */
     if (o->inflight == 0 && o->percent > 0)
         o->inflight = load_capacity_calls(o->batch);
     else if (o->inflight == 0 && is_open_loop(o))

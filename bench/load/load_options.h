@@ -12,7 +12,7 @@
 #include "bench/driver/driver_options.h"
 #include "bench/util/rate_search.h"
 
-/* The load generator measures itself with up to this many records chosen ahead, or one batch. */
+/* overhead_measure() prepares up to this many records at a time, or one batch if that is more. */
 enum { LOAD_GROUP_RECORDS = 256 };
 
 enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS };

@@ -197,7 +197,7 @@ static int write_submit(struct pipeline_call *call)
     struct bench *b = call->pipeline->owner;
     struct kho_item item;
     char *at = b->writer.bytes;
-    if (b->writer.next == b->total) /* The call has waited for capacity. */
+    if (b->writer.next == b->total) /* Other calls wrote the last records while this one waited. */
         return PIPELINE_SKIPPED;
     generate_record(b, b->writer.next, &item, &at);
     int error = kho_put(call->pipeline->client, COLLECTION, &item, 1, CONNECTION_DEADLINE_MS,

@@ -231,7 +231,7 @@ int population_finish(struct population *p, const char *success)
         print_phase_cpu(p);
         report_print(&p->driver.report);
     }
-    /* The tables have shown these rows, so they are added only now. */
+    /* Add these rows after report_print(), because the tables above have already shown them. */
     for (size_t i = 0; i < p->phase_count; i++)
         report_phase(p, &p->phases[i]);
     int code = driver_finish(&p->driver);

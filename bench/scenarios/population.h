@@ -29,7 +29,7 @@ struct population {
     struct phase_figures phases[POPULATION_PHASES_MAX]; /* one per call of population_measure() */
     size_t phase_count;
     char expected[CITIZEN_RECORD_MAX];
-    uint64_t wrong, missing; /* records that were read back */
+    uint64_t wrong, missing; /* counts of records that failed the read-back */
 };
 
 /* Reads the options of the driver and of the population. Returns false after args_fail(). */

@@ -1,5 +1,5 @@
-/* scenarios.h: the commands that each follow one story on a cluster. Their functions return the
- * exit code. */
+/* scenarios.h: the end-to-end benchmarks, each of which runs a fixed sequence of steps on a
+ * cluster. Their functions return the exit code. */
 #ifndef KHO_BENCH_SCENARIOS_SCENARIOS_H
 #define KHO_BENCH_SCENARIOS_SCENARIOS_H
 

@@ -8,8 +8,9 @@ enum { CHART_LINES_MAX = 3 };
 
 struct chart {
     const char *title;
-    const char *array, *x, *x_title; /* the member of the report, and that of its elements */
-    bool latency;                    /* the values are in µs, and are shown in ms */
+    /* `array` names an array in the report, and `x` the member of its elements for the x axis. */
+    const char *array, *x, *x_title;
+    bool latency; /* the values are in µs, and are shown in ms */
     struct line {
         const char *member, *colour; /* NULL ends the lines */
     } lines[CHART_LINES_MAX + 1];

@@ -1,5 +1,5 @@
-/* message.h: prints a line on stderr, after the program's name. A line that does not end a
- * function is printed with warnx(). */
+/* message.h: prints a line on stderr, after the program's name. Use fail() to return an error, and
+ * warnx() for any other message. */
 #ifndef KHO_BENCH_UTIL_MESSAGE_H
 #define KHO_BENCH_UTIL_MESSAGE_H
 

@@ -1,4 +1,4 @@
-/* options.c: parses a command line without arguments, and converts fractional values. */
+/* options.c: parses a command line that has only options, and converts fractional values. */
 #include "bench/util/options.h"
 
 #include <stdlib.h>

@@ -58,7 +58,7 @@ const char *rate_trial_failure(const struct rate_trial *trial, const struct late
         return "more calls were due than --inflight allows";
     if (trial->latency_us >= target->limit_us)
         return "too slow";
-    /* In a short trial, a growing queue may not have reached a generous limit yet. */
+    /* A short trial may end before a growing queue pushes the latency over the limit. */
     if (trial->completed == 0 || (double)trial->completed < COMPLETED_MIN * (double)trial->due)
         return "fell behind";
     return NULL;

@@ -18,7 +18,7 @@ bool latency_target_parse(const char *text, void *ret_target);
 
 struct rate_trial {
     double latency_us; /* at the target's percentile */
-    uint64_t errors;   /* records */
+    uint64_t errors;   /* records with an error */
     /* Calls that were due in the trial, that completed in it, and that were due but never started.
      */
     uint64_t due, completed, never_started;

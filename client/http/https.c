@@ -46,7 +46,7 @@ struct relay {
     struct buffer request, response;
 };
 
-/* Identifies the contents of a file. */
+/* The metadata from which a change of a file is detected. */
 struct stamp {
     uint64_t inode, size, changed_s, changed_ns;
 };

@@ -65,7 +65,7 @@ static unsigned write_response(struct http *http, struct MHD_Connection *connect
     return http->respond(path, out, ret_type, http->arg);
 }
 
-/* MHD_NO closes the connection, which is all that can be done without memory. */
+/* If memory runs out, this returns MHD_NO, which closes the connection. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
                                   /* NOLINTNEXTLINE(readability-non-const-parameter) */

@@ -29,7 +29,7 @@ struct http {
     http_respond_cb respond;
     void *arg;
     bool on_loopback;
-    char url[sizeof(struct address_text) + sizeof "https:///"]; /* with the port that it got */
+    char url[sizeof(struct address_text) + sizeof "https:///"]; /* with the bound port */
     /* The open connections, oldest first. Only the server's thread uses them. */
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;

@@ -121,7 +121,7 @@ static struct connection *connection_at(const struct job *job, size_t index)
 
 static void reload(struct job *job)
 {
-    /* The options stay at one address, because configure() may keep the pointer. */
+    /* Use the slot that job->args does not, because the job may hold pointers into that one. */
     struct args *args = &job->reloaded[job->args == &job->reloaded[0]];
     struct ops_error error;
     job->reloads++;

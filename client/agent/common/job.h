@@ -48,8 +48,8 @@ struct job {
     struct args started;     /* the options at the start, valid until run() has returned */
     const struct args *args; /* the options of the last successful reload, or `started` */
     unsigned reloads;        /* counts each SIGHUP, before configure() is called */
-    /* Where the job keeps its connections, if it has said so. Those that are not NULL reload their
-     * certificates on SIGHUP, and job_sleep() runs their event loops. */
+    /* The job may store the addresses of its connection pointers here. Open connections reload
+     * their certificates on SIGHUP, and job_sleep() runs their event loops. */
     struct connection **connections[JOB_CONNECTIONS_MAX];
     /* The rest is private. */
     const struct job_type *type;
@@ -76,7 +76,8 @@ bool job_supervise(struct job *job);
 /* Calls job_supervise() repeatedly for `ms` milliseconds, and returns its last result. It returns
  * early if the job must stop, and after a SIGHUP. */
 bool job_sleep(struct job *job, uint64_t ms);
-/* Like target_from_args() for job->started, but fails with OPS_EUSAGE, which prevents a restart. */
+/* Like target_from_args() for job->started. It fails with OPS_EUSAGE, so that systemd does not
+ * restart the job. */
 int job_target(const struct job *job, struct target *ret_target, struct ops_error *error);
 /* Connects to the cluster of job->started, and retries until a node returns the map. The caller
  * closes *ret_connection, which becomes job->connections[0]. Returns 0, or else fills in `error`

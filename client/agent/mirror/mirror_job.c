@@ -56,7 +56,7 @@ static bool configure(struct job *job, const struct args *args)
         return args_fail(args, "give the target cluster with --to");
     if (!address_list_check(args_text(args, "to"), message, sizeof message))
         return args_fail(args, "--to: %s", message);
-    /* A service with this option would replace a copy that was promoted while it was down. */
+    /* With --take-over, a restarted daemon would replace a copy that has since been promoted. */
     if (args_flag(args, "take-over") && !args_flag(args, "once"))
         return args_fail(args, "--take-over requires --once");
     return true;

@@ -89,7 +89,7 @@ static double growth(const struct forecast_node *node, enum resource resource)
         mean_ms += (double)samples[i].at_ms / (double)count;
     for (size_t i = 0; i < count; i++) {
         double days = ((double)samples[i].at_ms - mean_ms) / DAY_MS;
-        /* Relative to any one sample, so that constant use gives exactly 0. */
+        /* Subtracting one sample keeps the slope, and makes it exactly 0 for constant use. */
         covariance += days * (samples[i].used[resource] - samples[0].used[resource]);
         variance += days * days;
     }

@@ -72,8 +72,8 @@ void history_add(struct history *history, const struct snapshot *before,
         measure(point, before, after, duration_ms);
 }
 
-/* Hedged reads, read repair and lagging replicas make `own_records` inexact. A rest below a
- * tenth of it is therefore reported as 0. */
+/* Returns the records per second without the monitor's own. Hedged reads, read repair and lagging
+ * replicas make `own_records` inexact, so a difference below a tenth of it counts as 0. */
 static json_t *rate_json(double all_records, uint64_t own_records, uint64_t duration_ms)
 {
     if (duration_ms == 0)

@@ -65,9 +65,9 @@ static bool configure(struct job *job, const struct args *args)
     return true;
 }
 
-/* Applies the options at the start and after a reload. A connection knows all nodes, whereas a new
- * one depends on a seed being up. It is therefore replaced only if it reaches no node and a seed
- * responds, which adopts a recreated cluster. */
+/* Applies the options at the start and after a reload. The open connection knows all nodes, whereas
+ * a new one needs a running seed. The monitor therefore reconnects only if it reaches no node but a
+ * seed responds, as it does after the cluster was recreated. */
 static void apply_options(struct monitor *monitor)
 {
     struct connection *fresh;

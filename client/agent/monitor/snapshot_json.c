@@ -288,7 +288,8 @@ static void fill_quality(json_t *quality, const struct snapshot *snapshot)
     const struct probe_result *probe = &snapshot->probe;
     bool responded = snapshot_nodes_responding(snapshot) > 0,
          tested = probe->outcome != PROBE_UNTESTED;
-    bool scrubbed = snapshot_max(snapshot, STAT_sealed_bytes) > 0; /* only sealed segments are */
+    /* The scrub checks only sealed segments. */
+    bool scrubbed = snapshot_max(snapshot, STAT_sealed_bytes) > 0;
     json_t *json = add(quality, "correct", json_object());
     add(json, "scrub_age_seconds", count_if(scrubbed, snapshot_max(snapshot, STAT_scrub_age)));
     add(json, "corrupt_blocks", count_if(responded, snapshot_corrupt_blocks(snapshot)));

@@ -20,7 +20,7 @@ struct watched_node {
     uint64_t outage_start_ms;
     char zone[33];
     uint64_t markers; /* the number of its damage markers */
-    /* The next four masks have one bit per entry of node_conditions (cluster/node_table.h). A
+    /* The next four masks have one bit per entry of node_conditions (node_conditions.h). A
      * condition starts only when two checks in a row find it, so that a briefly outdated map during
      * a normal map change is not reported. While the node is unreachable, its conditions stay as
      * they were. */

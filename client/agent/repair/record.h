@@ -28,7 +28,7 @@ struct record {
 void record_progress(struct record *record, const struct kho_repair_result *result);
 /* Records the end of any repair. */
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
-/* Records the end of an expiry pass. One that was cancelled counts neither way. */
+/* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);
 /* Returns true if the record should be written now. `writes_accepted` says whether all responding
  * nodes accept writes. If they do not, the record is only refreshed, and not written after each

@@ -146,7 +146,7 @@ static bool configure(struct job *job, const struct args *args)
                          "that hangs briefly would be replaced",
                          human_seconds((double)min_delay_ms / 1000, &time),
                          human_seconds(interval_ms / 1000.0, &interval));
-    /* A repair keeps its rate, so start it again. What it has copied remains. */
+    /* A running repair cannot change its rate, so restart it. What it has copied remains. */
     if (repaird->call != 0 && repaird->options.bytes_per_second != max_rate)
         kho_cancel(repaird->connection->client, repaird->call);
     repaird->options.bytes_per_second = repaird->rebalance.max_rate = max_rate;
@@ -313,7 +313,7 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
     } else if (before == ROLE_PASSIVE) {
         job_report(repaird->job, LEVEL_INFO, "taking_over", 0, NULL,
                    "taking over as the active repair daemon");
-        repaird->record = (struct record){0}; /* the record is the other daemon's, so replace it */
+        repaird->record = (struct record){0}; /* so that the previous holder's record is replaced */
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
                 cluster_log_node(repaird->connection->client, &repaird->health.nodes[i]);

@@ -11,8 +11,8 @@
 #include "client/ops/copy/remote.h"
 #include "client/ops/erasure/erased.h"
 
-/* Before the first call there is nothing to clean up, so a signal ends the process at once. So does
- * a second signal. */
+/* The first call starts to catch signals. Until then there is nothing to clean up, so a signal ends
+ * the process at once. A second signal always does. */
 static bool proceed_cb(void *arg)
 {
     static bool catching;

@@ -11,7 +11,7 @@
 #include "client/cli/output/progress.h"
 #include "client/ops/erasure/erase.h"
 
-/* A UUID is added as text here. erase_keys() adds its other meaning. */
+/* A UUID is added as text here. erase_keys() also adds its 16 bytes as a key. */
 static int add_key(const struct args *args, struct erase *erase, const char *text)
 {
     struct input key;
@@ -76,7 +76,7 @@ static int load_receipts(const struct args *args, struct erase_source *source)
     return erase_source_load(source, ca, &error) != 0 ? report_failure(&error) : EXIT_OK;
 }
 
-/* The command repeats the options that select the cluster, which may be a mirror's target. */
+/* The printed command repeats the options that select the cluster, which may not be the default. */
 static void print_next_command(const struct args *args)
 {
     static const char *const options[] = {"cluster", "dir", "certs"};

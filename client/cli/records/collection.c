@@ -225,7 +225,8 @@ static int drop_run(const struct args *args)
     int code;
     if (refuse_reserved_collection(name))
         return EXIT_USAGE;
-    /* The nodes would first deny the count of the records, and name the roles that may count. */
+    /* Check the role first. Otherwise the nodes would deny the record count that precedes the drop,
+     * and their error would name the roles that may count, instead of the one that may drop. */
     if (!args_flag(args, "plan") && !certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;
     struct connection *connection = connection_open_admin(args, &code);

@@ -77,8 +77,8 @@ static int request_page(struct listing *listing, const struct connection *connec
                     connection->deadline_ms, page_cb, listing, NULL);
 }
 
-/* Parses --group. Returns 0, or an exit code after printing an error. A UUID is text here, as it is
- * at the start of a longer key. */
+/* Parses --group. Returns 0, or an exit code after printing an error. A group is the prefix of
+ * longer keys, so a UUID is not converted to its 16 bytes. */
 static int parse_group(const struct args *args, struct input *ret_group)
 {
     const char *text = args_text(args, "group");

@@ -54,7 +54,7 @@ void record_failed_cb(void *arg, const struct ops_error *failure)
     struct record_failures *failures = arg;
     failures->exit_code =
         more_serious_exit_code(failures->exit_code, exit_code_for_status(failure->status));
-    /* The JSON output prefers any specific code. */
+    /* Skip the generic OPS_EFAILED, so that the JSON output can report a more specific code. */
     if (failure->status != OPS_EFAILED)
         print_set_error(failure->status, failure->message);
     if (++failures->count <= PRINTED_MAX)

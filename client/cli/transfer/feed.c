@@ -5,8 +5,8 @@
  * Wherever the process dies, the next run may therefore repeat changes, but misses none. The file
  * has one line: the cursor in hex, a space, and the part, such as "1/1".
  *
- * With --follow, a failure that may pass is reported once, and the page is requested again. Any
- * other failure ends the command, after it has stored the cursor of what it has printed. */
+ * With --follow, a temporary failure is reported once, and the page is requested again. Any other
+ * failure ends the command, after it has stored the cursor of what it has printed. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -190,8 +190,8 @@ static void print_page(struct following *f, struct connection *connection, struc
         ops_progress(&terminal_observer, NULL);
 }
 
-/* Returns true if the failure is a state of the nodes, which ends without any help from the
- * consumer. Nodes that refuse writes are among them, because a feed settles writes in doubt. */
+/* Returns true if the failure may be temporary. That includes nodes that refuse writes, because a
+ * feed may have to rewrite a record whose write is in doubt. */
 static bool may_pass(int status)
 {
     return kho_error_is_retryable(status) || status == KHO_EUNKNOWN || status == KHO_ENOSPACE ||

@@ -36,7 +36,8 @@ struct source {
     uint32_t chain;
     uint64_t cursor; /* the first block to ask for */
     uint64_t acknowledged;
-    /* The shard's `next` at the time `goal_ms`. The goal is 0 once the archive has reached it. */
+    /* The blocks below the sequence `goal` hold all of the shard's entries up to the time
+     * `goal_ms`. `goal` is 0 once they are in the archive. */
     uint64_t goal, goal_ms;
     uint64_t asked_ms;
     double due_s;
@@ -210,7 +211,7 @@ static void source_advanced(struct source *source, const struct kho_audit_result
     /* A crash may have lost blocks that were not written yet. The next block shows that gap. */
     source->goal = kho_min(source->goal, result->next);
     source->due_s = seconds_now() + (progressed && source->cursor < result->next ? 0 : POLL_S);
-    /* A block that was skipped is a gap only once a later one is in the archive. */
+    /* Test the chain and not the cursor: only a later block records a skipped one as a gap. */
     if (chain->sequence + 1 >= source->goal && !source->rewound) {
         chain->collected_ms = source->goal_ms;
         source->goal = 0;
@@ -229,10 +230,10 @@ static void response_cb(struct kho *client, int status, const struct kho_audit_r
     (void)client;
     source->in_flight = false;
     collector->in_flight--;
-    map_follow(collector); /* it may have the key of these blocks */
+    map_follow(collector); /* a new map may list the node key that signed these blocks */
     if (collector->error != 0 || collector->finishing || chain_of(source)->departed)
         return;
-    /* The attempts are RETRY_S apart, so their number does not grow while the node is away. */
+    /* Count attempts, which are RETRY_S apart, so that a node's downtime causes no skip. */
     if (status == KHO_EDAMAGED && !source->skipping) {
         source->skipping = source->unreadable >= collector->skip_after_s / RETRY_S;
         if (source->skipping)
@@ -320,7 +321,7 @@ static int collector_finish(struct collector *collector)
     for (uint32_t i = 0; i < collector->source_count && collector->error == 0; i++) {
         struct source *source = collector->sources[i];
         const struct chain *chain = chain_of(source);
-        /* A shard whose disk is full needs the acknowledgement most. */
+        /* Acknowledge even after KHO_EDAMAGED, so that the shard can free disk space. */
         bool responds = source->error == 0 || source->error == KHO_EDAMAGED;
         if (!source->in_flight && responds && !chain->departed &&
             source->acknowledged != chain->committed)
@@ -376,7 +377,7 @@ static int certs_load(struct collector *collector, struct ops_error *error)
     return 0;
 }
 
-/* Returns false if the collection must end, because the files have another auditor's certificate.
+/* Returns false if the collector must stop, because the files have another auditor's certificate.
  * The client watches the same files, and would acknowledge blocks in that auditor's name. It also
  * reports why files are invalid, so other errors are ignored here. */
 static bool certs_reload(struct collector *collector, struct ops_error *error)
@@ -418,7 +419,7 @@ static int volumes_expire(struct collector *collector)
     return status;
 }
 
-/* Collects into the open archive until the collection must end. Returns the writer's error. */
+/* Collects into the open archive until the collector must stop. Returns the writer's error. */
 static int archive_fill(struct collector *collector, struct ops_error *error)
 {
     struct ops_progress progress = {.what = "collect"};

@@ -6,7 +6,7 @@
 #include "client/ops/base/observer.h"
 #include "client/ops/cluster/connection.h"
 
-/* Something that the auditor should know, and that does not stop the collection. */
+/* Something that the auditor should know, and that does not stop the collector. */
 struct collector_event {
     enum collector_severity { COLLECTOR_INFO, COLLECTOR_WARNING, COLLECTOR_ERROR } severity;
     const char *name; /* stable, such as "chain_broken" */
@@ -31,7 +31,7 @@ struct collector {
     uint64_t blocks, bytes;
     uint64_t breaks; /* see archive_breaks() */
     int shard_error; /* the latest error of a shard */
-    bool retryable;  /* its failure may pass, as a full disk does */
+    bool retryable;  /* the failure may be temporary, such as a full disk */
 
     /* Private. */
     struct connection *connection;

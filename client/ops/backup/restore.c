@@ -42,7 +42,7 @@ static int fail(struct restore *restore, int status)
                     kho_strerror(status));
 }
 
-/* Whoever gives a master key expects files that were encrypted with it. */
+/* Refuses unencrypted files if the user has given a master key, because they could be forged. */
 static int check_encrypted(const struct catalog_entry *entry, bool encrypted,
                            struct ops_error *error)
 {
@@ -172,7 +172,7 @@ static int build_collection(struct restore *restore)
     remote_staging_name(restore->options->name, RESTORE_STAGING, restore->staging);
     int rc = remote_create_copy(&restore->remote, restore->staging,
                                 &restore->options->chain.point.settings);
-    if (rc == 0) /* This tells the queue's client about the new collection. */
+    if (rc == 0) /* The lookup makes the completion queue fetch the map with the new collection. */
         rc = remote_find(&restore->remote, restore->staging, &staged);
     rc = rc == 0 ? copy_chain(restore) : fail(restore, rc);
     if (rc == 0)
@@ -184,7 +184,7 @@ static int build_collection(struct restore *restore)
     return rc;
 }
 
-/* Refuses an existing collection, and then a damaged file, which takes longer to find. */
+/* Checks that the collection's name can be used, and then verifies the files, which is slower. */
 static int check_before_writing(struct restore *restore)
 {
     const struct point_chain *chain = &restore->options->chain;

@@ -17,7 +17,7 @@ int collection_set(struct connection *connection, const struct kho_collection_in
 int collection_rename(struct connection *connection, const char *name, const char *to,
                       bool take_over, struct ops_error *error);
 
-/* According to the reachable replicas. The records include tombstones. */
+/* The size of a collection according to its reachable replicas. `records` includes tombstones. */
 struct collection_size {
     uint64_t records, bytes;
 };

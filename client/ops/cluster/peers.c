@@ -142,7 +142,7 @@ bool peers_may_have_moved(const struct connection *connection)
                 !address_list_has(listed, &seed))
                 suspected = true;
         free(listed);
-        /* Another node at the address shows by its certificate, or else by its incarnation. */
+        /* A wrong certificate name or incarnation suggests that another node has the address. */
         for (size_t i = 0; i < failed.count; i++)
             suspected |= failed.errors[i].cause == KHO_ENODENAME ||
                          failed.errors[i].cause == KHO_EINCARNATION;

@@ -204,7 +204,7 @@ unsigned topology_partitions_sharing_zone(struct kho *client)
 
 enum { WEIGHT_DEFAULT = 100 };
 
-/* Applies a change to the members that decide the nodes' shares. `nodes` has room for one more
+/* Applies a change to the nodes' names, states, zones and weights. `nodes` has room for one more
  * node. Returns the new number of nodes. */
 static uint32_t predict_change(struct kho_map_node *nodes, uint32_t count,
                                const struct kho_node_change *change)

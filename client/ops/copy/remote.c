@@ -164,8 +164,8 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
            text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
 }
 
-/* Returns the client for a change of the map, after it has fetched the newest map. The connection's
- * loop and its clock have stood still while the queue did the work. */
+/* Returns the client for a change of the map, after it has fetched the newest map. It first runs
+ * the idle event loop once, because deadlines count from the loop's cached time. */
 static struct kho *admin_client(struct remote *remote)
 {
     struct waited_status waited = {.done = false};
@@ -173,7 +173,7 @@ static struct kho *admin_client(struct remote *remote)
     uv_run(&remote->connection->loop, UV_RUN_NOWAIT);
     (void)connection_await(remote->connection,
                            kho_map_refresh(client, REFRESH_MS, waited_status_cb, &waited),
-                           &waited); /* the change itself reports an authority that is down */
+                           &waited); /* if the authority is down, the caller's change fails */
     return client;
 }
 

@@ -56,7 +56,7 @@ struct encrypted_writer {
     int error;
     uint64_t number; /* of the chunk that is being filled */
     size_t len;      /* of its contents so far */
-    bool rewound;    /* writes go to `rewound_len` in the first chunk */
+    bool rewound;    /* after a seek: writes overwrite chunk 0 at the offset `rewound_len` */
     size_t rewound_len;
     uint8_t chunk[ENCRYPTED_CHUNK];
     uint8_t first[ENCRYPTED_CHUNK]; /* with ENCRYPTED_HEADER_LAST: chunk 0, once it is full */

@@ -124,7 +124,7 @@ static int parent_sync(const char *path)
 static int change_apply(const char *path, struct change *change)
 {
     struct atomic_file file;
-    /* This first reading refuses a pipe or a device, which would otherwise be written directly. */
+    /* Read once before locking, to refuse a pipe or device before atomic_file_open() opens it. */
     int status = old_keys_read(path, change);
     if (status != 0)
         return status;

@@ -104,8 +104,8 @@ static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
     return rc == 0 && status != 0 ? explain_failure(erase, status, receipt != NULL) : rc;
 }
 
-/* Erases the items, which are keys or groups. If `repeated` is not NULL, only its part of the
- * groups is erased. */
+/* Erases the items, which are keys or groups. If `repeated` is not NULL, the erasure gets the
+ * `part` and `parts` of that receipt (see struct kho_erasure). */
 static int erase_items(struct erase *erase, bool groups, const struct kho_receipt *repeated)
 {
     size_t limit = groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX;
@@ -177,8 +177,9 @@ static void add_conditional(struct erase *erase, const void *key, size_t len,
     item->version = version;
 }
 
-/* Erases the receipt's keys up to their tombstones, and its groups up to its time, because the copy
- * may have other keys in them. Newer records are kept. */
+/* Repeats an erasure in a copy of the collection. A key is erased if it is older than its tombstone
+ * in the receipt. The copy may have further keys in the receipt's groups, and those are erased if
+ * they are older than the receipt. */
 static int repeat_receipt(struct erase *erase, const struct receipt_file *file, int separator)
 {
     enum { COUNTER_TIME_SHIFT = 20 }; /* see struct kho_version */
@@ -267,7 +268,7 @@ int erase_repeat(struct erase *erase, const struct erase_source *source, struct 
     return rc;
 }
 
-/* One compromised node can sign a receipt with any keys. */
+/* A majority is required because one compromised node could sign a receipt with any keys. */
 static bool majority_has_signed(const struct kho_receipt *receipt)
 {
     size_t nodes = 0, signers = 0;

@@ -40,7 +40,7 @@ struct erase_source {
 };
 /* Reads the receipts. It fails if one is invalid, or lacks the signatures of a majority. */
 int erase_source_load(struct erase_source *source, const char *ca_file, struct ops_error *error);
-/* Repeats the loaded erasures, and keeps newer records. No key may have been added. */
+/* Repeats the loaded erasures, and keeps newer records. Do not call erase_add_key() before it. */
 int erase_repeat(struct erase *erase, const struct erase_source *source, struct ops_error *error);
 
 /* Asks the nodes for what a receipt lacks, and stores the result, even if the call fails in the

@@ -43,7 +43,7 @@ static uint64_t query_stat(struct connection *connection, const char *node, cons
     return query.value;
 }
 
-/* Gives a running collector two seconds to fetch the entries of the erasure itself. */
+/* Warns if the node's audit log is not collected. It waits up to two seconds for an auditor. */
 static void check_audit_log(const struct rebalance *rebalance, const char *node, bool has_auditor)
 {
     struct connection *connection = rebalance->connection;

@@ -138,7 +138,7 @@ struct json_scan {
     bool line_start;     /* the next byte is the first of its line */
     bool multiline;      /* the record contains a line end */
     bool unclosed_array; /* the file has ended inside the top-level array */
-    size_t restarts;     /* how many of its later lines start with '{' */
+    size_t restarts;     /* how many lines of the record, after its first, start with '{' */
     size_t restart;      /* where the last of those lines starts, relative to the record */
 };
 

@@ -129,7 +129,7 @@ static int ensure_collection(struct collector *collector)
             return KHO_ENOCOLLECTION;
     const struct kho_collection_info settings = {
         .name = HEALTH_COLLECTION, .separator = -1, .unaudited = 1};
-    /* After the commit, the call waits for a while until every node has the new map. */
+    /* The call waits for every node to get the new map, so it gets less time if one is silent. */
     int rc =
         kho_collection_create_with(connection->client, &settings,
                                    collector->node_silent ? deadline_of_query(collector) / 2 + 1

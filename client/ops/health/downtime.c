@@ -36,8 +36,9 @@ static uint64_t down_since(struct sighting earlier, uint64_t now_ms)
     return earlier.down ? kho_min(earlier.since_ms, now_ms) : now_ms;
 }
 
-/* Either observer may have missed a short return of the node, so the later start is right. But one
- * that found the node up says nothing about an outage that began afterwards. */
+/* Combines this process's sighting with the stored one. The later start of the outage wins, because
+ * either observer may have missed a short return of the node. A sighting of the node as up is
+ * ignored if it is older than the outage that the other observer saw. */
 static uint64_t latest_start(struct sighting own, struct sighting stored, uint64_t now_ms)
 {
     uint64_t own_ms = down_since(own, now_ms), stored_ms = down_since(stored, now_ms);

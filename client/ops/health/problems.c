@@ -29,7 +29,7 @@ static struct finding *add(struct snapshot *snapshot, const char *code,
 /* --- Advice for nodes that did not respond ---------------------------------------------------- */
 
 /* Gives advice and returns true if certificates or a recreated cluster explain the error `cause` of
- * `node`. That is NULL for a client that has no map. */
+ * `node`. `node` is NULL if the client has no map. */
 static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *problem,
                               const struct snapshot_node *node, int cause)
 {

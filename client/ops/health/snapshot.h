@@ -104,7 +104,7 @@ struct snapshot_security {
 /* A backup or a mirror of one collection. */
 struct snapshot_copy {
     const char *collection;
-    uint64_t age_s; /* the span of writes that the copy may lack */
+    uint64_t age_s; /* the copy may lack the writes of the last `age_s` seconds */
     bool stale;     /* the mirror has stopped reporting */
     union {
         struct backup_record backup;
@@ -128,7 +128,7 @@ struct snapshot {
     unsigned partitions, replicas, zones, partitions_sharing_zone, partitions_rebalancing;
     struct topology_warning topology;
     struct kho_health_report availability; /* without its nodes */
-    /* The zones with a node that is not safe to stop. A node without a zone stands for itself. */
+    /* The zones with a node that is not safe to stop. A node without a zone is listed by name. */
     LIST_OF(const char *) critical_zones;
     LIST_OF(struct snapshot_node) nodes;
     LIST_OF(struct snapshot_collection) collections; /* without the reserved ones */
@@ -137,7 +137,7 @@ struct snapshot {
     struct snapshot_rebalance rebalance;
     struct probe_result probe;
     struct snapshot_security security;
-    bool has_repair, repair_stale; /* a repair job has reported; it has stopped doing so */
+    bool has_repair, repair_stale; /* a repair job has written `repair`; that record is stale */
     struct repair_record repair;
     LIST_OF(struct snapshot_copy) backups, mirrors; /* the oldest first */
     /* At most this many records were written and read to take the snapshot. That happens after the
@@ -152,7 +152,7 @@ extern const char *const snapshot_stat_names[STAT_COUNT];
 /* NULL is allowed. */
 void snapshot_destroy(struct snapshot *snapshot);
 
-/* These add a copy that has its collection and its record, unless the record has no time. */
+/* These add `copy` unless its record has no time. The caller sets its collection and record. */
 void snapshot_add_backup(struct snapshot *snapshot, struct snapshot_copy copy);
 void snapshot_add_mirror(struct snapshot *snapshot, struct snapshot_copy copy);
 

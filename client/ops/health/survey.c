@@ -174,7 +174,7 @@ static void principals_cb(struct kho *client, int status, const struct kho_princ
         const struct kho_principal *who = &principals[i];
         struct snapshot_principal *one = LIST_PUSH(survey->snapshot->security.principals);
         one->who = *who;
-        /* A client that was only refused is listed too, and may have a new certificate by now. */
+        /* Ignore the certificate of a client without connections, which may have renewed it. */
         if (who->role != KHO_ROLE_NONE &&
             (who->connections > 0 || who->is_signer || who->role == KHO_ROLE_NODE)) {
             one->begins_at_ms = time_ms(who->not_before_s);

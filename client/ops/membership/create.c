@@ -86,7 +86,7 @@ int cluster_initialise(const struct target *target, struct kho_cluster_plan plan
 static unsigned zone_failures_tolerated(const struct preview *preview,
                                         const struct kho_map_partition *partition, unsigned spare)
 {
-    unsigned sizes[KHO_REPLICAS_MAX] = {0}; /* replicas per zone, at the zone's first replica */
+    unsigned sizes[KHO_REPLICAS_MAX] = {0}; /* zone sizes, indexed by each zone's first replica */
     for (unsigned k = 0; k < partition->count; k++) {
         unsigned first = 0;
         while (preview->nodes[partition->nodes[first]].zone !=

@@ -142,7 +142,7 @@ void node_change_warn(const struct rebalance *rebalance, const struct kho_node_c
     struct kho *client = rebalance->connection->client;
     struct kho_cluster_info info;
     struct kho_map_node node;
-    /* Nobody would notice that replicas share a zone until that zone fails. */
+    /* Without this warning, replicas could share a zone unnoticed until that zone fails. */
     unsigned zones = topology_zone_count(client);
     if (wanted->zone != NULL && kho_cluster(client, &info) == 0 && zones < info.replicas)
         ops_warn(observer,

@@ -18,7 +18,7 @@ bool stop_check_names(const struct stop_check *check, const struct snapshot_node
     return false;
 }
 
-/* Asks what would happen without the named nodes and the unproven ones. */
+/* Surveys the cluster as if the named nodes and those in check->unproven were stopping. */
 static int query(const struct stop_check *check, struct snapshot **ret_snapshot)
 {
     char *stopping = NULL;
@@ -45,9 +45,9 @@ static uint64_t writes_committed(const struct snapshot_node *node)
                         : 0;
 }
 
-/* Surveys the nodes again. Those that remain and claim to accept writes, but have committed none
- * since `before`, are unproven, unless the others are enough. A flush that succeeds is proof for
- * all nodes. */
+/* Surveys the nodes again. Lists in check->unproven the remaining nodes that claim to accept
+ * writes, but have committed none since `before`. Clears that list if the quorums hold without
+ * those nodes, or if kho_flush() has succeeded, which shows that all replicas have the probe. */
 static int find_unproven(struct stop_check *check, const struct snapshot *before)
 {
     struct snapshot *without = NULL;

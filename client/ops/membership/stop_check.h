@@ -6,11 +6,11 @@
 #include "client/ops/cluster/connection.h"
 #include "client/ops/health/snapshot.h"
 
-/* It must stay in place until the connection is closed, because a flush may still refer to it. */
+/* The struct must not move until the connection is closed, because kho_flush() may still use it. */
 struct stop_check {
     bool ok;
     struct snapshot
-        *snapshot; /* the latest survey, whose availability counts the nodes as stopping */
+        *snapshot; /* the latest survey; its availability assumes that the named nodes stop */
     bool probed, probe_failed;
     char *unproven; /* the needed nodes that did not commit the probe, as "a,b", or NULL */
     /* The rest is private. */

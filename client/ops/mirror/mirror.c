@@ -98,7 +98,7 @@ static bool recover(struct mirror *mirror, int status)
     return true;
 }
 
-/* Returns the side's cluster for a call. */
+/* Returns the side's cluster, and records the side so that a failure can name it. */
 static struct remote *call(struct mirror *mirror, struct side *side)
 {
     mirror->calling = side;
@@ -107,7 +107,7 @@ static struct remote *call(struct mirror *mirror, struct side *side)
 
 /* --- The state -------------------------------------------------------------------------------- */
 
-/* Refuses if `status`, which comes from the claim, means that the mirror must not run. */
+/* Ends the mirror if `status`, the result of a mirror_claim function, forbids it to continue. */
 static int check_claim(struct mirror *mirror, int status)
 {
     const char *holder = mirror->claim.state.holder;
@@ -387,7 +387,7 @@ static int prepare(struct mirror *mirror)
         rc = create_staging(mirror);
     if (rc != 0)
         return rc;
-    /* Without reports the copy is just as good, and `kho status` creates the collection too. */
+    /* Ignore failures: reports are optional, and `kho status` also creates kho.health. */
     (void)remote_prepare_reports(&mirror->source.remote);
     (void)remote_prepare_reports(&mirror->target.remote);
     return 0;

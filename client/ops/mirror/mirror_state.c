@@ -80,7 +80,7 @@ static int state_decode(const struct kho_result *record, const char *name,
     return valid ? 0 : KHO_EMALFORMED;
 }
 
-/* Reads, writes or deletes the record. `item` lacks its key. */
+/* Reads, writes or deletes the state's record. This function sets the key of `item`. */
 static int call_on_record(struct mirror_claim *claim, enum kho_operation operation,
                           struct kho_item item, struct kho_completion *ret_completion)
 {

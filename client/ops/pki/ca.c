@@ -565,7 +565,7 @@ int ca_drop_old(struct ca *ca, struct ops_error *error)
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
-    /* If the map's signer is from an old root, not even an admin can connect without that root. */
+    /* Save the old roots: if one has issued the map's signer, an admin needs it to connect. */
     const struct cert_file old = {.name = CA_OLD_ROOTS, .bundle = ca->roots};
     if (sk_X509_num(ca->roots) > 0)
         status = cert_files_write(ca->directory, &old, 1, error);

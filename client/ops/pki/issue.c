@@ -95,8 +95,8 @@ X509 *issue_certificate(const struct issuer *issuer, const struct certificate_na
     snprintf(uri, sizeof uri, "URI:" CERTIFICATE_URI_PREFIX "%s/%s/%s", name->domain, role,
              name->name);
     X509 *certificate = X509_new(), *ca = issuer->certificate;
-    /* The role decides on which side of a connection a party may be. With both usages, a party on
-     * the wrong side is told that its name is wrong, and not that its CA is. */
+    /* Every certificate allows both serverAuth and clientAuth, because kho checks the role itself.
+     * Otherwise a certificate with the wrong role would be reported as having an untrusted CA. */
     if (certificate != NULL && set_basics(certificate, key, now_s, lifetime_s) &&
         add_to_subject(certificate, NID_organizationName, name->domain) &&
         add_to_subject(certificate, NID_organizationalUnitName, role) &&

@@ -119,7 +119,7 @@ int revoker_revoke(const struct revoker *revoker, const char *path,
     struct cert_path ca;
     *ret_revocation = (struct revocation){0};
     int rc = credentials_read_issued(revoker->own, path, principal, cause);
-    /* Only the CA knows that it has dropped a root. The admin's ca.pem may just lack a new one. */
+    /* Ask the CA whether it has dropped the root, because the admin's ca.pem may be outdated. */
     if (rc == KHO_ECERTISSUER && ca_find(path, &ca) && !ca_has_signed(ca.text, path))
         ret_revocation->skipped = "its root is no longer in the CA's ca.pem";
     else if (rc != 0)

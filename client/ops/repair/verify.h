@@ -28,7 +28,7 @@ void verify_run_estimate(struct verify_run *run, const char *collection);
 /* These return the status of kho_verify_deep() and kho_verify_values(). Call each at most once. */
 int verify_run_deep(struct verify_run *run, const struct kho_verify_deep_options *options);
 int verify_run_values(struct verify_run *run, const struct kho_verify_deep_options *options);
-/* Makes the one that is running return KHO_ECANCELED. It suits connection_on_interrupt(). */
+/* Makes the running verification return KHO_ECANCELED. Pass it to connection_on_interrupt(). */
 void verify_run_cancel(void *run);
 void verify_run_fini(struct verify_run *run);
 

@@ -1,10 +1,10 @@
 /* access.c: decides which entries belong to one access (access.h).
  *
  * A request has no id that is the same on all nodes, so entries are matched by their client, their
- * key and their time. A get leaves a read on one replica and probes on others. A put leaves a probe
- * or a prepare, and then a put, on each replica. The first pass joins the replicas' entries with
- * the same action. The second adds each prepare to the nearest write, and each probe to the nearest
- * access that has none from its shard.
+ * key and their time. A get leaves a read on one replica and probes (lookups of the version) on
+ * others. A put leaves a probe or a prepare, and then a put, on each replica. The first pass joins
+ * the replicas' entries with the same action. The second adds each prepare to the nearest write,
+ * and each probe to the nearest access that has none from its shard.
  *
  * If a match is uncertain, the entries stay separate. Two reads are never merged, and neither is a
  * denial with a request that was served. A wrong match can therefore only misplace a probe. */
@@ -18,11 +18,11 @@
 
 enum {
     SAME_ACCESS_MS = 2000,
-    SAME_ACTIVITY_MS = 60000, /* for a write of one version, and between the rounds of a feed */
+    SAME_ACTIVITY_MS = 60000, /* for the entries of one write, or of one feed */
     NEIGHBOURS_MAX = 64       /* bounds the work for a key that is read very often */
 };
 
-/* Orders by everything in which the entries of one access agree. */
+/* Compares the fields that are equal in all entries of one access. */
 static int subject_compare(const struct access *a, const struct access *b)
 {
     const uint64_t pairs[][2] = {{(uintptr_t)a->client, (uintptr_t)b->client},
@@ -127,8 +127,8 @@ static void absorb(struct access *access, struct access *entry)
     entry->entries = 0;
 }
 
-/* Joins the replicas' entries of either the queries or all other actions, and removes the empty
- * entries. Returns the new count. */
+/* Merges the entries that several replicas have logged for one step: the probes and prepares if
+ * `queries` is set, else all others. Removes empty entries, and returns the new count. */
 static size_t repetitions_merge(struct access *accesses, size_t count, bool queries)
 {
     size_t kept = 0;

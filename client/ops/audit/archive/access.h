@@ -12,7 +12,7 @@ enum { ACCESS_SOURCES_MAX = 16 };
 /* One entry about a key, a range or an event, or several that have been merged. */
 struct access {
     uint64_t time_ms, until_ms; /* of the first and the last entry */
-    uint64_t place;             /* identifies the first entry, and rises through the archive */
+    uint64_t place;             /* the position of the first entry in the archive */
     uint64_t entries;
     /* These are interned, so equal contents have equal addresses. `client` is the body of a CLIENT
      * entry, or NULL. `text` is that of an event, or NULL. Both come from a node, and must be
@@ -22,7 +22,7 @@ struct access {
     struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
     struct kho_version version;         /* zero unless the action stores a record */
     uint8_t kind, action, outcome;      /* see proto/audit.h; a node may send any outcome */
-    bool uncertain;                     /* it may concern another group */
+    bool uncertain;                     /* it may concern a group other than the one searched for */
     bool unverified;                    /* its block is not signed with the node's key */
     uint8_t source_count;
     struct access_source {

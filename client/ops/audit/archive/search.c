@@ -95,7 +95,7 @@ static bool row_matches(const struct index_row *row, const struct search_target 
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
     if (row->bucket != BUCKET_WIDE && row->bucket != target->partition)
         return false;
-    if (!row->is_range) /* The tags of other groups are needed to rule out their probes. */
+    if (!row->is_range) /* The rows of other groups show which untagged entries are theirs. */
         return target->is_group ? tagged || in_collection
                                 : row->key == (uint32_t)target->first.high;
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
@@ -120,7 +120,8 @@ static bool is_note_on_target(const struct search *search, const struct index_ro
     return false;
 }
 
-/* A note that auditing was turned off concerns all later times, so it may precede the period. */
+/* Returns the period to search. Events are searched from time 0 unless search->events is set,
+ * because auditing may have been turned off before the period began. */
 static struct period period_of(const struct search *search, bool events)
 {
     return events && !search->events ? (struct period){0, search->period.until_ms} : search->period;
@@ -387,8 +388,8 @@ static int by_fingerprint(const void *left, const void *right)
                                         : compare_numbers(a->place, b->place);
 }
 
-/* Attributes the entries without a tag. Then drops the entries outside the period, and a range that
- * several targets have found. */
+/* Clears `uncertain` in each untagged entry whose fingerprint also has a tagged entry. Drops the
+ * entries outside the period, and the duplicates of an entry that several targets have found. */
 static void entries_filter(struct search *search)
 {
     struct access *all = search->accesses, previous = {0};

@@ -19,7 +19,7 @@ struct search {
     /* The events that turned the collection's auditing off or on, up to the end of the period. */
     struct access *notes;
     size_t note_count;
-    /* The periods without auditing that overlap the search. The maps outlast the notes. */
+    /* The unaudited periods that overlap the search. Unlike `notes`, they never expire. */
     struct unaudited_period *unaudited;
     size_t unaudited_count;
     struct gap *gaps; /* those that overlap the period */

@@ -36,7 +36,7 @@ static int failed(struct writer *writer, int status, const char *problem)
     return status;
 }
 
-/* The name counts, and not the key, because the certificate may have been renewed. */
+/* Compares names instead of keys, because the auditor's certificate may have been renewed. */
 static bool is_own(const struct writer *writer, const struct principal *signer)
 {
     return strcmp(signer->name, writer->crypto->self.name) == 0;
@@ -93,7 +93,7 @@ static int head_write(struct writer *writer)
 int writer_commit(struct writer *writer)
 {
     const struct principal *self = &writer->crypto->self;
-    /* Nobody could verify the head, and the archive could not be opened again. */
+    /* If an invalid certificate signed the head, the archive could not be opened again. */
     if (writer->now_ms / 1000 < self->not_before_s || writer->now_ms / 1000 > self->not_after_s)
         return failed(writer, KHO_ECERTEXPIRED, "cannot sign the file 'head'");
     if (writer->dirty && writer->volume_fd >= 0 && fdatasync(writer->volume_fd) != 0)
@@ -133,7 +133,7 @@ static bool volume_read_start(const struct writer *writer, uint32_t number, uint
     struct principal signer;
     bool decoded = archive_map_volume(writer->dir, &writer->head, NULL, number, &volume) == 0 &&
                    checkpoint_decode(volume, &start) == 0;
-    /* A false time would make the writer remove a volume too early, and sign that. */
+    /* Check the signature, because a forged time would make the writer remove a volume early. */
     int status = decoded ? checkpoint_verify(writer->crypto, volume, &signer) : KHO_ECHECKSUM;
     bool valid = status == 0 && is_own(writer, &signer) && start.volume == number - 1 &&
                  kho_id_equal(&start.cluster, &writer->head.cluster);
@@ -340,7 +340,8 @@ int writer_add_map(struct writer *writer, const struct map *map)
 }
 
 /* Adds a departed chain for a data directory that no archived map lists. If its map is merely late,
- * writer_add_map() revives the chain. Beyond the limit, the last such gap is extended instead. */
+ * writer_add_map() revives the chain. Once there are UNCOLLECTED_MAX such chains, the gap of the
+ * last one is extended instead. */
 static void directory_add(struct writer *writer, const struct audit_directory *directory)
 {
     struct checkpoint *head = &writer->head;
@@ -424,7 +425,7 @@ static int first_volume_expire(struct writer *writer, uint64_t end_ms, uint32_t 
     uint32_t number = writer->head.first_volume++;
     writer->head.expired_ms = end_ms;
     writer->head.retention_s = retention_s;
-    /* On a full disk, this makes room for the head. */
+    /* Remove the index first, so that a full disk has room for the new head. */
     (void)unlink(index_path(writer->dir, number, &path));
     int status = writer_commit(writer);
     if (status == 0)
