@@ -360,7 +360,7 @@ static void client_release_delivered(struct client *client)
     call->kind->release(client, call);
 }
 
-/* Returns the refusal that is behind a call's general error, or else that error. */
+/* Returns the certificate or signature error (rpc/cause.h) that caused `status`, else `status`. */
 static int client_precise_status(const struct client *client, int status)
 {
     int refusal = 0;

@@ -97,7 +97,7 @@ struct kho_receipt {
     uint32_t collection_id;
     int separator; /* as in struct kho_collection_info */
     /* When the erasure was requested, in milliseconds since 1970, or the time in the groups'
-     * condition. It is ahead of the clocks while versions are (R15.4). The records of `groups` with
+     * condition. After a clock fault, it can be in the future (R15.4). The records of `groups` with
      * a version from before this time are erased, even if `keys` lacks them so far. */
     uint64_t time_ms;
     /* `time_ms`, or the time of the lowest version in `keys` if that is earlier. The nodes'

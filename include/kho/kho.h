@@ -350,7 +350,7 @@ struct kho_collection_info {
     int expiry;              /* 1 if items may set expires_s */
     enum kho_compression compression;
     /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
-     * uncompressed and once, however many replicas it has. Tombstones have a second allowance
+     * uncompressed and once, however many replicas it has. Tombstones have a separate limit
      * (client/doc/access.md). 0 means no quota. */
     uint64_t quota_bytes;
     /* 1 if accesses to the records are left out of the audit log. Only a secured cluster has that

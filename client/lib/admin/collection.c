@@ -204,8 +204,8 @@ static void collection_start(struct client *client, struct admin_call *base, str
     collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
     admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
-    /* A service that tries to create its collection at each start keeps working once the cluster is
-     * secured. */
+    /* A service may not create collections, but may try to at each start. If the collection exists,
+     * report that instead of the denial, as an insecure cluster would. */
     if (rc == KHO_EDENIED && base->call.done.verb == CLIENT_COLLECTION_CREATE &&
         map_collection_by_name(&client->map, collection->name) >= 0)
         rc = KHO_ECOLLECTIONEXISTS;

@@ -92,7 +92,8 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
         lacks |= ABILITY_WRITE;
     if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
         lacks |= ABILITY_PROMISE | ABILITY_WRITE;
-    /* A promise needs a disk that can store the promise mark. The reserve leaves space for it. */
+    /* A promise needs a disk that can store the promise mark. A disk that is too full for records
+     * still can, unless it has no free space at all. */
     if (stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 ||
         (stats[STAT_disk_full] != 0 && stats[STAT_disk_free] == 0))
         lacks |= ABILITY_PROMISE;

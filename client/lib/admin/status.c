@@ -65,9 +65,9 @@ static bool ends_a_grant(const struct client *client, uint64_t ahead_ms, struct 
     return false;
 }
 
-/* Clocks that agree with each other are normally trusted. But if they end a grant early, a service
- * is denied, so they are reported as ahead. The nodes are not told, because the client's clock may
- * be the wrong one. */
+/* Node clocks that agree with each other are normally trusted. But if they make a grant expire
+ * early, a service is denied, so this function reports them as ahead. The nodes are not told,
+ * because the client's clock may be the wrong one. */
 static void status_note_common_skew(const struct client *client, struct status *status,
                                     struct kho_now now)
 {

@@ -57,7 +57,7 @@ int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned r
         members[i].state = (uint8_t)nodes[i].state;
         memcpy(members[i].zone, nodes[i].zone, sizeof members[i].zone - 1);
     }
-    /* The target for a single partition is the share of all partitions. */
+    /* In a table with one partition, a node's target equals its share of all records. */
     int rc = targets_init(&targets, members, count, 1, replicas);
     for (uint32_t i = 0; rc == 0 && i < count; i++)
         ret_shares[i] = (double)targets.node_parts[i] / (double)TARGETS_PARTS_PER_CELL;

@@ -115,7 +115,7 @@ static void on_scan(struct kho *client, int status, const struct kho_result *rec
 {
     struct job *job = arg;
     on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, job);
-    /* The page of a closed scan is cancelled, so a successful page still has its scan. */
+    /* Closing a scan cancels its page, so the scan still exists if the page has succeeded. */
     if (status == 0 && job->completion.status < 0)
         scan_find(&job->queue->thread, job->request.scan)->page_lost = true;
 }
@@ -177,7 +177,8 @@ static int feed_next(struct kho *client, struct open_scan *open, struct job *job
     return kho_feed_next(client, open->feed, deadline_ms, on_feed, job, &job->call);
 }
 
-/* If the request's number belongs to the other kind, its pointer is NULL, which gives -EINVAL. */
+/* Requests the next page of a scan or a feed. If a scan request has the number of a feed, or the
+ * reverse, the pointer that it needs in struct open_scan is NULL, which gives -EINVAL. */
 static int scan_next(struct kho_queue *q, struct job *job, uint32_t deadline_ms)
 {
     struct kho *client = q->thread.client;

@@ -34,7 +34,7 @@
  * gains 25 % for values of 2 KiB, but only 5 % for values of this size. */
 #define CLIENT_COMPRESS_MIN 8000u
 
-/* The request that a key op makes to one replica (kv/types.h). */
+/* The request that a key op makes to one replica (kv/state/types.h). */
 enum replica_op_kind {
     REPLICA_OP_PROBE,
     REPLICA_OP_WRITE,
@@ -199,8 +199,8 @@ struct client {
     struct key_queue_table key_queues;
     struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;
-    /* Deferred writes (send.c) are sent in a step in which some call has finished its version
-     * queries or is exempt, which sets `writes_due`, and at the latest at `writes_due_ns`. */
+    /* Deferred writes (send.c) are sent at `writes_due_ns`, or earlier if `writes_due` is set. A
+     * call sets it when it has finished its PREPAREs, or has backed off. */
     bool writes_due;
     uint64_t writes_due_ns;
     uint64_t inflight_bytes;

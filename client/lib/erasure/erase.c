@@ -4,8 +4,9 @@
  * It ends after ERASE_SURVEY if no shard that responds needs a boundary. The client asks a shard
  * for its boundary only after that shard has listed the receipt's groups. If a shard has a
  * boundary, its keys have therefore been considered. A new key changes the claim, and every shard
- * then needs a new boundary. A node that was away may also have spread a key that no listing shows
- * any more, so the boundaries of a group must all follow one listing by all shards (R14.8).
+ * then needs a new boundary. A repair may also have copied a key from an absent node, and a purge
+ * may have hidden that key since. All boundaries must therefore be signed after one listing by all
+ * shards (R14.8).
  *
  * A shard that fails is left out of the rest of the attempt, and the receipt records why. A new map
  * starts a new attempt, with the boundaries collected so far.
@@ -100,8 +101,8 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     int status = receipt_create(&client->heap, claim, &client->map, &receipt);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
-    /* All nodes without a boundary have left the map. Discard one boundary, so that collecting it
-     * again renews all others (R14.8). */
+    /* The boundaries are provisional, and are complete only because the nodes without one have left
+     * the map. Discard one, so that shard_signed() gets it again and renews the others (R14.8). */
     if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
         memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
     if (status == 0)
@@ -140,8 +141,9 @@ static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
     return time_ms != 0 ? time_ms : now.wall_ms;
 }
 
-/* Chooses a time above the versions of earlier writes (R15.4). The limit clock is read as of the
- * call's start, because a shard that is told late adopts only the time in the statement. */
+/* Chooses the erasure's time, which must be above the versions of earlier writes (R15.4). The limit
+ * clock is read as of the call's start. A later reading could be ahead of the shards, which adopt
+ * the relayed time without adding the time that has passed since. */
 static void claim_choose_time(const struct client *client, struct erasure_call *call,
                               struct kho_now now)
 {
@@ -197,7 +199,8 @@ static bool majority_has_signed(const struct receipt *receipt, const struct map 
            signers >= kho_min(map->node_count, 2u);
 }
 
-/* The receipt for a drained node deletes nothing, and only that node signs it. */
+/* Returns true if enough nodes have signed the receipt for the client to act on it (R14.9). The
+ * receipt for a drained node is exempt: it deletes nothing, and only that node signs it. */
 static bool is_authentic(const struct receipt *receipt, const struct map *map)
 {
     return !kho_id_is_zero(&receipt->claim.node) || majority_has_signed(receipt, map) ||
@@ -218,7 +221,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     if (!call->authentic)
         return KHO_ERECEIPT;
     if (claim.group_count > 0)
-        key_list_clear(client, &call->keys); /* of an earlier attempt's listing */
+        key_list_clear(client, &call->keys); /* an earlier attempt listed these keys */
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);
     return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
@@ -243,7 +246,8 @@ static bool shard_is_asked(const struct client *client, const struct erasure_cal
            (call->step == ERASE_CONNECT || receipt_concerns(&call->receipt->claim, &node));
 }
 
-/* Stores a shard's statement. The last missing boundary voids the provisional ones. */
+/* Stores a shard's statement. If that is the last missing boundary, this function discards the
+ * provisional boundaries of earlier attempts, so that they are requested again (R14.8). */
 static int shard_signed(const struct client *client, struct erasure_call *call,
                         struct erasure_shard *shard, enum erasure_kind kind, const uint8_t *bytes)
 {
@@ -289,7 +293,7 @@ static bool shard_request(struct erasure_call *call, struct erasure_shard *shard
         return erasure_list_request(call, shard);
     bool boundary = call->step == ERASE_BOUNDARIES;
     uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
-    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* `now`, which is not signed */
+    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* no signature covers this */
     shard->request = (struct request){.type = WIRE_ERASE,
                                       .count = boundary ? (uint16_t)receipt->claim.key_count : 0,
                                       .body = body,
@@ -351,7 +355,7 @@ static bool boundaries_plan(const struct client *client, struct erasure_call *ca
     bool needed = false;
     for (uint32_t i = 0; i < call->shard_count; i++) {
         struct erasure_shard *shard = &call->shards[i];
-        /* In an earlier attempt, the shard may have signed before it was told the time. */
+        /* A boundary from an earlier attempt may precede the relay of the limit clock (R15.4). */
         shard->needs_boundary = receipt_needs_boundary(shard_slot(call, shard)) ||
                                 (call->clock_serial != 0 && !shard->has_new_boundary);
         needed |= shard->needs_boundary && shard_is_asked(client, call, shard);
@@ -526,7 +530,7 @@ static int erasure_admit(const struct client *client, struct erasure_call *call)
     call->started = true;
     if (call->receipt->view.state != KHO_RECEIPT_COMPLETE)
         return 0;
-    call->authentic = true; /* all of its nodes have signed it, and nothing is done with it */
+    call->authentic = true; /* all of its nodes have signed it, and it is returned unchanged */
     return 1;
 }
 

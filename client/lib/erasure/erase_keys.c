@@ -151,7 +151,7 @@ void erasure_list_continue(struct erasure_shard *shard)
 }
 
 /* Returns true if a read quorum has listed the group, so that no acknowledged write was missed. A
- * shard counts only if it has accepted the statements of `clock_serial`. */
+ * shard counts only if it has accepted the relayed clocks up to `clock_serial`. */
 static bool group_has_quorum(const struct client *client, const struct erasure_call *call,
                              uint32_t group, uint64_t clock_serial)
 {
@@ -217,7 +217,8 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
     entry->conditional = key_op_condition(key_op).kind != KHO_ALWAYS;
     if (entry->conditional) {
         version = key_op->version;
-        /* A delete that was in doubt ends with the record that proves it, which may be a put. */
+        /* A delete that was in doubt ends with the record that gave its verdict. That record may be
+         * from a later put. */
         kept |= result->status == 0 && !key_op->tombstone;
     }
     entry->version = (struct kho_version){version.counter, version.writer};

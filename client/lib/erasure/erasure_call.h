@@ -43,9 +43,9 @@ struct erasure_call {
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
     bool has_time_limit; /* the groups are erased only up to request.time_ms, which the caller has
                             chosen */
-    /* If request.time_ms is ahead of the wall clocks, the serial of the statements that it comes
-     * from (clock_relay.c). It is 0 otherwise, and once the groups are fenced. Until then the
-     * receipt is withheld, because it could erase later writes. */
+    /* If request.time_ms was taken from the limit clock, this is the value that
+     * client->clocks.serial had then. It is 0 otherwise, and once erasure_groups_are_fenced() is
+     * true. While it is not 0, the receipt is withheld, because it could erase later writes. */
     uint64_t clock_serial;
     bool started;
     struct receipt *given; /* the receipt to advance, until it has been verified */
@@ -91,8 +91,9 @@ void erasure_list_continue(struct erasure_shard *shard);
 /* Keeps in call->keys only the listed keys that must be added to the receipt. Returns 0, -E2BIG,
  * or KHO_EUNAVAILABLE if too few replicas of some group have responded. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
-/* Returns true if later writes to the groups will be above the receipt's time. If that time leads,
- * a quorum of each group must have been told so, and must have signed its boundary (R15.4). */
+/* Returns true if later writes to the groups will have versions above the receipt's time. If that
+ * time is ahead of the wall clocks, a quorum of each group's replicas must have received the limit
+ * clock and then signed a boundary (R15.4). */
 bool erasure_groups_are_fenced(const struct client *client, const struct erasure_call *call);
 
 /* Starts to delete call->keys. Returns 1 if erasure_deleted() will follow, 0 if nothing needs to be

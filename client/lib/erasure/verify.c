@@ -122,7 +122,7 @@ static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise
 static void judge_shard(const struct receipt_slot *slot, struct kho_receipt_node *node)
 {
     struct erasure_statement boundary = {0}, progress = {0};
-    /* Progress without a boundary is ignored, because it needs no right to erase. */
+    /* Progress without a boundary is ignored: asking for progress needs no right to erase. */
     bool has_both = erasure_statement_decode(slot->boundary, &boundary) == 0 &&
                     erasure_statement_decode(slot->progress, &progress) == 0;
     int cause = (int32_t)kho_load32(slot->cause);
@@ -230,7 +230,8 @@ bool receipt_erases(const struct kho_receipt *view, const void *key, size_t key_
     if (key_len > KHO_KEY_MAX)
         return false;
     const struct kho_receipt_key *entry = receipt_find(claim->keys, claim->key_count, key, key_len);
-    /* A group's key that was found later may have had several versions since the erasure. */
+    /* A group's key that was found late may have been written since the erasure, so its entry's
+     * version can be too high. The receipt's time decides for such a key. */
     if (entry != NULL && !((entry->superseded || entry->conditional) && claim->group_count > 0))
         return version_compare(given,
                                (struct version){entry->version.counter, entry->version.writer}) < 0;

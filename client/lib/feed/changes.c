@@ -13,7 +13,7 @@
 #include "client/lib/feed/changes.h"
 
 #define CHANGES_TIMEOUT_NS (3000 * CLIENT_MS_NS)
-#define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* the timeout after a timeout */
+#define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* for the retry of a timed-out request */
 #define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS)    /* the wait for a replica that no quorum needs */
 #define CHANGES_RETRY_NS   (50 * CLIENT_MS_NS)
 
@@ -344,9 +344,10 @@ static void merge_key(const struct client *client, const struct replicas *replic
     }
     change.chosen = placements_have_quorum(replicas->placements, have, replicas->quorum) ||
                     KHO_MUTATION(feed_settles);
-    /* Only a first round lists a tombstone that the replicas may be purging. Settling it would
-     * write it again, and the consumer has no record for it to delete. However, a tombstone that is
-     * not chosen may hide a chosen value, which only a replica that has not responded still has. */
+    /* Skip a tombstone at or below the purge watermark, which only a feed's first round lists.
+     * Settling it would undo its purge, and the consumer has no record to delete. But keep it if it
+     * may hide a value: a replica has listed an older version, or the tombstone is not chosen and
+     * some replica has not responded. */
     bool all_listed = replicas->listed == placements_all(replicas->placements);
     if (highest->state == WIRE_TOMBSTONE && highest->version.counter <= client->map.watermark &&
         !older && (change.chosen || all_listed))

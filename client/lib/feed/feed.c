@@ -67,15 +67,15 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     return 0;
 }
 
-/* Returns the time for a fence, or 0 if too few clocks are known. A node whose clock is ahead
- * accepts any fence up to it, and writers would then have to draw their ballots above that. */
+/* Returns the time for a fence, or 0 if too few clocks are known. It must not come from one fast
+ * clock: that node would accept the fence, and writers would then need ballots above it. */
 static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
 {
     return skew_confirmed_time(client, skew_cautious_time(client, quorum_of(replicas), now), now);
 }
 
-/* Without regular relays, the fence would stay below all new versions after a clock fault, and each
- * round would list them again. Returns 0 or -ENOMEM. */
+/* Relays the logical clocks periodically. Without that, the fence would stay below all new versions
+ * after a clock fault, and each round would list them again. Returns 0 or -ENOMEM. */
 static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint64_t wall_ms,
                              struct kho_now now)
 {
@@ -135,7 +135,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
     int error = changes_pull(client, &feed->changes, &batch, now);
     *ret_due_ns = feed->changes.due_ns;
     if (batch.count > 0) {
-        /* An error is not lost: the next pull meets it again. */
+        /* `error` can be ignored here, because the next changes_pull() returns it again. */
         feed->phase = FEED_READING;
         error = page_start(client, &feed->call->page, &feed->changes.query, batch.changes,
                            batch.count, &feed->delivered);

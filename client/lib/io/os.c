@@ -31,8 +31,8 @@ struct kho_now os_now(void)
 {
     struct timespec mono, wall;
     clock_gettime(CLOCK_MONOTONIC, &mono);
-    /* The client's wall time is only for display, so the coarse clock is enough. It costs a fifth
-     * as much. */
+    /* The client tolerates an error of a few milliseconds in its wall time, so the coarse clock is
+     * enough. It costs a fifth as much. */
     clock_gettime(CLOCK_REALTIME_COARSE, &wall);
     return (struct kho_now){.mono_ns = (uint64_t)mono.tv_sec * 1000000000u + (uint64_t)mono.tv_nsec,
                             .wall_ms =

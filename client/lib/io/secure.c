@@ -208,7 +208,7 @@ static void filter_received(void *filter, int32_t conn, const uint8_t *bytes, si
     struct channel *channel = channel_find(filter, conn);
     if (channel->tls != NULL)
         channel_receive(filter, channel, (struct crypto_bytes){bytes, len}, now);
-    else /* a node never speaks first */
+    else /* a node sends nothing before the client has begun the handshake */
         channel_fail(filter, channel, KHO_ENOTKHO, now);
 }
 

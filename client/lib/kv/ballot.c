@@ -3,7 +3,7 @@
  * The key op draws a ballot from the nodes' time, and asks all replicas for a promise. With the
  * promises of a quorum in each placement, it proposes a record to all replicas. Q acknowledgements
  * make the record chosen. A ballot lives in one epoch, and is used for at most one proposal. The
- * promise of a suspect counts only if all replicas have promised (R3).
+ * promise of a suspect replica counts only if all replicas have promised (R3).
  *
  * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
  * op then releases its promises, so that the next writer need not wait for their holds. It tries
@@ -33,16 +33,16 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
-/* The longest mean pause, in round trips. It halves each time a key op has waited for a tenth of
- * its time, or for this long. */
+/* The longest mean pause, in round trips. The pause halves after each tenth of the time from the
+ * first loss to the deadline, and at least once per BALLOT_BACKOFF_HALVING_NS. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
 /* How long a contended proposal waits for a replica that has promised its ballot. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
-/* How far ahead of its clock a node lets a restricted client go (R11.7). */
+/* How far a restricted client's ballot may be ahead of a node's clock (R11.7). */
 #define BALLOT_READER_LEAD_MS 15000u
 #define BALLOT_WRITER_LEAD_MS 30000u
-/* The age at which a node's reported time is outdated, and so is a ballot. */
+/* A node's reported time, or a ballot, is outdated once it is older than this. */
 #define BALLOT_AGE_MAX_MS KHO_BALLOT_AGE_MAX_MS
 
 /* The replicas of a ballot, by what can still be expected from them. */
@@ -62,7 +62,7 @@ static bool ballot_was_overtaken(int status)
 
 /* Returns true if a replica's response is worth waiting for, although another one has refused. A
  * replica that has promised will most likely accept the proposal, however slow its disk is. Without
- * its response, the write would need a verdict, which the next writers soon hide. */
+ * its response, the write would be in doubt, and later writes could hide its outcome. */
 static bool ballot_expects(const struct client *client, const struct replica_op *replica_op,
                            struct kho_now now)
 {
@@ -158,8 +158,8 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     struct key_condition condition = key_op_condition(key_op);
     uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
     floor = kho_max(floor, proposer->at_least.counter);
-    /* The version of KHO_IF_VERSION only saves a refusal. It may be invented, so it must not push
-     * the key's promise far ahead. */
+    /* Starting above the version of KHO_IF_VERSION only avoids one refused ballot. The caller may
+     * have invented that version, so it is ignored if it would push the key's promise far ahead. */
     if (condition.kind == KHO_IF_NEWER ||
         condition.version.counter < version_counter_at(wall_ms + BALLOT_RECENT_MS))
         floor = kho_max(floor, condition.version.counter);
@@ -209,7 +209,7 @@ static void ballot_note_reach(const struct client *client, struct replica_op *re
 
 /* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
  * ballot from the clock carries a serial number in its low bits and in its writer id. A ballot that
- * follows another counter gets a random writer id instead. */
+ * must be raised above `floor` gets a random writer id instead. */
 static struct version ballot_draw(struct client *client, uint64_t floor, uint64_t wall_ms)
 {
     uint64_t serial = client->ballot_serial++;
@@ -222,9 +222,10 @@ static struct version ballot_draw(struct client *client, uint64_t floor, uint64_
     return (struct version){floor + 1, writer};
 }
 
-/* Returns true if the ballot needs no promises (R8.10). A joining replica may still lack the fences
- * of a feed, and a read before the write means that the key is under a legal hold. A ballot
- * ahead of `wall_ms` could overrule a later delete by a client that knows only the wall clocks. */
+/* Returns true if the ballot needs no promises (R8.10). That is so for a newly generated key, with
+ * three exceptions. During a rebalance, a joining replica may still lack the fences of a feed. If
+ * the write began with a read (`own_saved`), the key is under a legal hold. And a ballot ahead of
+ * `wall_ms` could overrule a later delete by a client that knows only the wall clocks. */
 static bool ballot_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
 {
     return key_op->fresh_key && !proposer_of(key_op)->own_saved &&
@@ -245,8 +246,9 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         key_op_abort(client, key_op, -ENOMEM, now);
         return;
     }
-    /* The replica that has forced the ballot beyond the others' limit may have failed before its
-     * clock was relayed. Otherwise it reports its counter again. */
+    /* One replica's counter made the last ballot too high for the others. Forget that counter,
+     * because the replica may have failed before its clock was relayed. If the replica is still up,
+     * it reports the counter again. */
     if (proposer->beyond_limit)
         key_op->highest_version = proposer->rewriting ? proposer->bound : (struct version){0};
     if (proposer->step != PROPOSER_IDLE)
@@ -270,7 +272,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     if (unprepared) {
         KHO_ASSERT(!proposer->rewriting && proposer->losses == 0);
         proposer->ballot.writer = KHO_WRITER_UNPREPARED;
-        /* The record replaces whatever is below its ballot, so that is its parent. */
+        /* The record replaces any lower version, so its own ballot serves as its parent. */
         proposer->promised_version = proposer->ballot;
         cas_promised(client, key_op, now);
         return;
@@ -295,7 +297,8 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
                                        key_op->call->quorum)) {
         ballot_fail(client, key_op, now);
     } else if (key_op->call->quorum == 1 && key_op_pending_replicas(key_op) == 0) {
-        /* The only replica's time needs a second node, and the responses to a relay tell theirs. */
+        /* A second node must confirm the only replica's time (R15.6). A relay contacts all nodes,
+         * and each response carries its node's time. */
         (void)clock_relay_start_all(client, now.wall_ms, now);
         cas_sleep(client, key_op, CAS_PATIENCE_NS, now);
     }
@@ -346,11 +349,11 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
     cas_sleep(client, key_op, 1 + kho_random_below(&client->random, 2 * mean_ns), now);
 }
 
-/* Notes that the ballot is lost. If it was overtaken because it was slow, as a large value can be
- * by the fence of a feed, the next one is drawn far enough ahead to last twice as long.
+/* Notes that the ballot is lost. A higher promise, such as a feed's fence, can overtake a slow
+ * ballot. The next one is then drawn ahead of the clock by twice the time that this one took.
  *
- * While the logical clocks lead, the fences of erasures follow them without a lag (R15.4), and can
- * overtake even a fast ballot. Repeated losses then double the distance. */
+ * While the logical clocks are ahead of the wall clocks, the fences of erasures follow them without
+ * a lag (R15.4), and can overtake even a fast ballot. Repeated losses then double `ahead_ms`. */
 static void ballot_note_loss(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -471,8 +474,9 @@ static void ballot_note_promise(struct replica_op *replica_op,
     replica_op->replied = true;
 }
 
-/* Returns true if a replica's record makes it likely that "if absent" is false, which no bound can
- * express. Without this, all losers of a race would have to get the hold, one after another. */
+/* Returns true if a replica's record suggests that KHO_IF_ABSENT is false, so that the write should
+ * read next. A PREPARE's `bound` cannot express that condition. Without the read, each writer that
+ * lost the race to create the key would wait for its own promises, one hold after another. */
 static bool ballot_key_exists(const struct key_op *key_op, const struct wire_probe_response *probe)
 {
     return probe->state == WIRE_PRESENT && !proposer_of(key_op)->rewriting &&
@@ -503,8 +507,8 @@ static bool ballot_note_too_far(struct client *client, struct key_op *key_op, ui
         proposer->beyond_limit = true;
         return true;
     }
-    /* `insist` lifts the limit of one day. If it has not helped, the ballot is only worth retrying
-     * if the replica's limit is about to reach it. */
+    /* With `insist`, a replica accepts a ballot that is over a day ahead. If it has refused even
+     * so, a retry is only useful if the replica's limit is about to reach the ballot. */
     if (proposer->insist && !proposer->contended)
         return counter <= version_counter_limit(wall_ms + KHO_CLOCK_SKEW_MAX_MS, 0);
     proposer->insist = true;
@@ -608,7 +612,8 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
         ballot_wait(client, key_op, now);
         return;
     }
-    /* Only a PREPARE shows whether a better ballot exists, as after the clocks were set back. */
+    /* An unprepared ballot may be too far ahead because the clocks were set back. It is retried,
+     * because only a PREPARE shows whether the replicas would accept another ballot. */
     bool unprepared = proposer->ballot.writer == KHO_WRITER_UNPREPARED;
     if (!placements_have_quorum(key_op->placements, view.able, quorum) &&
         !(unprepared && key_op->refusal == KHO_ETOOFAR)) {
@@ -625,8 +630,8 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
 }
 
-/* A copy is compared neither with the key's promise, which the replica may have given for another
- * key with the same hash, nor with the limit of one day ahead. */
+/* A copy can succeed where the write was refused. A replica checks it neither against the promise,
+ * which other keys may share, nor against the limit of one day ahead of its clock. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
     if (client_is_restricted(client))

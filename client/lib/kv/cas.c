@@ -176,7 +176,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
         cas_save_own(key_op);
         if (in_doubt && !KHO_MUTATION(verdict_above))
             proposer->at_least = proposer->own.version;
-        /* If the write turns out to be applied, lagging replicas get the record that shows it. */
+        /* If the write turns out to be applied, the record read is copied to lagging replicas. */
         key_op->want_value = in_doubt && !client_is_restricted(client);
         proposer->has_base = false;
         chosen_read(client, key_op, now);
@@ -205,9 +205,10 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
     ballot_propose(client, key_op, now);
 }
 
-/* Reads the origin of the rewritten record that the promises report, because the token of its
- * writer names only that origin. A write must be able to replace an unreadable record, so the
- * record's ballot serves as the parent if no replica supplies the header in time. */
+/* Reads the origin of the rewritten record that the promises report. That origin must become the
+ * new record's parent, because the earlier writer looks for it to get its verdict. A write must be
+ * able to replace an unreadable record, so the record's ballot serves as the parent if no replica
+ * supplies the header in time. */
 static void cas_read_parent(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);

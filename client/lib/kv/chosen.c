@@ -168,8 +168,9 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
     struct proposer *proposer = proposer_of(key_op);
     KHO_ASSERT(proposer->overdue);
     struct reader_view target = chosen_target(key_op, view);
-    /* An attested ballot cannot fall back on the absence of a record. The relay of the clocks that
-     * the refusal has started brings the far promises within its limit (R15). */
+    /* Without `far_replicas`, no record is left to rewrite, and no node attests an absence. So try
+     * those replicas again. Their refusal has started a relay of the logical clocks, which lets an
+     * attested ballot exceed their promises (R15). */
     if (version_is_zero(target.highest) && proposer->far_replicas != 0) {
         proposer->far_replicas = 0;
         target = chosen_target(key_op, view);
@@ -211,7 +212,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
     } else {
         if (proposer->disagreed_ns == 0)
             proposer->disagreed_ns = now.mono_ns;
-        /* Asking again discards the outstanding responses, which may settle the read. */
+        /* Asking again discards the outstanding responses, which may complete the read. */
         uint64_t pending_ns =
             view->pending != 0 && proposer->asks > 0 ? proposer->round_trip_ns : 0;
         cas_sleep(client, key_op, kho_max(CHOSEN_PAUSE_MIN_NS << proposer->asks, pending_ns), now);
@@ -233,6 +234,6 @@ void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now no
         proposer->asks++;
     proposer->asked_ns = now.mono_ns;
     reader_ask(client, key_op, now);
-    /* Asking all replicas at the same moment gives the best chance that a busy key agrees. */
+    /* For a frequently written key, the replicas most likely agree if all are asked at once. */
     reader_probe_all(client, key_op, now);
 }

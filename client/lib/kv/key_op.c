@@ -198,9 +198,9 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     key_op_ended(client, key_op);
 }
 
-/* The protocol only finds that it lacks a quorum or an intact copy. This returns the cause if it is
- * a denial, or if refusals (cause.h) and failed audit logs alone prevent the quorum. Otherwise it
- * returns `status`. */
+/* Replaces a general `status`, such as KHO_EUNAVAILABLE, with its cause where possible. It does so
+ * if a replica has denied the request, or if refusals (cause.h) and failed audit logs are enough to
+ * prevent a quorum. Otherwise it returns `status`. */
 static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
                                  int status)
 {

@@ -47,7 +47,7 @@ struct proposer {
     bool contended : 1;     /* a replica has refused it for a reason that another ballot can cure */
     bool overtaken : 1;     /* that reason was a higher promise */
     bool beyond_limit : 1;  /* that reason was the limit of a restricted client (R11.7) */
-    bool insist : 1;        /* see wire_prepare_request.insist */
+    bool insist : 1;        /* it may be over a day ahead; see PREPARE in wire.h */
     /* The write. */
     bool must_read : 1; /* the next attempt begins with a read */
     bool has_base : 1;  /* a read has shown that the record with version `bound` meets the condition
@@ -57,7 +57,7 @@ struct proposer {
     bool overdue : 1; /* the replicas have disagreed for too long, so the read will rewrite */
     uint8_t asks;     /* how often the read has asked again */
 
-    replica_mask_t far_replicas; /* their promises are beyond the limit of an attested ballot */
+    replica_mask_t far_replicas; /* replicas whose promises an attested ballot may not exceed */
 
     uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
     uint32_t round_trip_ns; /* of the latest PREPARE or read */
@@ -99,12 +99,12 @@ static inline bool cas_reads_parent(const struct key_op *key_op)
 void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, struct kho_now now);
 /* Begins the key op's next attempt. */
 void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now now);
-/* The ballot for the caller's record has its promises. */
+/* Continues a write whose ballot has the promises that it needs. */
 void cas_promised(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Handles a READ's response in the step READING_PARENT. `record` is NULL if it has none. */
 void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
                          struct kho_now now);
-/* The key op holds a chosen record that is current, and at least `at_least`. */
+/* Continues a key op that has read a chosen, current record whose version is `at_least` or more. */
 void cas_read_done(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Ends a write as applied. The key op holds a chosen record, which is its own or a later one. */
 void cas_applied(struct client *client, struct key_op *key_op, struct kho_now now);

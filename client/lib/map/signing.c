@@ -76,7 +76,7 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
     struct principal signer;
     if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed)
         return true;
-    /* The last third begins before the last fifth, in which `kho status` warns. */
+    /* Renew in the last third of the signer's validity; `kho status` warns in the last fifth. */
     bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
     return self->not_after_s > signer.not_after_s &&
            (ends_soon || strcmp(self->name, signer.name) == 0);
@@ -265,8 +265,9 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     const struct principal *self = &client->crypto->self;
     uint64_t time_ms = signing_time_ms(client, now);
     uint64_t earliest_ms = kho_max(self->not_before_s * 1000, current->changed_ms);
-    /* If all nodes' clocks were far ahead, they would refuse their own date after the correction.
-     * This client's clock therefore limits the date, unless that clock is evidently behind. */
+    /* If all nodes' clocks are far ahead, the nodes would refuse a map with that date once their
+     * clocks are corrected. This client's clock therefore limits the date, unless it is itself well
+     * behind the current map or the start of its certificate. */
     uint64_t date_ms = signing_date_ms(client, now);
     uint64_t latest_ms = now.wall_ms + MAP_TIME_AHEAD_S * UINT64_C(1000) / 2;
     if (date_ms > latest_ms && earliest_ms <= latest_ms)

@@ -63,7 +63,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
     struct holders newest = holders_of(reconcile, slot, entry->version);
     struct holders listed = holders_of(reconcile, slot, slot->at_least);
     if (version_is_zero(entry->version)) {
-        /* Without a record the key is unknown, so it cannot be settled. */
+        /* Only a record contains the key's bytes, so without one the key cannot be settled. */
         bool absent =
             version_is_zero(slot->at_least) || reconcile_is_chosen(reconcile, listed.purged);
         entry->have = 0;

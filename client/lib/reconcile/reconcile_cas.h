@@ -6,8 +6,8 @@
 #include "client/lib/reconcile/reconcile.h"
 
 /* Runs when a probe has determined the key's newest version. Returns false if that version is
- * chosen and high enough, so that the usual steps apply. Otherwise it finishes the key or marks it
- * as `unchosen`. `votes_status` is the result of reconcile_check_votes(). */
+ * chosen and high enough, so that the usual steps apply. Otherwise it finishes the key or sets
+ * `must_settle`. `votes_status` is the result of reconcile_check_votes(). */
 bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
                           struct reconcile_slot *slot, int votes_status);
 /* Keeps the key of a record that is not chosen. Returns false if memory runs out. */

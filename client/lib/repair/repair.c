@@ -235,7 +235,7 @@ void repair_note_error(struct repair *repair, int status)
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
     if (refused && repair->refusal == 0)
         repair->refusal = status;
-    else if (status != KHO_EDAMAGED && status != KHO_EUNKNOWN) /* damage is reported as such */
+    else if (status != KHO_EDAMAGED && status != KHO_EUNKNOWN) /* damage has its own result */
         repair->work_error = status;
 }
 
@@ -397,7 +397,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
                    repair_discarded_count(repair) > repair->discarded_before ||
                    repair->result.markers_cleared > repair->cleared_before;
     bool work = repair->work_count > 0 || repair->damaged_partitions > 0 || repair->map_conflict;
-    /* One pass only finds out which losses the map must record. */
+    /* With accept_loss, one extra pass finds the losses that the map must record first. */
     uint32_t extra_passes = repair->backfill_count + repair->accept_loss;
     if (!work || !changed || repair->pass >= REPAIR_PASSES_MAX + extra_passes) {
         repair_conclude(client, repair, now);

@@ -92,7 +92,7 @@ struct repair_unit {
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
     uint8_t quorum;
-    /* The map need not change before a loss in this collection is accepted (repair_loss.c). */
+    /* The map already records a loss in this collection after the damage (repair_loss.c). */
     bool loss_recorded;
     replica_mask_t listed;  /* replicas that have returned every page of the listing so far */
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
@@ -146,8 +146,8 @@ struct repair {
     bool accept_loss;        /* the admin accepts data loss */
     struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;
-    /* The ids of the collections in which the repair accepts a loss. Every epoch that it raises
-     * records that. */
+    /* The ids of the collections in which the repair accepts a loss. Whenever the repair raises the
+     * epoch, it sets their loss_epoch. */
     uint32_t lossy_collections[KHO_MAP_COLLECTIONS_MAX];
     uint32_t lossy_count;
     bool loss_unrecorded; /* this pass would have accepted a loss, had the map recorded it */

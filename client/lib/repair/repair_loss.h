@@ -10,10 +10,10 @@
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged);
 /* Returns true if the map need not change before a loss in the collection is accepted. */
 bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection);
-/* Returns true if the unit may give up data of its current collection. If only the record in the
- * map is missing, it returns false, and makes the next pass begin with that record. */
+/* Returns true if the unit may give up data of its current collection. If the admin accepts the
+ * loss but the map does not record it yet, it returns false, and the next pass updates the map. */
 bool repair_accepts_loss(const struct repair_unit *unit);
-/* The edit of the map that raises the epoch, and records these losses if there are any. */
+/* Edits the map for a raise of the epoch: sets loss_epoch in each of the `lossy_collections`. */
 int repair_record_losses(struct client *client, struct map_update *update,
                          struct map_update_parts *parts);
 

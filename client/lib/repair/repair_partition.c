@@ -162,10 +162,10 @@ static void unit_record_lost_version(struct repair_unit *unit, struct version ve
 
 /* Returns the joining replicas that have no vote only because they began with an empty directory.
  *
- * Such a replica may be what keeps a key from being rewritten, so its marker must not wait for that
- * key. It may vote without the key, like any joining replica, because every quorum still includes
- * the old placement. The partition then does not count as moved, whatever an earlier pass proved.
- */
+ * The rewrite of a key may need such a replica's vote, so its marker is cleared even if it lacks
+ * that key. It may vote without the key, like any joining replica, because every quorum still
+ * includes the old placement. The partition then does not count as moved, whatever an earlier pass
+ * proved. */
 static replica_mask_t unit_new_directories(const struct repair_unit *unit)
 {
     replica_mask_t found = placements_joining(unit->merge.placements) & unit->damaged;

@@ -26,7 +26,7 @@ bool cause_is_refusal(int cause);
 int session_refusal(const struct session *session);
 /* Returns the refusal of a seed if no seed is usable, or 0. */
 int seeds_refusal(const struct client *client);
-/* Returns the refusal of a node if there are enough of them to prevent a quorum, or 0. */
+/* Returns one node's refusal if so many nodes have a refusal that a quorum can fail, else 0. */
 int nodes_refusal(const struct client *client);
 
 /* Returns true if such a call needs a request that every node denies to this client's role. The

@@ -29,7 +29,8 @@ static void relay_frame(struct client *client, struct request *request,
             return;
         is_new |= ms > logical_clock_read(&clocks->latest[kind], now.mono_ns);
     }
-    /* If the shards refused the statement, they would refuse all ballots from its time too. */
+    /* Ignore a statement that the shards would reject. They would not adopt its time, and so would
+     * refuse the ballots drawn from that time. */
     if (!is_new || (map_is_signed(&client->map) &&
                     clock_statement_verify(client->crypto, &client->map, body) != 0))
         return;

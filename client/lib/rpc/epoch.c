@@ -77,9 +77,9 @@ static bool epoch_has_session(const struct endpoint *endpoint)
 }
 
 /* Connects to a few nodes of the current map that have no session yet. The replicas that the calls
- * use may be too few to decide: a removed node and a lost one outnumber the third replica. Nodes
- * that the saved map omits are skipped, because nobody relays that map to them. If memory runs out,
- * the next round of probes tries again. */
+ * use may be too few to choose the epoch. For example, if one of three was removed and one is lost,
+ * only the third can have the newer map. Nodes that the saved map omits are skipped, because nobody
+ * relays that map to them. If memory runs out, the next round of probes tries again. */
 static void epoch_connect_more(struct client *client, struct kho_now now)
 {
     struct map newer;

@@ -97,8 +97,8 @@ static bool endpoint_failing(const struct endpoint *endpoint)
     return false;
 }
 
-/* Returns true if calls may need this failing node, because it is not known from the map, or
- * because more nodes are failing than a quorum can spare. */
+/* Returns true if calls may need this failing node: it is a seed or an ad hoc connection, or more
+ * nodes are failing than a quorum can spare. */
 static bool node_needed(const struct client *client, const struct session *session)
 {
     uint32_t failing = 0;

@@ -304,7 +304,7 @@ static int request_refused(struct client *client, struct session *session,
 }
 
 /* Returns true if a node of a secured cluster has refused a request as outdated, and has not proved
- * that with a map. The owner would start again, so one node could make it do so for ever. */
+ * that with a map. If the client believed it, one node could make a call restart forever. */
 static bool request_refusal_unproven(const struct client *client, const struct request *request,
                                      const struct wire_header *header)
 {

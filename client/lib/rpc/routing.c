@@ -141,7 +141,7 @@ static bool routing_most_nodes_failing(const struct client *client)
             const struct session *session = endpoint->sessions[shard];
             if (session == NULL || session->parked)
                 continue;
-            /* Connections to the seeds would only add to a queue of handshakes. */
+            /* A slow node does not count, because querying the seeds would add more handshakes. */
             fails |= session->failing && !(session->slow && session->error == 0);
             responds |=
                 !session->failing && (session->state == SESSION_UP || session_overloaded(session));

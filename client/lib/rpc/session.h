@@ -17,7 +17,8 @@
  *
  * - Requests, which are whole frames. Listing, verification, repair, admin calls and large writes
  *   use them.
- * - Replica ops (kv/types.h), which wait in one queue per kind and are packed many to a frame. */
+ * - Replica ops (kv/state/types.h), which wait in one queue per kind and are packed many to a
+ *   frame. */
 #ifndef KHO_CLIENT_LIB_RPC_SESSION_H
 #define KHO_CLIENT_LIB_RPC_SESSION_H
 
@@ -177,7 +178,7 @@ struct session {
     uint8_t report_body[WIRE_HEALTH_REPORT];
     bool skew_reported;           /* a report was sent on this connection */
     bool clock_answered;          /* `clock_request` has succeeded */
-    uint64_t clock_serial;        /* of the latest statements that the shard has accepted */
+    uint64_t clock_serial;        /* the latest client->clocks.serial that the shard has accepted */
     struct request clock_request; /* see clock_relay.h */
 
     struct client_op connect_op;

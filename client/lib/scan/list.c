@@ -4,10 +4,9 @@
  * Starting at the cursor, consecutive partitions with the same replicas form a range. Q replicas
  * list their index for the range, and one of them includes the records (list_merge.c). An entry
  * becomes a result at once if Q replicas have its newest version and its record was included. Other
- * entries are too large, newer on another replica, or on too few replicas. They are settled as in a
- * get: read by fingerprint, and written back until Q replicas have them (reconcile.c). Tombstones
- * are skipped once Q replicas have them. Ranges are listed until the page is full or the collection
- * ends.
+ * entries are too large, newer on another replica, or on too few replicas. They are read by
+ * fingerprint, and returned once Q replicas have them (reconcile.c). Tombstones are skipped once Q
+ * replicas have them. Ranges are listed until the page is full or the collection ends.
  *
  * A listing of one group covers only that group's range, and omits other keys (list_group.c).
  *

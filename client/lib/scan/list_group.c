@@ -6,8 +6,7 @@ void list_group_locate(struct list_group *group, const struct key_scheme *scheme
 {
     struct key_hash hash;
     uint32_t partition = key_locate(scheme, group->key, group->key_len, &hash);
-    /* The fingerprint bits that all keys of the group share. Without a separator, it has one key.
-     */
+    /* The fingerprint bits that a group's keys share. Without a separator, a group is one key. */
     uint64_t shared = scheme->separator == KHO_NO_SEPARATOR ? UINT64_MAX : KHO_GROUP_MASK;
     group->separator = scheme->separator;
     group->first = (struct position){partition, {.high = hash.high & shared, .low = 0}};

@@ -11,8 +11,8 @@
  *   that a cluster can leave loopback one node at a time. A host name that resolves to loopback on
  *   this machine is allowed together with both kinds of address, because other machines may resolve
  *   it differently.
- * - If the map is signed, that node needs a node key, and a certificate for the name under which
- *   the map will list it. */
+ * - If the map is signed, the node at the new address needs a node key, and a certificate for the
+ *   name under which the map will list it. */
 #include "client/lib/admin/membership/membership_address.h"
 
 #include <internal/base/address.h>

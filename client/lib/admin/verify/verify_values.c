@@ -246,7 +246,7 @@ static int values_fetch(struct client *client, struct values *values, uint32_t k
     return count > 0 ? fetch_start(client, fetch, keys, count, now) : 0;
 }
 
-/* Frees the references, and adapts the size of the next batch to theirs. */
+/* Frees the references. If they were large, the next batch shrinks; if small, it grows. */
 static void values_end_batch(struct client *client, struct values *values)
 {
     for (uint32_t i = 0; i < values->count; i++)
@@ -259,7 +259,7 @@ static void values_end_batch(struct client *client, struct values *values)
     values->kept_bytes = 0;
 }
 
-/* Fills the batch with keys that have two holders left, and the same first one. */
+/* Fills the batch with keys that have at least two holders left, and share their first holder. */
 static void values_choose_batch(struct values *values)
 {
     for (uint32_t i = 0; i < values->merge.count && values->count < values->count_max; i++) {

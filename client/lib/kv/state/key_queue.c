@@ -5,8 +5,8 @@
  * bound, because its own promises may not see a write that ended in doubt. A chained hash table
  * holds the front of each queue. If there is no memory to grow the table, it only gets slower.
  *
- * A read joins the queue only if it needs a ballot. It waits for the front alone, which usually
- * leaves a chosen version, so all reads that wait then start again together. */
+ * A read joins the queue only if it needs a ballot. It waits only for the key op at the front. That
+ * one usually leaves a chosen version, so all waiting reads then restart together. */
 #include "client/lib/kv/state/key_queue.h"
 
 static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)

@@ -32,7 +32,7 @@ static void token_key(const struct key_op *key_op, uint8_t *to)
     kho_store32(to + 8, (uint32_t)hash.high);
 }
 
-/* What a token says about its write, beyond what the caller's item does. */
+/* The fields of a token that cannot be derived from the caller's item. */
 struct token_fields {
     struct version version;
     uint32_t ballot_epoch, ballot_scope;
