@@ -281,7 +281,7 @@ static void add_jobs(struct scope scope, const struct snapshot *snapshot)
 static void add_stats(struct scope scope, const uint64_t *stats)
 {
     for (size_t i = 0; i < STAT_COUNT; i++) {
-        const char *stat = snapshot_stat_names[i];
+        const char *stat = node_stat_names[i];
         struct stat_metric metric =
             stat_metrics[i].name != NULL ? stat_metrics[i] : (struct stat_metric){stat, 1, NULL};
         char name[METRIC_NAME_MAX];

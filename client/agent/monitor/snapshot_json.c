@@ -63,7 +63,7 @@ static void add_response(json_t *json, const struct snapshot_node *node)
     ADD_COUNT(json, node, epoch);
     json_t *stats = add(json, "stats", json_object());
     for (size_t i = 0; i < STAT_COUNT; i++)
-        add(stats, snapshot_stat_names[i], count(node->stats[i]));
+        add(stats, node_stat_names[i], count(node->stats[i]));
     add(json, "key_id", text(node->key_id));
 }
 

@@ -38,7 +38,7 @@ static struct watched_node update_node(const struct node_watch *health,
     struct watched_node after = {.status = node->status,
                                  .since_ms = now_ms,
                                  .outage_start_ms = now_ms,
-                                 .markers = node_stat(node, "damage_markers")};
+                                 .markers = node_stat(node, STAT_damage_markers)};
     strncpy(after.name, node->name, sizeof after.name - 1);
     strncpy(after.zone, node->zone, sizeof after.zone - 1);
     memcpy(after.incarnation, node->incarnation, sizeof after.incarnation);

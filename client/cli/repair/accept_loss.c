@@ -33,8 +33,8 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     (void)client;
     damaged->done = true;
     for (size_t i = 0; status == 0 && i < count; i++) {
-        uint64_t markers = node_stat(&nodes[i], "damage_markers");
-        uint64_t partitions = node_stat(&nodes[i], "damaged_partitions");
+        uint64_t markers = node_stat(&nodes[i], STAT_damage_markers);
+        uint64_t partitions = node_stat(&nodes[i], STAT_damaged_partitions);
         if (markers == 0)
             continue;
         table_add(&damaged->table, nodes[i].name);

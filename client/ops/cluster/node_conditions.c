@@ -4,68 +4,73 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <internal/base/base.h>
+
 #include "client/ops/base/text.h"
 
-uint64_t node_stat(const struct kho_node_status *node, const char *name)
+#define STAT_NAME(name, description) #name,
+const char *const node_stat_names[] = {KHO_STATS(STAT_NAME)};
+
+uint64_t node_stat(const struct kho_node_status *node, enum wire_stat stat)
 {
-    for (size_t i = 0; i < node->stat_count; i++)
-        if (strcmp(node->stat_names[i], name) == 0)
-            return node->stats[i];
-    return 0;
+    if (node->status != 0)
+        return 0;
+    KHO_ASSERT((size_t)stat < node->stat_count);
+    return node->stats[stat];
 }
 
 /* The most serious condition comes first. */
 const struct node_condition node_conditions[] = {
-    {"map_conflict", NULL, true, "map conflict",
+    {"map_conflict", STAT_COUNT, true, "map conflict",
      "it holds a different map of the same epoch; run 'kho repair'", NULL},
-    {"disk_stalled", "disk_stalled_ms", false, "disk stalled", "check the device",
+    {"disk_stalled", STAT_disk_stalled_ms, false, "disk stalled", "check the device",
      "check the disk, the file system and the kernel log"},
-    {"suspect", "suspect", true, "suspect", "the end of its log may be lost; run 'kho repair'",
+    {"suspect", STAT_suspect, true, "suspect", "the end of its log may be lost; run 'kho repair'",
      NULL},
-    {"read_only", "readonly", true, "read-only", "a disk write failed",
+    {"read_only", STAT_readonly, true, "read-only", "a disk write failed",
      "check the disk, and then restart or replace the node"},
-    {"audit_full", "audit_full", false, "audit full",
+    {"audit_full", STAT_audit_full, false, "audit full",
      "it cannot write its audit log, so it refuses audited requests",
      "check the disk, and run 'kho audit collect' for each listed auditor, or raise --audit-max"},
-    {"damaged", "damage_markers", true, "damaged", "run 'kho repair'", NULL},
-    {"disk_full", "disk_full", false, "disk full", "no space is left on its disk",
+    {"damaged", STAT_damage_markers, true, "damaged", "run 'kho repair'", NULL},
+    {"disk_full", STAT_disk_full, false, "disk full", "no space is left on its disk",
      "enlarge the file system, or remove files that are not kho's"},
-    {"memory_full", "memory_full", false, "memory full", "it rejects new keys",
+    {"memory_full", STAT_memory_full, false, "memory full", "it rejects new keys",
      "raise --memory and restart the node"},
-    {"disk_low", "disk_low", false, "disk low",
+    {"disk_low", STAT_disk_low, false, "disk low",
      "only the reserved space is left, so it rejects writes from applications",
      "enlarge the file system, or remove files that are not kho's"},
-    {"writes_stalled", "writes_stalled_ms", false, "writes stalled", "see the node's log",
+    {"writes_stalled", STAT_writes_stalled_ms, false, "writes stalled", "see the node's log",
      "read the log, and check the limits on open files and memory"},
-    {"connections_full", "clients_refused_ms", false, "connections full", "it refuses new clients",
-     "raise --connections and restart the node"},
-    {"map_outdated", "epochs_behind", false, "outdated map",
+    {"connections_full", STAT_clients_refused_ms, false, "connections full",
+     "it refuses new clients", "raise --connections and restart the node"},
+    {"map_outdated", STAT_epochs_behind, false, "outdated map",
      "the next read or write relays the current one", NULL},
-    {"clock_behind", "clock_behind_ms", false, "clock behind", "synchronise it",
+    {"clock_behind", STAT_clock_behind_ms, false, "clock behind", "synchronise it",
      "synchronise the clock"},
-    {"clock_ahead", "clock_ahead_ms", false, "clock ahead", "synchronise it",
+    {"clock_ahead", STAT_clock_ahead_ms, false, "clock ahead", "synchronise it",
      "synchronise the clock"},
-    {NULL, NULL, false, NULL, NULL, NULL},
+    {.code = NULL},
 };
 
 bool node_has_condition(const struct kho_node_status *node, const struct node_condition *condition)
 {
     if (node->status != 0)
         return false;
-    return condition->stat != NULL ? node_stat(node, condition->stat) != 0
-                                   : node->map_conflict != 0;
+    return condition->stat != STAT_COUNT ? node_stat(node, condition->stat) != 0
+                                         : node->map_conflict != 0;
 }
 
 void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
                          char *ret_text)
 {
     struct small_text time;
-    const char *stat = condition->stat != NULL ? condition->stat : "";
-    unsigned long long value = node_stat(node, stat);
-    if (strstr(stat, "_ms") != NULL)
+    enum wire_stat stat = condition->stat;
+    unsigned long long value = stat != STAT_COUNT ? node_stat(node, stat) : 0;
+    if (stat != STAT_COUNT && strstr(node_stat_names[stat], "_ms") != NULL)
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (%s)", condition->state,
                  condition->advice, human_seconds((double)value / 1000, &time));
-    else if (strcmp(stat, "epochs_behind") == 0)
+    else if (stat == STAT_epochs_behind)
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (epoch %llu, the cluster is at %llu)",
                  condition->state, condition->advice, (unsigned long long)node->epoch,
                  node->epoch + value);
@@ -79,11 +84,6 @@ bool node_healthy(const struct kho_node_status *node)
         if (node_has_condition(node, c))
             return false;
     return node->status == 0;
-}
-
-bool node_damaged(const struct kho_node_status *node)
-{
-    return node_stat(node, "damage_markers") != 0 || node_stat(node, "suspect") != 0;
 }
 
 const char *node_state(const struct kho_node_status *node)

@@ -5,16 +5,17 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <internal/base/stats.h>
 #include <kho/admin.h>
 
 /* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
 struct node_condition {
-    const char *code;   /* a stable name for programs */
-    const char *stat;   /* the statistic that is not 0 in this condition; NULL for a map conflict */
-    bool damage;        /* the node's data or map may be wrong, or its disk has failed */
-    const char *state;  /* a short label for the STATE column */
-    const char *advice; /* the consequence or the remedy */
-    const char *remedy; /* what to do on the node; NULL if `kho repair` ends the condition */
+    const char *code;    /* a stable name for programs */
+    enum wire_stat stat; /* It is not 0 in this condition. A map conflict has STAT_COUNT. */
+    bool damage;         /* the node's data or map may be wrong, or its disk has failed */
+    const char *state;   /* a short label for the STATE column */
+    const char *advice;  /* the consequence or the remedy */
+    const char *remedy;  /* what to do on the node; NULL if `kho repair` ends the condition */
 };
 /* At most 32 conditions, followed by an entry whose code is NULL. */
 extern const struct node_condition node_conditions[];
@@ -25,11 +26,9 @@ enum { NODE_CONDITION_TEXT_MAX = 160 };
 void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
                          char *ret_text);
 
-/* Returns the statistic with this name, or 0 if the node does not report it. */
-uint64_t node_stat(const struct kho_node_status *node, const char *name);
-/* Returns true if the node may have lost data: it has damage markers, or the end of its log is
- * suspect (R3). */
-bool node_damaged(const struct kho_node_status *node);
+extern const char *const node_stat_names[STAT_COUNT];
+/* Returns a statistic, or 0 if the node has not responded. */
+uint64_t node_stat(const struct kho_node_status *node, enum wire_stat stat);
 /* Returns true if the node responded and has no condition. */
 bool node_healthy(const struct kho_node_status *node);
 /* Returns the label for the STATE column. The label is

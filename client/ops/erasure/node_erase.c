@@ -18,7 +18,8 @@
 enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
 
 struct stat_query {
-    const char *node, *stat;
+    const char *node;
+    enum wire_stat stat;
     uint64_t value;
     bool done;
 };
@@ -35,7 +36,7 @@ static void stat_cb(struct kho *client, int status, const struct kho_node_status
 }
 
 /* Returns a statistic of one node, or 0 if it is unknown. */
-static uint64_t query_stat(struct connection *connection, const char *node, const char *stat)
+static uint64_t query_stat(struct connection *connection, const char *node, enum wire_stat stat)
 {
     struct stat_query query = {.node = node, .stat = stat};
     if (kho_status(connection->client, STATUS_MS, stat_cb, &query) == 0)
@@ -48,7 +49,7 @@ static void check_audit_log(const struct rebalance *rebalance, const char *node,
 {
     struct connection *connection = rebalance->connection;
     struct small_text size;
-    const char *stat = has_auditor ? "audit_backlog_bytes" : "audit_bytes";
+    enum wire_stat stat = has_auditor ? STAT_audit_backlog_bytes : STAT_audit_bytes;
     uint64_t bytes = query_stat(connection, node, stat);
     for (int i = 0; has_auditor && bytes > 0 && i < COLLECT_POLLS; i++) {
         connection_sleep(connection, 100);
@@ -71,7 +72,7 @@ static int await_rewrite(const struct rebalance *rebalance, const char *node,
     for (uint32_t pause_ms = POLL_MIN_MS;
          status == 0 && call->receipt->state == KHO_RECEIPT_OPEN && call->nodes[0].cause == 0;
          pause_ms = pause_ms < POLL_MAX_MS ? pause_ms + POLL_MIN_MS : pause_ms) {
-        uint64_t left = query_stat(connection, node, "erasure_pending_bytes");
+        uint64_t left = query_stat(connection, node, STAT_erasure_pending_bytes);
         progress.total = left > progress.total ? left : progress.total;
         progress.bytes = progress.done = progress.total - left;
         ops_progress(rebalance->observer, &progress);

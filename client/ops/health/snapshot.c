@@ -8,9 +8,6 @@ const char *const verdict_names[] = {
 const char *const request_result_names[] = {
     [KHO_REQUEST_OK] = "ok", [KHO_REQUEST_REFUSED] = "refused", [KHO_REQUEST_FAILED] = "failed"};
 
-#define STAT_NAME(name, description) #name,
-const char *const snapshot_stat_names[] = {KHO_STATS(STAT_NAME)};
-
 void snapshot_destroy(struct snapshot *snapshot)
 {
     if (snapshot == NULL)
@@ -148,7 +145,6 @@ struct kho_node_status snapshot_node_status(const struct snapshot_node *node)
                                     .role = node->role,
                                     .map_conflict = node->map_conflict,
                                     .stat_count = STAT_COUNT,
-                                    .stat_names = snapshot_stat_names,
                                     .stats = node->stats};
 }
 

@@ -147,7 +147,6 @@ struct snapshot {
 
 extern const char *const verdict_names[KHO_UNAVAILABLE + 1];
 extern const char *const request_result_names[KHO_REQUEST_RESULTS];
-extern const char *const snapshot_stat_names[STAT_COUNT];
 
 /* NULL is allowed. */
 void snapshot_destroy(struct snapshot *snapshot);

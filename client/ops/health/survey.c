@@ -36,8 +36,7 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
     hex_encode(from->incarnation, sizeof from->incarnation, node->incarnation);
     node->epoch = from->epoch;
     node->map_conflict = from->map_conflict;
-    for (size_t i = 0; i < STAT_COUNT; i++)
-        node->stats[i] = node_stat(from, snapshot_stat_names[i]);
+    memcpy(node->stats, from->stats, sizeof node->stats);
     if (node->stats[STAT_encrypted] > 0)
         snprintf(node->key_id, sizeof node->key_id, "%08x", (unsigned)node->stats[STAT_key_id]);
     node->has_metrics = from->operation_count >= WIRE_OPERATIONS;

@@ -22,7 +22,8 @@ EMALFORMED, ESHARD, EPLAINTEXT, ENOTLS = -1012, -1017, -1086, -1087
 with open(os.path.join(ROOT, "include/internal/proto/wire.h")) as header:
     WIRE = header.read()
 STATUS = int(re.search(r"WIRE_STATUS = (\d+)", WIRE).group(1))
-STATS = re.findall(r"^ +X\((\w+),", WIRE[WIRE.index("#define KHO_STATS"):], re.M)
+with open(os.path.join(ROOT, "include/internal/base/stats.h")) as header:
+    STATS = re.findall(r"^ +X\((\w+),", header.read(), re.M)
 xxh64 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
 xxh64.restype, xxh64.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
 

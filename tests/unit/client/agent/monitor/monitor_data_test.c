@@ -269,7 +269,7 @@ static void test_metrics(void **state)
 static void test_every_statistic(void **state)
 {
     (void)state;
-    const char *const *names = snapshot_stat_names;
+    const char *const *names = node_stat_names;
     for (size_t i = 0; i < STAT_COUNT; i++) {
         struct snapshot_node node = {.role = "member"};
         node.stats[i] = 7000000;

@@ -1,5 +1,7 @@
 /* schedule_test.c: tests what the repair daemon logs, how long it waits between repairs, and how it
  * tracks the health of nodes. */
+#include <internal/base/stats.h>
+
 #include "client/agent/repair/node_watch.h"
 #include "client/agent/repair/schedule.h"
 
@@ -71,14 +73,9 @@ static void test_unrepairable_damage(void **state)
 
 static struct kho_node_status node(const char *name, int status)
 {
-    static const char *const names[] = {"damage_markers"};
-    static const uint64_t none = 0;
-    return (struct kho_node_status){.name = name,
-                                    .zone = "",
-                                    .status = status,
-                                    .stat_count = status == 0,
-                                    .stat_names = names,
-                                    .stats = &none};
+    static const uint64_t none[STAT_COUNT];
+    return (struct kho_node_status){
+        .name = name, .zone = "", .status = status, .stat_count = STAT_COUNT, .stats = none};
 }
 
 /* A node is reported when it becomes unreachable and when it returns, but not in between. */
@@ -106,7 +103,7 @@ static void test_nodes(void **state)
     assert_int_equal(health.nodes[1].previous_status_ms, 1000);
     /* New damage triggers a repair immediately. The repair reports it, so the node is not marked as
      * changed. */
-    nodes[0].stats = (const uint64_t[]){1};
+    nodes[0].stats = (const uint64_t[STAT_COUNT]){[STAT_damage_markers] = 1};
     assert_true(node_watch_update(&health, nodes, 2, 11000));
     assert_false(health.nodes[0].changed);
     assert_false(node_watch_update(&health, nodes, 2, 13000));

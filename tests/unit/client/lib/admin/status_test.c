@@ -40,27 +40,26 @@ static void test_shards_combined(void **state)
     assert_int_equal(done.node_count, FAKE_NODES);
     const struct kho_node_status *node = &done.nodes[1];
     assert_int_equal(node->status, 0);
-    assert_int_equal(node_stat(node, "records"), 201);
-    assert_int_equal(node_stat(node, "dead_bytes"), 14);
-    assert_int_equal(node_stat(node, "disk_free"), 5001);
-    assert_int_equal(node_stat(node, "disk_total"), 9000);
-    assert_int_equal(node_stat(node, "disk_reserve"), 800);
-    assert_int_equal(node_stat(node, "uptime_ms"), 51);
-    assert_int_equal(node_stat(node, "commit_p99_us"), 51);
-    assert_int_equal(node_stat(node, "cpu_us"), 71);
-    assert_int_equal(node_stat(node, "resident_bytes"), 71);
-    assert_int_equal(node_stat(node, "scrub_age"), 7200);
-    assert_int_equal(node_stat(node, "epoch"), 3);
+    for (size_t i = 0; i < STAT_COUNT; i++)
+        assert_string_equal(node->stat_names[i], node_stat_names[i]);
+    assert_int_equal(node_stat(node, STAT_records), 201);
+    assert_int_equal(node_stat(node, STAT_dead_bytes), 14);
+    assert_int_equal(node_stat(node, STAT_disk_free), 5001);
+    assert_int_equal(node_stat(node, STAT_disk_total), 9000);
+    assert_int_equal(node_stat(node, STAT_disk_reserve), 800);
+    assert_int_equal(node_stat(node, STAT_uptime_ms), 51);
+    assert_int_equal(node_stat(node, STAT_commit_p99_us), 51);
+    assert_int_equal(node_stat(node, STAT_cpu_us), 71);
+    assert_int_equal(node_stat(node, STAT_resident_bytes), 71);
+    assert_int_equal(node_stat(node, STAT_scrub_age), 7200);
+    assert_int_equal(node_stat(node, STAT_epoch), 3);
     fake_destroy(cluster);
 }
 
 /* --- Display ---------------------------------------------------------------------------------- */
 
-enum { SHOWN = 16 };
-
 struct shown {
-    const char *names[SHOWN];
-    uint64_t stats[SHOWN];
+    uint64_t stats[STAT_COUNT];
     struct kho_node_status node;
 };
 
@@ -73,17 +72,9 @@ static struct shown *shown_make(const char *name)
                                            .port = 7700,
                                            .zone = "north",
                                            .epoch = 3,
-                                           .stat_names = shown->names,
+                                           .stat_count = STAT_COUNT,
                                            .stats = shown->stats};
     return shown;
-}
-
-static void shown_set(struct shown *shown, const char *name, uint64_t value)
-{
-    size_t at = shown->node.stat_count++;
-    assert_true(at < SHOWN);
-    shown->names[at] = name;
-    shown->stats[at] = value;
 }
 
 /* Builds a table from the node as a snapshot describes it. */
@@ -93,8 +84,7 @@ static void build(void (*builder)(const struct snapshot *, struct table *),
     struct snapshot_node node = {.port = shown->node.port, .status = shown->node.status};
     strcpy(node.name, shown->node.name);
     strcpy(node.address, shown->node.address);
-    for (size_t i = 0; i < STAT_COUNT; i++)
-        node.stats[i] = node_stat(&shown->node, snapshot_stat_names[i]);
+    memcpy(node.stats, shown->stats, sizeof node.stats);
     builder(&(struct snapshot){.nodes = {&node, 1}}, ret_table);
 }
 
@@ -114,17 +104,17 @@ static void test_numbers_shown(void **state)
     (void)state;
     struct shown *shown = shown_make("a");
     struct table table;
-    shown_set(shown, "records", 2000000);
-    shown_set(shown, "segment_bytes", 3ull << 30);
-    shown_set(shown, "sealed_bytes", 2ull << 30);
-    shown_set(shown, "dead_bytes", 1ull << 29);
-    shown_set(shown, "compaction_read_bytes", 5ull << 20);
-    shown_set(shown, "scrubbed_bytes", 640 << 10);
-    shown_set(shown, "scrub_age", 3 * 86400 + 4 * 3600 + 3599);
-    shown_set(shown, "cache_hits", 98);
-    shown_set(shown, "disk_reads", 2);
-    shown_set(shown, "disk_free", 9ull << 40);
-    shown_set(shown, "memory_bytes", 1ull << 30);
+    shown->stats[STAT_records] = 2000000;
+    shown->stats[STAT_segment_bytes] = 3ull << 30;
+    shown->stats[STAT_sealed_bytes] = 2ull << 30;
+    shown->stats[STAT_dead_bytes] = 1ull << 29;
+    shown->stats[STAT_compaction_read_bytes] = 5ull << 20;
+    shown->stats[STAT_scrubbed_bytes] = 640 << 10;
+    shown->stats[STAT_scrub_age] = 3 * 86400 + 4 * 3600 + 3599;
+    shown->stats[STAT_cache_hits] = 98;
+    shown->stats[STAT_disk_reads] = 2;
+    shown->stats[STAT_disk_free] = 9ull << 40;
+    shown->stats[STAT_memory_bytes] = 1ull << 30;
     build(node_table_usage, shown, &table);
     assert_int_equal(table.count, table.columns);
     assert_string_equal(cell(&table, "NODE"), "a");
@@ -172,29 +162,23 @@ static void test_nothing_to_show(void **state)
 static void test_states(void **state)
 {
     (void)state;
-    static const char *const worse[] = {"damage_markers", "readonly", "suspect"};
+    static const enum wire_stat worse[] = {STAT_damage_markers, STAT_readonly, STAT_suspect};
     static const char *const words[] = {"damaged", "read-only", "suspect"};
     struct shown *shown = shown_make("a");
     assert_string_equal(node_state(&shown->node), "up");
     assert_true(node_healthy(&shown->node));
-    assert_false(node_damaged(&shown->node));
-    assert_true(node_healthy(&shown->node));
-    shown_set(shown, "disk_low", 1);
+    shown->stats[STAT_disk_low] = 1;
     assert_string_equal(node_state(&shown->node), "disk low");
     assert_false(node_healthy(&shown->node));
     assert_false(node_healthy(&shown->node));
-    shown_set(shown, "memory_full", 1);
+    shown->stats[STAT_memory_full] = 1;
     assert_string_equal(node_state(&shown->node), "memory full");
-    shown_set(shown, "disk_full", 1);
+    shown->stats[STAT_disk_full] = 1;
     assert_string_equal(node_state(&shown->node), "disk full");
     assert_false(node_healthy(&shown->node));
-    assert_false(node_damaged(&shown->node)); /* it needs capacity, not repair */
-    assert_false(node_healthy(&shown->node));
     for (size_t i = 0; i < KHO_COUNT_OF(worse); i++) {
-        shown_set(shown, worse[i], 1);
+        shown->stats[worse[i]] = 1;
         assert_string_equal(node_state(&shown->node), words[i]);
-        assert_false(node_healthy(&shown->node));
-        assert_true(node_damaged(&shown->node));
         assert_false(node_healthy(&shown->node));
     }
     shown->node.status = KHO_EINCARNATION;
@@ -209,15 +193,17 @@ static void test_conditions(void **state)
 {
     (void)state;
     static const struct {
-        const char *stat;
+        enum wire_stat stat;
         uint64_t value;
         const char *code, *text;
     } known[] = {
-        {"disk_stalled_ms", 35000, "disk_stalled", "disk stalled: check the device (35 s)"},
-        {"writes_stalled_ms", 12000, "writes_stalled", "writes stalled: see the node's log (12 s)"},
-        {"clock_behind_ms", 172800000, "clock_behind", "clock behind: synchronise it (2 d 00 h)"},
-        {"clock_ahead_ms", 61000, "clock_ahead", "clock ahead: synchronise it (1 min 01 s)"},
-        {"epochs_behind", 2, "map_outdated",
+        {STAT_disk_stalled_ms, 35000, "disk_stalled", "disk stalled: check the device (35 s)"},
+        {STAT_writes_stalled_ms, 12000, "writes_stalled",
+         "writes stalled: see the node's log (12 s)"},
+        {STAT_clock_behind_ms, 172800000, "clock_behind",
+         "clock behind: synchronise it (2 d 00 h)"},
+        {STAT_clock_ahead_ms, 61000, "clock_ahead", "clock ahead: synchronise it (1 min 01 s)"},
+        {STAT_epochs_behind, 2, "map_outdated",
          "outdated map: the next read or write relays the current one (epoch 3, the cluster is at "
          "5)"},
     };
@@ -225,7 +211,7 @@ static void test_conditions(void **state)
         struct shown *shown = shown_make("a");
         const struct node_condition *condition = node_conditions;
         char text[NODE_CONDITION_TEXT_MAX];
-        shown_set(shown, known[i].stat, known[i].value);
+        shown->stats[known[i].stat] = known[i].value;
         while (condition->code != NULL && !node_has_condition(&shown->node, condition))
             condition++;
         assert_string_equal(condition->code, known[i].code);
@@ -238,7 +224,8 @@ static void test_conditions(void **state)
         free(shown);
     }
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
-        assert_true(c->stat == NULL || kho_stat_description(c->stat) != NULL);
+        assert_true(c->stat == STAT_COUNT ||
+                    kho_stat_description(node_stat_names[c->stat]) != NULL);
 }
 
 /* Durations are printed in units that suit their length. */

@@ -1,0 +1,94 @@
+/* stats.h: the statistics that a node reports. */
+#ifndef KHO_BASE_STATS_H
+#define KHO_BASE_STATS_H
+
+/* The statistics in a STATUS response: X(name, description). Add new ones only at the end. */
+#define KHO_STATS(X)                                                                               \
+    X(records, "index entries, including tombstones")                                              \
+    X(tombstones, "index entries that mark deleted keys")                                          \
+    X(value_bytes, "bytes of records before compression")                                          \
+    X(segments, "segment files")                                                                   \
+    X(segment_bytes, "bytes of the log in use, in all segments")                                   \
+    X(commits, "commits made durable since start")                                                 \
+    X(commit_bytes, "bytes committed since start, including padding")                              \
+    X(records_written, "records stored since start")                                               \
+    X(reads, "records read since start")                                                           \
+    X(disk_reads, "reads that went to the disk since start")                                       \
+    X(cache_hits, "reads served from the block cache since start")                                 \
+    X(memory_bytes, "memory used by the index, buffers and cache")                                 \
+    X(memory_max, "the memory limit in bytes")                                                     \
+    X(index_bytes, "memory used by the index")                                                     \
+    X(connections, "open connections")                                                             \
+    X(disk_free, "free bytes in the data directory's file system at the last check")               \
+    X(damaged_blocks, "blocks known to be damaged")                                                \
+    X(damaged_values, "index entries whose value is damaged")                                      \
+    X(damage_markers, "damage markers that repair has not cleared yet")                            \
+    X(damaged_partitions, "partitions that have a damage marker")                                  \
+    X(suspect,                                                                                     \
+      "1 if the end of the shard's log may be damaged, so that it counts towards no read quorum")  \
+    X(readonly, "1 if a disk write failed and the shard refuses writes")                           \
+    X(durable_sequence, "sequence number of the last durable commit")                              \
+    X(epoch, "epoch of the cluster map")                                                           \
+    X(recovery_ms, "time that the last start spent reading the log")                               \
+    X(requests_refused, "requests refused since start")                                            \
+    X(sealed_bytes, "bytes of segment files that are full")                                        \
+    X(dead_bytes, "overwritten records and padding in full segments, in bytes")                    \
+    X(compacted_segments, "segments that compaction freed since start")                            \
+    X(compaction_read_bytes, "bytes of segments that compaction read since start")                 \
+    X(compaction_copied_bytes, "uncompressed bytes of records that compaction copied since start") \
+    X(zeroed_bytes, "bytes of zeros written into new segments since start")                        \
+    X(footer_bytes, "bytes of footers written since start")                                        \
+    X(scrubbed_bytes, "bytes of segments that the scrub read since start")                         \
+    X(scrub_age, "seconds since the least recently scrubbed segment was scrubbed")                 \
+    X(recycled_segments, "segment files reused since start")                                       \
+    X(unclustered_bytes, "bytes of small records that are not yet sorted by partition")            \
+    X(disk_full, "1 if the disk has no space for new records, even those from a repair")           \
+    X(memory_full, "1 if new keys are refused, or were just refused, for lack of memory")          \
+    X(disk_low, "1 if free disk space is below the reserve, so that user writes are refused")      \
+    X(disk_stalled_ms, "how long a disk operation has been waiting, if 10 s or more")              \
+    X(writes_stalled_ms,                                                                           \
+      "how long writes have waited although the disk responds, if 10 s or more")                   \
+    X(clock_behind_ms, "how far the clock is behind the cluster's time, if more than 60 s")        \
+    X(clock_ahead_ms, "how far the clock is ahead of the cluster's time, if more than 60 s")       \
+    X(clients_refused_ms, "how long new clients have been refused, if 10 s or more")               \
+    X(epochs_behind, "how many epochs the node's map is behind the cluster's")                     \
+    X(uptime_ms, "time since the node started")                                                    \
+    X(disk_total, "used plus available bytes of the data file system")                             \
+    X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")    \
+    X(disk_reserve, "free disk space below which user writes are refused, in bytes")               \
+    X(promises_given, "ballots promised since start")                                              \
+    X(promises_refused, "ballots refused since start")                                             \
+    X(writes_outbid, "writes refused since start because a higher ballot was promised")            \
+    X(requests_denied, "requests denied since start")                                              \
+    X(handshakes_failed, "TLS handshakes that failed or were dropped since start")                 \
+    X(certificate_rejected,                                                                        \
+      "1 if the certificate files are invalid, so that older ones stay in use")                    \
+    X(throttled_ms, "time for which limits have paused services since start")                      \
+    X(writes_over_quota, "writes refused since start because a collection's quota is used up")     \
+    X(attestations, "attestations signed or checked since start")                                  \
+    X(audit_entries, "keys, ranges and events written to the audit log since start")               \
+    X(audit_bytes, "bytes of the audit log on disk")                                               \
+    X(audit_backlog_bytes, "bytes of the audit log that some auditor has not collected yet")       \
+    X(audit_limit_bytes, "the limit on the size of the audit log; 0 if nothing is audited")        \
+    X(audit_dropped_blocks, "audit blocks dropped since start, because no auditor is listed")      \
+    X(audit_refusals, "requests refused since start because they could not be audited")            \
+    X(audit_full, "1 if the audit log cannot be written, so that audited requests are refused")    \
+    X(encrypted, "1 if new data is encrypted on the disk")                                         \
+    X(key_id, "the first 32 bits of the id of the current master key; 0 without one")              \
+    X(old_key_files, "files that still need a master key other than the current one")              \
+    X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
+    X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")                   \
+    X(cpu_us, "CPU time of the node's process since start, including its I/O workers")             \
+    X(resident_bytes, "resident memory of the node's process")                                     \
+    X(uring_refused, "1 if the kernel refuses io_uring, so that the node uses the posix engine")   \
+    X(version_lead_ms, "how far new versions are ahead of the clock, if more than 60 s")           \
+    X(loose_bytes, "bytes of small records that compaction has yet to pack or to recompress")
+
+enum wire_stat {
+#define KHO_STAT_ENUM(name, sentence) STAT_##name,
+    KHO_STATS(KHO_STAT_ENUM)
+#undef KHO_STAT_ENUM
+        STAT_COUNT
+};
+
+#endif
