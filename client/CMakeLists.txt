@@ -59,6 +59,7 @@ foreach(layer ops http agent)
     set(below kho_${layer})
   endif()
 endforeach()
+target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
 
 # The files of the monitor's status page are compiled into the programs.
 file(GLOB KHO_PAGE CONFIGURE_DEPENDS agent/monitor/page/*.html agent/monitor/page/*.css agent/monitor/page/*.js)

@@ -13,8 +13,8 @@
 
 #include "node/audit/audit_recovery.h"
 #include "node/audit/audit_retention.h"
-#include "node/base/map_changes.h"
 
+#include <internal/proto/map_changes.h>
 #include <internal/proto/map_signature.h>
 #include <internal/proto/wire.h>
 

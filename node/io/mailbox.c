@@ -16,8 +16,7 @@
 #include <unistd.h>
 
 #include <internal/program/logger.h>
-
-#include "node/base/map_changes.h"
+#include <internal/proto/map_changes.h>
 
 struct handoff {
     struct queue link;

@@ -4,11 +4,11 @@
  * genuine one, both as it is and after an admin has signed it. */
 #include "tests/fuzz/lib/fuzz.h"
 
+#include <internal/proto/map_changes.h>
 #include <internal/proto/map_signature.h>
 
 #include "client/lib/base/quorum.h"
 #include "client/lib/placement/placement.h"
-#include "node/base/map_changes.h"
 #include "node/store/state/state.h"
 #include "tests/lib/fake_crypto.h"
 

@@ -6,11 +6,11 @@
 
 #include <internal/program/logger.h>
 
-#include "client/agent/repair/map_diff.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
+#include "client/ops/health/map_diff.h"
 
 void cluster_log_node(struct kho *client, const struct watched_node *node)
 {
@@ -90,25 +90,22 @@ void cluster_log_map(struct cluster_log *log, bool active)
     const void *bytes;
     size_t len;
     struct kho_map map;
-    if (kho_map_export(log->connection->client, &bytes, &len) != 0)
+    if (kho_map_export(log->connection->client, &bytes, &len) != 0 ||
+        kho_map_decode(bytes, len, &map) != 0 || map.epoch == log->epoch)
         return;
-    void *copy = memcpy(abort_if_null(malloc(len)), bytes, len);
-    if (kho_map_decode(copy, len, &map) != 0 || map.epoch == log->map.epoch) {
-        free(copy);
-        return;
-    }
     if (log->map_bytes != NULL && active) {
-        char *changes = map_diff(&log->map, &map);
+        char *changes = map_diff(log->map_bytes, log->map_len, bytes, len);
         logger_event(LEVEL_INFO, "map_changed", 0,
                      json_pack("{s:I, s:I}", "epoch", (json_int_t)map.epoch, "previous_epoch",
-                               (json_int_t)log->map.epoch),
+                               (json_int_t)log->epoch),
                      "cluster map updated to epoch %llu: %s", (unsigned long long)map.epoch,
-                     changes[0] != '\0' ? changes : "it has the same nodes and collections");
+                     changes);
         free(changes);
     }
     free(log->map_bytes);
-    log->map_bytes = copy;
-    log->map = map;
+    log->map_bytes = ops_copy(bytes, len);
+    log->map_len = len;
+    log->epoch = map.epoch;
 }
 
 void cluster_log_check(struct cluster_log *log, const struct node_watch *watch,

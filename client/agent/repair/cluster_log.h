@@ -11,7 +11,8 @@ struct cluster_log {
     struct connection *connection;
     uint64_t unavailable_since_ms; /* when unavailable partitions were logged, or 0 */
     void *map_bytes;               /* a copy of the map, or NULL */
-    struct kho_map map;            /* a view of map_bytes */
+    size_t map_len;
+    uint64_t epoch; /* of that map */
 };
 
 /* Logs the changes of the map, the nodes and the availability. `watch` has seen the report. */

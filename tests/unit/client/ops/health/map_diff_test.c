@@ -9,7 +9,7 @@
 
 #include <internal/proto/map.h>
 
-#include "client/agent/repair/map_diff.h"
+#include "client/ops/health/map_diff.h"
 
 /* A map with one partition, which is on the first node. */
 struct fixture {
@@ -37,12 +37,11 @@ static void make(struct fixture *f)
             .name = {(char)('x' + i)}, .id = i + 1, .separator = KHO_NO_SEPARATOR, .since = 1};
 }
 
-static struct kho_map view(struct fixture *f)
+static size_t encode(struct fixture *f)
 {
     static const uint16_t table[] = {0};
     static const uint32_t since[] = {1};
     static const uint8_t previous[16] = {[4] = 1};
-    struct kho_map map;
     struct map_parts parts = {.cluster = {{1}},
                               .epoch = 9,
                               .partitions = 1,
@@ -59,14 +58,12 @@ static struct kho_map view(struct fixture *f)
                               .previous = previous,
                               .previous_count = f->rebalancing};
     map_encode(&parts, f->bytes);
-    assert_int_equal(kho_map_decode(f->bytes, map_size(&parts), &map), 0);
-    return map;
+    return map_size(&parts);
 }
 
 static void expect(struct fixture *before, struct fixture *after, const char *line)
 {
-    struct kho_map old = view(before), new = view(after);
-    char *text = map_diff(&old, &new);
+    char *text = map_diff(before->bytes, encode(before), after->bytes, encode(after));
     assert_string_equal(text, line);
     free(text);
 }
@@ -77,7 +74,7 @@ static void test_nodes(void **state)
     (void)state;
     make(&before);
     make(&after);
-    expect(&before, &after, "");
+    expect(&before, &after, "nodes and collections are unchanged");
     after.nodes[0].port = 9;
     after.nodes[0].incarnation.bytes[0] = 9;
     after.nodes[1].weight = 50;
@@ -85,9 +82,9 @@ static void test_nodes(void **state)
     after.nodes[2].name[0] = 'd';
     after.authority = 1;
     expect(&before, &after,
-           "node a moved to h:9; node a has a new data directory; node b is now in zone 'hue'; "
-           "node b now has weight 50; node d added at h:3; node c removed; "
-           "node b is now the map authority");
+           "node a has a new data directory; node a moved from h:1 to h:9; node b moved from zone "
+           "'' to 'hue'; node b has weight 50 (was 100); node d added at h:3 in zone '' (up); node "
+           "c removed; the map authority is now node b (was node a)");
 }
 
 static void test_collections(void **state)
@@ -99,7 +96,7 @@ static void test_collections(void **state)
     after.collections[0].name[0] = 'w';
     after.collections[1].id = 3;
     expect(&before, &after,
-           "collection 'x' renamed to 'w'; collection 'y' dropped; collection 'y' created");
+           "collection 'y' dropped; collection 'x' renamed to 'w'; collection 'y' created");
 }
 
 static void test_rebalancing(void **state)
@@ -110,8 +107,8 @@ static void test_rebalancing(void **state)
     make(&after);
     after.nodes[1].state = MAP_NODE_DRAINING;
     after.rebalancing = true;
-    expect(&before, &after, "node b is now draining; rebalancing 1 partition");
-    expect(&after, &before, "node b is now a member; the round of rebalancing has ended");
+    expect(&before, &after, "node b is now draining (was up); rebalancing of 1 partition started");
+    expect(&after, &before, "node b is now up (was draining); rebalancing ended");
 }
 
 static void test_security(void **state)
@@ -136,10 +133,9 @@ static void test_security(void **state)
                                            .revocations = revocation,
                                            .chain = grant};
     expect(&before, &after,
-           "key ab00000000000000 revoked; grant of tax on 'x' for "
-           "'audit' added; limit of tax set");
+           "key ab00000000000000 revoked; grant of tax on 'x' for 'audit' added; limit of tax set");
     expect(&after, &before, "grant of tax on 'x' for 'audit' removed; limit of tax removed");
-    expect(&after, &after, "");
+    expect(&after, &after, "nodes and collections are unchanged");
 }
 
 static void test_privacy(void **state)
@@ -157,12 +153,12 @@ static void test_privacy(void **state)
     after.security.auditor_count = after.security.lost_count = 1;
     after.collections[0].unaudited = after.collections[0].held = true;
     expect(&before, &after,
-           "auditing of 'x' turned off; legal hold on 'x' placed; auditor lan added; data "
-           "directory ab000000 of node c listed as lost");
+           "auditing of 'x' turned off; legal hold on 'x' placed; data directory ab000000 of node "
+           "c listed as lost; auditor lan added");
     expect(&after, &before,
-           "auditing of 'x' turned on; legal hold on 'x' lifted; auditor lan removed; data "
-           "directory ab000000 of node c no longer listed as lost");
-    expect(&after, &after, "");
+           "auditor lan removed; auditing of 'x' turned on; legal hold on 'x' lifted; data "
+           "directory ab000000 of node c declared destroyed");
+    expect(&after, &after, "nodes and collections are unchanged");
 }
 
 int main(void)

@@ -1,6 +1,6 @@
 /* map_changes_test.c: the node's log names every difference between two cluster maps. */
-#include "node/base/map_changes.h"
 #include "tests/lib/unit.h"
+#include <internal/proto/map_changes.h>
 
 enum { NODES_MAX = 60 };
 

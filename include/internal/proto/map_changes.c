@@ -2,7 +2,7 @@
  *
  * Nodes are matched by name and collections by id, because their indexes change from map to map.
  * The maps need not have consecutive epochs, since a node that was down misses some. */
-#include "node/base/map_changes.h"
+#include <internal/proto/map_changes.h>
 
 #include <stdarg.h>
 
