@@ -1,5 +1,5 @@
-# kho-bench uses the library only through its installed headers. The exception is the 'engine'
-# command (engine/ and rig/), which drives the node's core and driver directly.
+# kho-bench uses the library only through its installed headers and client/ops. The exception is the
+# 'engine' command (engine/ and rig/), which drives the node's core and driver directly.
 
 # The simulator's seed search writes its report in the same format.
 add_library(kho_report STATIC util/report.c)
@@ -19,7 +19,7 @@ target_link_libraries(kho_bench_lib PRIVATE kho_flags PkgConfig::LZ4
 kho_sources(KHO_BENCH scenarios load engine driver rig cluster)
 list(REMOVE_ITEM KHO_BENCH ${KHO_BENCH_LIB})
 add_executable(kho-bench main.c ${KHO_BENCH})
-target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_static kho_node_whole
+target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_ops kho_node_whole
   PkgConfig::UV)
 set_target_properties(kho-bench PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -12,6 +12,8 @@
 
 #include "bench/cluster/connection.h"
 #include "bench/util/message.h"
+#include "client/ops/cluster/collection.h"
+#include "client/ops/policy/policy.h"
 
 enum {
     INDEX_BYTES_PER_RECORD = 32,
@@ -30,23 +32,12 @@ static int report_error(const char *what, int status)
     return -1;
 }
 
-static const struct kho_collection_info *collection_find(const struct kho_cluster_info *cluster,
-                                                         const char *name)
-{
-    for (size_t i = 0; i < cluster->collection_count; i++)
-        if (strcmp(cluster->collections[i].name, name) == 0)
-            return &cluster->collections[i];
-    return NULL;
-}
-
-static int check_names(const struct collections *collections,
-                       const struct kho_cluster_info *cluster)
+static int check_names(const struct collections *collections, const struct connection *connection)
 {
     for (size_t i = 0; i < collections->count; i++) {
         const char *name = collections->names[i];
         KHO_ASSERT(strncmp(name, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) == 0);
-        const struct kho_collection_info *found = collection_find(cluster, name);
-        if (collections->existing == (found != NULL))
+        if (collections->existing == connection_has_collection(connection, name))
             continue;
         if (collections->existing)
             warnx("--loaded needs the collection '%s', which does not exist; run the benchmark "
@@ -138,7 +129,7 @@ static int check_loaded(const struct collections *collections, struct connection
 {
     struct kho_verify_result found = {0};
     const char *name = collections->names[0];
-    int error = connection_verify(connection, name, &found);
+    int error = collection_verify(connection, name, &found);
     if (error != 0)
         return report_error(name, error);
     if (found.records >= collections->records)
@@ -150,21 +141,13 @@ static int check_loaded(const struct collections *collections, struct connection
 
 static int grant(struct connection *connection, const char *service, const char *name)
 {
-    struct kho_cluster_info cluster;
-    int error = kho_cluster(connection->client, &cluster);
-    const struct kho_collection_info *found = error == 0 ? collection_find(&cluster, name) : NULL;
-    if (found == NULL)
-        return KHO_ENOCOLLECTION;
-    struct kho_security_change change = {.struct_size = sizeof change,
-                                         .action = KHO_SECURITY_GRANT,
+    bool changed;
+    struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
                                          .grant = {.purpose = "benchmark",
-                                                   .collection = found->id,
                                                    .rights = KHO_RIGHTS_ALL,
                                                    .until_s = (uint64_t)time(NULL) + GRANT_S}};
     snprintf(change.grant.service, sizeof change.grant.service, "%s", service);
-    return connection_wait(connection,
-                           kho_security_change(connection->client, &change, CONNECTION_DEADLINE_MS,
-                                               connection_done, connection));
+    return policy_commit_grant(connection, &change, name, &changed, NULL);
 }
 
 static int create_all(struct collections *collections, struct connection *connection)
@@ -176,10 +159,7 @@ static int create_all(struct collections *collections, struct connection *connec
             .separator = -1,
             .unaudited = !collections->audit,
             .compression = collections->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
-        int error =
-            connection_wait(connection, kho_collection_create_with(connection->client, &settings,
-                                                                   CONNECTION_DEADLINE_MS,
-                                                                   connection_done, connection));
+        int error = collection_create(connection, &settings, false, NULL);
         /* Unless the call was refused, the collection may exist even if the call failed.
          * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)
@@ -194,34 +174,34 @@ static int create_all(struct collections *collections, struct connection *connec
 
 int collections_prepare(struct collections *collections)
 {
-    struct connection connection;
+    struct connection *connection = NULL;
     struct kho_cluster_info cluster;
     int error = connection_open(&connection, collections->seeds, collections->certs, false);
     if (error == 0)
-        error = kho_cluster(connection.client, &cluster);
+        error = kho_cluster(connection->client, &cluster);
     if (error != 0)
         error = report_error(collections->seeds, error);
     if (error == 0)
-        error = check_names(collections, &cluster);
+        error = check_names(collections, connection);
     if (error == 0)
-        error = check_capacity(collections, &connection, cluster.replicas);
+        error = check_capacity(collections, connection, cluster.replicas);
     if (error == 0 && collections->existing)
-        error = check_loaded(collections, &connection);
+        error = check_loaded(collections, connection);
     if (error == 0)
-        error = create_all(collections, &connection);
-    connection_close(&connection);
+        error = create_all(collections, connection);
+    connection_close(connection);
     return error;
 }
 
 static int drop_collection(const struct collections *collections, const char *name)
 {
-    struct connection connection;
+    struct connection *connection = NULL;
     int error = connection_open(&connection, collections->seeds, collections->certs, false);
-    if (error == 0)
-        error = connection_wait(&connection,
-                                kho_collection_drop(connection.client, name, DROP_DEADLINE_MS,
-                                                    connection_done, &connection));
-    connection_close(&connection);
+    if (error == 0) {
+        connection->deadline_ms = DROP_DEADLINE_MS;
+        error = collection_drop(connection, name, NULL);
+    }
+    connection_close(connection);
     if (error == 0 || error == KHO_ENOCOLLECTION)
         return 0;
     return fail("cannot drop the benchmark collection '%s': %s; remove it later with 'kho "

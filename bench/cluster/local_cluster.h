@@ -1,5 +1,5 @@
-/* local_cluster.h: a private cluster on this machine. It is started and stopped with 'kho local',
- * using the programs in kho-bench's own directory or else in PATH. The functions that return an int
+/* local_cluster.h: a private cluster on this machine. It is started and stopped as by 'kho local',
+ * using the kho-node in kho-bench's own directory or else in PATH. The functions that return an int
  * return 0, or -1 after a message on stderr. */
 #ifndef KHO_BENCH_CLUSTER_LOCAL_CLUSTER_H
 #define KHO_BENCH_CLUSTER_LOCAL_CLUSTER_H
@@ -9,15 +9,9 @@
 #include <sys/types.h>
 
 #include "bench/util/scratch.h"
+#include "client/ops/cluster/local_dir.h"
 
-enum { LOCAL_NODES_MAX = 48, LOCAL_STANDBYS_MAX = 2 };
 #define LOCAL_SERVICE "bench" /* the service that runs the load on a secured cluster */
-
-struct local_node {
-    char name[64];
-    char address[32]; /* It is set only for a standby. */
-    pid_t pid;
-};
 
 struct local_cluster {
     /* The caller sets these members, and zeroes the others. */
@@ -26,12 +20,11 @@ struct local_cluster {
     bool secure;
 
     bool up;
-    char dir[SCRATCH_PATH_MAX]; /* parent of the nodes' data directories */
-    char cluster[2048];         /* the nodes' addresses, as HOST:PORT,… */
-    /* The directories of a secured cluster's CA, of its admin and of LOCAL_SERVICE. */
-    char ca[PATH_MAX], admin_certs[PATH_MAX], service_certs[PATH_MAX];
-    struct local_node nodes[LOCAL_NODES_MAX], standbys[LOCAL_STANDBYS_MAX];
-    size_t standby_count;
+    char dir[SCRATCH_PATH_MAX];     /* parent of the nodes' data directories */
+    char cluster[LOCAL_SEEDS_SIZE]; /* the nodes' addresses, as HOST:PORT,… */
+    /* The directories of a secured cluster's admin and of LOCAL_SERVICE. */
+    char admin_certs[PATH_MAX], service_certs[PATH_MAX];
+    struct local layout; /* The standbys follow the first `node_count` nodes. */
 };
 
 /* Sets `memory_bytes` so that the nodes can hold the index of `records` records and, up to a
@@ -44,6 +37,8 @@ int local_cluster_size_memory(struct local_cluster *local, uint64_t records, uin
 int local_cluster_up(struct local_cluster *local, const char *parent);
 /* Starts a standby, which is a node that is not yet a member of the cluster. */
 int local_cluster_add_standby(struct local_cluster *local);
+/* Returns the process id of a node, or 0 if it is not running. */
+pid_t local_cluster_pid(const struct local_cluster *local, size_t node);
 /* These functions kill a node with SIGKILL, and start it again. They return once the node has
  * exited or serves requests. */
 int local_cluster_kill(struct local_cluster *local, size_t node);

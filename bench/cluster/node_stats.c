@@ -5,15 +5,16 @@
 #include <stdio.h>
 
 #include "bench/util/message.h"
+#include "client/ops/cluster/node_conditions.h"
 
 struct status_call {
-    struct connection *connection;
+    struct waited_status waited;
     struct node_stats *stats;
 };
 
 static void node_add(struct node_stats *sum, const struct kho_node_status *node)
 {
-#define ADD(name) (sum->name += (double)connection_stat(node, #name))
+#define ADD(name) (sum->name += (double)node_stat(node, STAT_##name))
     ADD(records);
     ADD(segment_bytes);
     ADD(index_bytes);
@@ -33,7 +34,6 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
                       size_t count, void *arg)
 {
     struct status_call *call = arg;
-    size_t with_cpu = 0;
     for (size_t i = 0; i < count; i++) {
         if (nodes[i].status != 0 && call->stats->failed_name[0] == '\0')
             snprintf(call->stats->failed_name, sizeof call->stats->failed_name, "%s",
@@ -41,23 +41,22 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         if (nodes[i].status != 0)
             continue;
         node_add(call->stats, &nodes[i]);
-        with_cpu += connection_stat(&nodes[i], "cpu_us") > 0;
     }
     call->stats->nodes = count;
-    call->stats->complete = count > 0 && with_cpu == count;
+    call->stats->complete = count > 0 && call->stats->responded == count;
     if (status == 0 && call->stats->responded == 0)
         status = KHO_EUNAVAILABLE;
-    connection_done(client, status, call->connection);
+    waited_status_cb(client, status, &call->waited);
 }
 
 int node_stats_read(struct connection *connection, uint32_t deadline_ms,
                     struct node_stats *ret_stats)
 {
-    struct status_call call = {.connection = connection, .stats = ret_stats};
+    struct status_call call = {.stats = ret_stats};
     *ret_stats = (struct node_stats){.nodes = 0};
     uv_update_time(&connection->loop);
-    return connection_wait(connection,
-                           kho_status(connection->client, deadline_ms, on_status, &call));
+    int error = kho_status(connection->client, deadline_ms, on_status, &call);
+    return connection_await(connection, error, &call.waited);
 }
 
 bool node_stats_report_failed(const struct node_stats *stats, const char *remedy)

@@ -6,8 +6,7 @@
 
 struct node_stats {
     size_t nodes, responded;
-    /* Every node has responded, and is new enough to report its CPU time. Only two complete
-     * readings can be subtracted from each other. */
+    /* Every node has responded. Only two complete readings can be subtracted from each other. */
     bool complete;
     char failed_name[64]; /* the first node that has not responded, or empty */
     /* Each member is the sum of the statistic that has its name. */

@@ -96,21 +96,23 @@ bool driver_start(struct driver *d, struct collections collections, uint64_t rec
     return driver_running(d);
 }
 
-bool driver_connect(struct driver *d, struct connection *connection)
+bool driver_connect(struct driver *d, struct connection **ret_connection)
 {
-    return driver_check(d, connection_open(connection, d->seeds, d->load_certs, false), d->seeds);
+    return driver_check(d, connection_open(ret_connection, d->seeds, d->load_certs, false),
+                        d->seeds);
 }
 
 bool driver_connect_admin(struct driver *d)
 {
-    connection_close(&d->admin);
+    connection_close(d->admin);
+    d->admin = NULL;
     return driver_check(d, connection_open(&d->admin, d->seeds, d->collections.certs, false),
                         d->seeds);
 }
 
 void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats *ret_stats)
 {
-    int error = node_stats_read(&d->admin, d->local.up ? LOCAL_STATS_MS : cluster_ms, ret_stats);
+    int error = node_stats_read(d->admin, d->local.up ? LOCAL_STATS_MS : cluster_ms, ret_stats);
     if (!driver_running(d))
         return;
     if (!d->local.up)
@@ -126,7 +128,7 @@ int driver_finish(struct driver *d)
 {
     const struct driver_options *o = &d->options;
     d->failures += interrupt_report();
-    connection_close(&d->admin);
+    connection_close(d->admin);
     if (o->cluster != NULL && collections_cleanup(&d->collections, o->keep) != 0)
         d->failures++;
     if (o->html != NULL && page_write(&d->report, d->failures == 0, o->html) != 0)

@@ -18,8 +18,8 @@ struct driver {
     struct local_cluster local;
     struct collections collections;
     const char *seeds;
-    const char *load_certs;  /* the certificates of the measured clients, or NULL */
-    struct connection admin; /* It is open after driver_connect_admin(). */
+    const char *load_certs;   /* the certificates of the measured clients, or NULL */
+    struct connection *admin; /* It is open after driver_connect_admin(). */
     int failures;
 };
 
@@ -36,7 +36,7 @@ bool driver_start(struct driver *driver, struct collections collections, uint64_
 /* These functions open a client for the load, and the admin's client. Start all workers first.
  * The second replaces an earlier client, whose connections may have timed out while its loop did
  * not run. */
-bool driver_connect(struct driver *driver, struct connection *connection);
+bool driver_connect(struct driver *driver, struct connection **ret_connection);
 bool driver_connect_admin(struct driver *driver);
 /* Reads the nodes' statistics as the admin, and waits up to `cluster_ms` for a running cluster. The
  * run fails if a local node does not respond, or if it has used too much of a running cluster's

@@ -9,8 +9,9 @@
 #include <errno.h>
 #include <sched.h>
 #include <stdlib.h>
+#include <uv.h>
 
-#include "bench/cluster/connection.h"
+#include "client/ops/cluster/target.h"
 
 enum { DEADLINE_MS = 30000 };
 
@@ -72,7 +73,8 @@ int crowd_run(const struct crowd_plan *plan, struct crowd_figures *ret_figures)
     struct kho_options *options;
     uv_loop_t loop;
     (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
-    int error = connection_options(plan->seeds, plan->certs, &options);
+    int error = target_options(&(struct target){.seeds = plan->seeds, .certs = plan->certs},
+                               &options, NULL);
     if (error != 0)
         return error;
     error = uv_loop_init(&loop);

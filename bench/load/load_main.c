@@ -78,7 +78,7 @@ static struct shared *shared(const struct workers *workers)
 
 struct client {
     const struct load_options *options;
-    struct connection connection;
+    struct connection *connection;
     struct workload workload;
     struct load_figures *figures;
 };
@@ -94,7 +94,7 @@ static int phase_run(struct client *c, enum work_phase phase)
                                                                         : PHASE_BATCH,
                                    .inflight = PHASE_CALLS};
     workload_start_phase(&c->workload, phase);
-    return load_run(c->connection.client, &c->connection.loop, &c->workload,
+    return load_run(c->connection->client, &c->connection->loop, &c->workload,
                     phase == PHASE_LIST ? &one_by_one : &plan, c->figures);
 }
 
@@ -104,7 +104,7 @@ static int client_preload(struct client *c, struct worker_result *result)
     int error = phase_run(c, PHASE_PRELOAD);
     result->preloaded = c->workload.next;
     result->preload_seconds = (double)(uv_hrtime() - began_ns) / 1e9;
-    return error == 0 ? connection_flush(&c->connection) : error;
+    return error == 0 ? connection_flush(c->connection) : error;
 }
 
 static int client_prepare(struct client *c, struct worker_result *result)
@@ -136,7 +136,7 @@ static int client_work(struct client *c, struct workers *workers)
                                        .fixed_intervals = o->fixed_intervals,
                                        .seed = o->seed + c->workload.client};
         error =
-            load_run(c->connection.client, &c->connection.loop, &c->workload, &plan, c->figures);
+            load_run(c->connection->client, &c->connection->loop, &c->workload, &plan, c->figures);
     }
     return error == 0 ? phase_run(c, PHASE_READBACK) : error;
 }
@@ -175,7 +175,7 @@ static int client_main(struct workers *workers, size_t index, void *arg)
         if (error == 0)
             error = client_work(&c, workers);
         workload_fini(&c.workload);
-        connection_close(&c.connection);
+        connection_close(c.connection);
     }
     driver_check(&b->driver, error, "a client process failed");
     return error == 0 ? 0 : 1;
@@ -199,7 +199,7 @@ static void wait_until(struct bench *b, uint64_t at_ns)
             continue;
         }
         nanosleep(&(struct timespec){.tv_nsec = (long)kho_min(at_ns - now_ns, slice_ns)}, NULL);
-        uv_run(&b->driver.admin.loop, UV_RUN_NOWAIT);
+        uv_run(&b->driver.admin->loop, UV_RUN_NOWAIT);
     }
 }
 
@@ -464,7 +464,7 @@ static void generator_measure(struct bench *b)
 static void report_space(struct bench *b)
 {
     struct node_stats stats;
-    (void)node_stats_read(&b->driver.admin, END_STATS_MS, &stats);
+    (void)node_stats_read(b->driver.admin, END_STATS_MS, &stats);
     if (stats.records == 0)
         return;
     report_row(&b->driver.report, "disk.per_record", stats.segment_bytes / stats.records, "bytes");

@@ -22,8 +22,13 @@
 #include "bench/scenarios/churn_load.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
+#include "client/ops/base/clock.h"
+#include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/node_conditions.h"
+#include "client/ops/repair/rebalance.h"
+#include "client/ops/repair/repair_run.h"
 
-enum { NODES = 5, REPLICAS = 3, CHANGE_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
+enum { NODES = 5, STANDBYS = 2, REPLICAS = 3, STATUS_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
 #define FAILURE_DETECTION_S 2.5 /* seconds until clients consider a killed node unreachable */
 enum phase { WARM, STEADY_1, DRAIN, STEADY_2, REPLACE, STEADY_3, OUTAGE, REPAIR, IDLE, PHASES };
 
@@ -81,155 +86,80 @@ struct churn {
     struct values values;
     struct driver driver;
     struct churn_load load;
-    /* Results of the last repair and membership change. */
-    struct kho_repair_result repaired;
-    struct kho_node_change_result changed;
-    uint64_t written[NODES]; /* records that each original node has written since it started */
 };
 
-static double now_s(void)
-{
-    return (double)uv_hrtime() / 1e9;
-}
-
-/* idle_for() runs the event loop while it waits, so that the admin client keeps its connections.
- * This timer wakes it. */
-static void on_timer(uv_timer_t *timer)
-{
-    uv_stop(timer->loop);
-}
-
+/* Runs the event loop while it waits, so that the admin client keeps its connections. */
 static void idle_for(struct churn *c, double seconds)
 {
-    uv_timer_t timer;
-    double until = now_s() + seconds;
-    uv_timer_init(&c->driver.admin.loop, &timer);
-    uv_timer_start(&timer, on_timer, 100, 100);
-    while (now_s() < until && !interrupt_requested())
-        uv_run(&c->driver.admin.loop, UV_RUN_DEFAULT);
-    uv_close((uv_handle_t *)&timer, NULL);
-    uv_run(&c->driver.admin.loop, UV_RUN_NOWAIT);
+    double until = seconds_now() + seconds;
+    while (seconds_now() < until && !interrupt_requested())
+        connection_sleep(c->driver.admin, 100);
 }
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
-                      int done, void *arg)
-{
-    struct churn *c = arg;
-    c->repaired = *result;
-    if (done)
-        connection_done(client, status, &c->driver.admin);
-}
-
-static void on_change(struct kho *client, int status, const struct kho_node_change_result *result,
-                      void *arg)
-{
-    struct churn *c = arg;
-    c->changed = *result;
-    connection_done(client, status, &c->driver.admin);
-}
-
-static int repair_once(struct churn *c, uint64_t max_rate)
-{
-    struct kho_repair_options options = {.struct_size = sizeof options,
-                                         .bytes_per_second = max_rate};
-    return connection_wait(&c->driver.admin,
-                           kho_repair(c->driver.admin.client, &options, on_repair, c, NULL));
-}
-
-static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
-                      size_t count, void *arg)
-{
-    struct churn *c = arg;
-    for (size_t i = 0; i < count; i++)
-        for (size_t n = 0; n < NODES; n++)
-            if (nodes[i].status == 0 && strcmp(nodes[i].name, c->driver.local.nodes[n].name) == 0)
-                c->written[n] = connection_stat(&nodes[i], "records_written");
-    connection_done(client, status, &c->driver.admin);
-}
-
 /* Returns how many records the node has written since it started, or -1 if it does not respond. */
 static double records_written(struct churn *c, size_t node)
 {
-    c->written[node] = UINT64_MAX;
-    int status = connection_wait(&c->driver.admin,
-                                 kho_status(c->driver.admin.client, CHANGE_MS, on_status, c));
-    if (status == 0 && c->written[node] != UINT64_MAX)
-        return (double)c->written[node];
-    driver_check(&c->driver, status != 0 ? status : KHO_EUNAVAILABLE,
-                 "cannot read the status of a node");
+    const char *name = c->driver.local.layout.nodes[node].name;
+    uint64_t written = connection_node_stat(c->driver.admin, name, STAT_records_written, STATUS_MS);
+    if (written > 0) /* The preload has written to every node. */
+        return (double)written;
+    driver_check(&c->driver, KHO_EUNAVAILABLE, "cannot read the status of a node");
     return -1;
 }
 
-/* Repeats a repair until it succeeds, and adds what was copied to `sum`. */
-static bool repair(struct churn *c, uint64_t max_rate, struct kho_repair_result *sum)
+/* Repeats a repair until it succeeds. */
+static bool repair(struct churn *c)
 {
-    int status = KHO_EUNAVAILABLE;
+    const struct kho_repair_options options = {.struct_size = sizeof options,
+                                               .bytes_per_second = c->options->max_rate};
+    struct repair_run run = {.status = KHO_EUNAVAILABLE};
+    for (int i = 0; i < REPAIRS_MAX && run.status != 0 && !interrupt_requested(); i++) {
+        repair_run_wait(c->driver.admin, &options, NULL, &run);
+        repair_run_fini(&run);
+        if (run.status != 0)
+            idle_for(c, 0.2);
+    }
+    return driver_check(&c->driver, run.status, "the repair did not complete");
+}
+
+static void on_progress(void *arg, const struct ops_progress *progress)
+{
+    struct rebalance *rebalance = arg;
+    (void)progress;
+    rebalance->stop = interrupt_requested();
+}
+
+/* Runs a membership change to completion, and resumes it after a failure. The caller sets the rate
+ * in `rebalance`, which receives the results. */
+static bool change(struct churn *c, struct kho_node_change wanted, struct rebalance *rebalance)
+{
+    const struct ops_observer observer = {.progress = on_progress, .arg = rebalance};
+    int status = KHO_ECANCELED;
+    wanted.struct_size = sizeof wanted;
+    rebalance->connection = c->driver.admin;
+    rebalance->observer = &observer;
     for (int i = 0; i < REPAIRS_MAX && status != 0 && !interrupt_requested(); i++) {
-        status = repair_once(c, max_rate);
-        sum->records_copied += c->repaired.records_copied;
-        sum->bytes_copied += c->repaired.bytes_copied;
+        status = rebalance_run(rebalance, &wanted);
         if (status != 0)
             idle_for(c, 0.2);
     }
-    return driver_check(&c->driver, status, "the repair did not complete");
-}
-
-/* Repeats a repair until no partition is rebalancing. An unreachable node is not an error here. */
-static bool rebalance(struct churn *c, uint64_t max_rate, struct kho_repair_result *sum)
-{
-    int status = KHO_EREBALANCING;
-    for (int i = 0; i < REPAIRS_MAX && !interrupt_requested(); i++) {
-        status = repair_once(c, max_rate);
-        sum->records_copied += c->repaired.records_copied;
-        sum->bytes_copied += c->repaired.bytes_copied;
-        if (c->repaired.partitions_rebalancing == 0 && (status == 0 || status == KHO_EUNAVAILABLE))
-            return true;
-        idle_for(c, 0.2);
-    }
-    return driver_check(&c->driver, status != 0 ? status : KHO_EREBALANCING,
-                        "the rebalance did not complete");
-}
-
-static bool submit_change(struct churn *c, struct kho_node_change *change)
-{
-    int status = KHO_EUNAVAILABLE;
-    change->struct_size = sizeof *change;
-    for (int i = 0; i < REPAIRS_MAX && status == KHO_EUNAVAILABLE && !interrupt_requested(); i++) {
-        status = connection_wait(&c->driver.admin, kho_node_change(c->driver.admin.client, change,
-                                                                   CHANGE_MS, on_change, c));
-        if (status == KHO_EUNAVAILABLE)
-            idle_for(c, 0.2);
-    }
+    rebalance->observer = NULL;
     return driver_check(&c->driver, status, "cannot change the cluster's membership");
 }
 
-/* Makes a membership change and runs all rebalancing rounds that it needs. */
-static bool change(struct churn *c, struct kho_node_change change, uint64_t max_rate,
-                   struct kho_repair_result *sum)
+/* Replaces the killed node `index` with a standby, and removes it from the map. */
+static bool replace_node(struct churn *c, size_t index, size_t standby, struct rebalance *rebalance)
 {
-    bool ok = submit_change(c, &change);
-    change.verb = KHO_NODE_REBALANCE;
-    while (ok && c->changed.partitions > 0) {
-        ok = rebalance(c, max_rate, sum);
-        if (ok)
-            ok = submit_change(c, &change);
-    }
-    return ok;
-}
-
-/* Replaces the killed node `index` with `by`, and removes it from the map. */
-static bool replace_node(struct churn *c, size_t index, const struct local_node *by,
-                         uint64_t max_rate, struct kho_repair_result *sum)
-{
-    struct kho_node_change replace = {.verb = KHO_NODE_REPLACE,
-                                      .name = c->driver.local.nodes[index].name,
-                                      .replacement = by->name,
-                                      .address = by->address};
-    struct kho_node_change removal = {.verb = KHO_NODE_REMOVE, .name = replace.name};
-    bool ok = change(c, replace, max_rate, sum);
-    return ok && submit_change(c, &removal);
+    const struct local_node *nodes = c->driver.local.layout.nodes, *by = &nodes[NODES + standby];
+    char address[32];
+    snprintf(address, sizeof address, "127.0.0.1:%u", by->port);
+    const struct kho_node_change replace = {.verb = KHO_NODE_REPLACE,
+                                            .name = nodes[index].name,
+                                            .replacement = by->name,
+                                            .address = address};
+    return change(c, replace, rebalance);
 }
 
 /* --- Phases ----------------------------------------------------------------------------------- */
@@ -244,50 +174,51 @@ static void measure_steady(struct churn *c, enum phase phase)
 
 static bool drain(struct churn *c)
 {
-    struct kho_repair_result sum = {0};
-    double began = now_s();
+    struct rebalance rebalance = {.max_rate = c->options->max_rate};
+    double began = seconds_now();
     warnx("draining a node");
     churn_load_set_phase(&c->load, DRAIN);
     const struct kho_node_change request = {.verb = KHO_NODE_DRAIN,
-                                            .name = c->driver.local.nodes[4].name};
-    if (!change(c, request, c->options->max_rate, &sum))
+                                            .name = c->driver.local.layout.nodes[4].name};
+    if (!change(c, request, &rebalance))
         return false;
     churn_load_set_phase(&c->load, IDLE);
-    report_row(&c->driver.report, "drain.seconds", now_s() - began, "s");
-    report_row(&c->driver.report, "drain.bytes", (double)sum.bytes_copied, "bytes");
+    report_row(&c->driver.report, "drain.seconds", seconds_now() - began, "s");
+    report_row(&c->driver.report, "drain.bytes", (double)rebalance.copied_bytes, "bytes");
     return true;
 }
 
 static bool replace(struct churn *c)
 {
-    struct kho_repair_result sum = {0};
-    double began = now_s();
+    struct rebalance rebalance = {.max_rate = c->options->max_rate};
+    double began = seconds_now();
     warnx("killing and replacing a node");
     churn_load_set_phase(&c->load, REPLACE);
-    kill(c->driver.local.nodes[3].pid, SIGKILL);
-    if (!replace_node(c, 3, &c->driver.local.standbys[0], c->options->max_rate, &sum))
+    c->driver.failures += local_cluster_kill(&c->driver.local, 3) != 0;
+    if (!replace_node(c, 3, 0, &rebalance))
         return false;
     churn_load_set_phase(&c->load, IDLE);
-    report_row(&c->driver.report, "replace.seconds", now_s() - began, "s");
-    report_row(&c->driver.report, "replace.bytes", (double)sum.bytes_copied, "bytes");
+    report_row(&c->driver.report, "replace.seconds", seconds_now() - began, "s");
+    report_row(&c->driver.report, "replace.bytes", (double)rebalance.copied_bytes, "bytes");
     return true;
 }
 
 static bool outage(struct churn *c)
 {
-    struct kho_repair_result sum = {0};
     static struct churn_figures figures;
-    pid_t pid = c->driver.local.nodes[2].pid;
+    pid_t pid = local_cluster_pid(&c->driver.local, 2);
+    if (pid == 0)
+        return driver_fail(&c->driver, "the node to suspend is not running");
     double before = records_written(c, 2);
     warnx("suspending a node");
     churn_load_set_phase(&c->load, OUTAGE);
     kill(pid, SIGSTOP);
     idle_for(c, c->options->outage);
     churn_load_set_phase(&c->load, REPAIR);
-    double resumed_at = now_s();
+    double resumed_at = seconds_now();
     kill(pid, SIGCONT);
-    bool ok = repair(c, c->options->max_rate, &sum);
-    report_row(&c->driver.report, "outage.seconds", now_s() - resumed_at, "s");
+    bool ok = repair(c);
+    report_row(&c->driver.report, "outage.seconds", seconds_now() - resumed_at, "s");
     double after = records_written(c, 2);
     if (before < 0 || after < 0)
         ok = false;
@@ -316,11 +247,11 @@ static bool verify(struct churn *c)
     warnx("verifying all replicas");
     for (int i = 0; i < VERIFIES; i++) {
         struct kho_verify_result sum = {0};
-        double began = now_s();
-        int status = connection_verify(&c->driver.admin, NULL, &sum);
+        double began = seconds_now();
+        int status = collection_verify(c->driver.admin, NULL, &sum);
         if (!driver_check(&c->driver, status, "cannot verify the replicas"))
             return false;
-        minimum = fmin(minimum, now_s() - began);
+        minimum = fmin(minimum, seconds_now() - began);
         differing = sum.partitions_differing + sum.partitions_unreached;
     }
     report_row(&c->driver.report, "verify.seconds", minimum, "s");
@@ -333,15 +264,16 @@ static bool verify(struct churn *c)
 
 static bool replace_unthrottled(struct churn *c, double put_rate)
 {
-    struct kho_repair_result sum = {0};
+    struct rebalance rebalance = {.max_rate = KHO_RATE_UNLIMITED};
     warnx("replacing a node without load or rate limit");
-    kill(c->driver.local.nodes[1].pid, SIGKILL);
+    c->driver.failures += local_cluster_kill(&c->driver.local, 1) != 0;
     idle_for(c, FAILURE_DETECTION_S);
-    double began = now_s();
-    if (!replace_node(c, 1, &c->driver.local.standbys[1], KHO_RATE_UNLIMITED, &sum))
+    double began = seconds_now();
+    if (!replace_node(c, 1, 1, &rebalance))
         return false;
     report_row_baseline(&c->driver.report, "replace.rate",
-                        (double)sum.records_copied / (now_s() - began), "records/s", put_rate);
+                        (double)rebalance.copied_records / (seconds_now() - began), "records/s",
+                        put_rate);
     return true;
 }
 
@@ -436,7 +368,7 @@ static bool prepare(struct churn *c)
         !driver_start(driver, (struct collections){.names = &name, .count = 1}, 4 * records,
                       records * o->value))
         return false;
-    while (driver->local.standby_count < LOCAL_STANDBYS_MAX)
+    while (driver->local.layout.count < NODES + STANDBYS)
         if (local_cluster_add_standby(&driver->local) != 0)
             return driver_fail(driver, "cannot start the standby nodes");
     c->load = (struct churn_load){.driver = driver,

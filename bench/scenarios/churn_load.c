@@ -25,7 +25,7 @@ struct churn_client {
     const struct churn_load *load;
     struct churn_shared *shared;
     size_t index;
-    struct connection connection;
+    struct connection *connection;
     uint64_t count;         /* number of records that this client owns */
     uint32_t *acked, *sent; /* per record, the last revision acknowledged and the last one sent */
     uint8_t *written_in;    /* per record, 1 + the last phase in which it was written */
@@ -67,11 +67,11 @@ static int preload(struct churn_client *c)
                                     .batch = BATCH,
                                     .inflight = BATCHES};
     uint64_t began_ns = uv_hrtime();
-    int error = phase_run(c->connection.client, &c->connection.loop, &plan, &figures);
+    int error = phase_run(c->connection->client, &c->connection->loop, &plan, &figures);
     if (error == 0 && figures.failed > 0)
         error = -EIO;
     if (error == 0)
-        error = connection_flush(&c->connection);
+        error = connection_flush(c->connection);
     c->shared->clients[c->index].preload_ns = uv_hrtime() - began_ns;
     return error;
 }
@@ -134,11 +134,11 @@ static int op_submit(struct pipeline_call *slot)
         op->revision = ++c->sent[op->own_index];
         item.value = c->value;
         item.value_len = value_generate(c->load->values, number, op->revision, c->value);
-        error = kho_put(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, on_op_done,
+        error = kho_put(c->connection->client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, on_op_done,
                         op, NULL);
     } else {
         op->revision = c->acked[op->own_index];
-        error = kho_get(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, on_op_done,
+        error = kho_get(c->connection->client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, on_op_done,
                         op, NULL);
     }
     if (error == 0)
@@ -149,7 +149,7 @@ static int op_submit(struct pipeline_call *slot)
 
 static int run_operations(struct churn_client *c)
 {
-    struct pipeline pipeline = {.client = c->connection.client,
+    struct pipeline pipeline = {.client = c->connection->client,
                                 .owner = c,
                                 .prepare = op_prepare,
                                 .submit = op_submit,
@@ -157,7 +157,7 @@ static int run_operations(struct churn_client *c)
                                 .seed = c->load->seed + c->index};
     for (size_t i = 0; i < SLOTS; i++)
         pipeline_add(&pipeline, &c->ops[i].slot);
-    return pipeline_run(&pipeline, &c->connection.loop);
+    return pipeline_run(&pipeline, &c->connection->loop);
 }
 
 /* --- Processes -------------------------------------------------------------------------------- */
@@ -185,7 +185,7 @@ static int client_run(struct workers *workers, size_t index, void *arg)
         error = preload(c);
     if (error == 0 && workers_await_order(workers)) {
         error = run_operations(c);
-        connection_close(&c->connection);
+        connection_close(c->connection);
     }
     if (error != 0)
         warnx("a client process failed: %s", kho_strerror(error));

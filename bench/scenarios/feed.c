@@ -56,7 +56,7 @@ struct bench {
     uint64_t total; /* records of both kinds */
 
     struct writer {
-        struct connection connection;
+        struct connection *connection;
         uint64_t next;             /* the number of the next record */
         uint64_t *acknowledged_ns; /* per record */
         char *bytes;               /* the key and value of one put */
@@ -65,8 +65,9 @@ struct bench {
     } writer;
 
     struct consumer {
-        struct connection connection;
+        struct connection *connection;
         struct kho_feed *feed;
+        struct waited_status waited;
         uint64_t *delivered_ns; /* per record, the first delivery, or 0 */
         bool caught_up;
         int error;
@@ -109,7 +110,7 @@ static int run_batches(struct bench *b, records_call call, double *ret_rate)
                                     .record_max = VALUE_KEY + b->options->value,
                                     .batch = BATCH,
                                     .inflight = BATCHES};
-    struct connection *connection = &b->writer.connection;
+    struct connection *connection = b->writer.connection;
     int error = phase_run(connection->client, &connection->loop, &plan, &figures);
     if (error != 0)
         return error;
@@ -136,7 +137,7 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
             consumer->delivered_ns[number] = now_ns;
     }
     consumer->caught_up = caught_up != 0;
-    connection_done(client, status, &consumer->connection);
+    waited_status_cb(client, status, &consumer->waited);
 }
 
 static int consume_round(struct bench *b)
@@ -144,9 +145,10 @@ static int consume_round(struct bench *b)
     struct consumer *consumer = &b->consumer;
     int error;
     do {
-        error = connection_wait(&consumer->connection,
-                                kho_feed_next(consumer->connection.client, consumer->feed,
-                                              CONNECTION_DEADLINE_MS, on_page, b, NULL));
+        error = connection_await(consumer->connection,
+                                 kho_feed_next(consumer->connection->client, consumer->feed,
+                                               CONNECTION_DEADLINE_MS, on_page, b, NULL),
+                                 &consumer->waited);
     } while (error == 0 && !consumer->caught_up && !interrupt_requested());
     return interrupt_requested() ? -EINTR : error;
 }
@@ -209,7 +211,7 @@ static int write_submit(struct pipeline_call *call)
 static int write_on_schedule(struct bench *b)
 {
     static struct pipeline_call calls[WRITES_IN_FLIGHT];
-    struct pipeline pipeline = {.client = b->writer.connection.client,
+    struct pipeline pipeline = {.client = b->writer.connection->client,
                                 .owner = b,
                                 .prepare = write_prepare,
                                 .submit = write_submit,
@@ -218,7 +220,7 @@ static int write_on_schedule(struct bench *b)
     for (size_t i = 0; i < WRITES_IN_FLIGHT; i++)
         pipeline_add(&pipeline, &calls[i]);
     b->writer.next = b->options->records;
-    int error = pipeline_run(&pipeline, &b->writer.connection.loop);
+    int error = pipeline_run(&pipeline, &b->writer.connection->loop);
     return error != 0 ? error : pipeline.call_error != 0 ? pipeline.call_error : b->writer.error;
 }
 
@@ -246,7 +248,7 @@ static int measure_catch_up(struct bench *b)
         error =
             connection_open(&consumer->connection, b->driver.seeds, b->driver.load_certs, false);
     if (error == 0)
-        error = kho_feed_open(consumer->connection.client, COLLECTION, NULL, &consumer->feed);
+        error = kho_feed_open(consumer->connection->client, COLLECTION, NULL, &consumer->feed);
     uint64_t began_ns = uv_hrtime();
     if (error == 0)
         error = consume_round(b);
@@ -334,8 +336,8 @@ int feed_main(const struct args *args)
     driver_describe(&b.driver);
     if (run(&b))
         report_print(&b.driver.report);
-    connection_close(&b.consumer.connection);
-    connection_close(&b.writer.connection);
+    connection_close(b.consumer.connection);
+    connection_close(b.writer.connection);
     values_fini(&b.values);
     free(b.writer.bytes);
     free(b.writer.acknowledged_ns);

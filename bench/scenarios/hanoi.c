@@ -217,7 +217,7 @@ static void on_scanned(struct kho *client, int status, const struct kho_result *
     for (size_t i = 0; i < count; i++)
         tally_add(&h->scanned, &results[i]);
     h->scan_done = done != 0;
-    connection_done(client, status, &h->population.connection);
+    waited_status_cb(client, status, &h->population.waited);
 }
 
 static void scan_citizens(struct hanoi *h)
@@ -225,11 +225,12 @@ static void scan_citizens(struct hanoi *h)
     struct population *p = &h->population;
     struct kho_scan *scan = NULL;
     uint64_t began_ns = uv_hrtime();
-    int error = kho_scan_open(p->connection.client, POPULATION, 0, &scan);
+    int error = kho_scan_open(p->connection->client, POPULATION, 0, &scan);
     while (error == 0 && !h->scan_done && !interrupt_requested())
-        error = connection_wait(&p->connection,
-                                kho_scan_next(p->connection.client, scan, 0, on_scanned, h, NULL));
-    kho_scan_close(p->connection.client, scan);
+        error = connection_await(p->connection,
+                                 kho_scan_next(p->connection->client, scan, 0, on_scanned, h, NULL),
+                                 &p->waited);
+    kho_scan_close(p->connection->client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     driver_check(&p->driver, error, "cannot scan " POPULATION);
     if (!h->scan_done)

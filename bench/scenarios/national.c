@@ -136,9 +136,10 @@ static void citizens_check(struct population *p, uint64_t citizens, const char *
  * its next attempt to reconnect. */
 static void node_crash(struct population *p, uint64_t citizens)
 {
-    connection_close(&p->connection);
+    connection_close(p->connection);
+    p->connection = NULL;
     fprintf(stderr, "killing node %s with SIGKILL, and waiting for its restart\n",
-            p->driver.local.nodes[0].name);
+            p->driver.local.layout.nodes[0].name);
     int error = local_cluster_kill(&p->driver.local, 0);
     uint64_t began_ns = uv_hrtime();
     if (error != 0 || local_cluster_start(&p->driver.local, 0) != 0) {

@@ -10,6 +10,8 @@
 
 #include "bench/util/clock.h"
 #include "bench/util/proc_stats.h"
+#include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/node_conditions.h"
 
 enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000, CLUSTER_STATS_MS = 2000 };
 
@@ -92,7 +94,7 @@ void population_measure(struct population *p, struct phase_plan plan)
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = p->batch;
     plan.inflight = p->inflight;
-    int error = phase_run(p->connection.client, &p->connection.loop, &plan, f);
+    int error = phase_run(p->connection->client, &p->connection->loop, &plan, f);
     f->cpu_client = (double)(clock_cpu_ns() - client_ns) / 1e9;
     struct node_stats after = nodes_read(p);
     f->cpu_nodes =
@@ -109,7 +111,7 @@ void population_verify(struct population *p, const char *name, uint64_t records)
     int error = 0;
     uint64_t began_ns = uv_hrtime();
     for (size_t i = 0; error == 0 && i < p->driver.collections.count; i++)
-        error = connection_verify(&p->driver.admin, p->driver.collections.names[i], &sum);
+        error = collection_verify(p->driver.admin, p->driver.collections.names[i], &sum);
     driver_check(&p->driver, error, "cannot verify the replicas");
     double differing = sum.partitions_differing, found = (double)sum.records;
     double unreached = sum.partitions_unreached, damaged = sum.partitions_damaged;
@@ -128,7 +130,7 @@ void population_verify(struct population *p, const char *name, uint64_t records)
 void population_flush(struct population *p)
 {
     uint64_t began_ns = uv_hrtime();
-    int error = connection_flush(&p->connection);
+    int error = connection_flush(p->connection);
     driver_check(&p->driver, error, "cannot flush the writes to all replicas");
     report_row(&p->driver.report, "flush.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
 }
@@ -160,9 +162,9 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     struct population *p = arg;
     double index = 0, disk = 0, records = 0;
     for (size_t i = 0; i < count; i++) {
-        double node_records = (double)connection_stat(&nodes[i], "records");
-        double bytes = (double)connection_stat(&nodes[i], "segment_bytes");
-        index += (double)connection_stat(&nodes[i], "index_bytes");
+        double node_records = (double)node_stat(&nodes[i], STAT_records);
+        double bytes = (double)node_stat(&nodes[i], STAT_segment_bytes);
+        index += (double)node_stat(&nodes[i], STAT_index_bytes);
         disk += bytes;
         records += node_records;
         report_subrow(&p->driver.report, "disk.per_record", nodes[i].name,
@@ -172,21 +174,22 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         report_row(&p->driver.report, "disk.per_record", disk / records, "bytes");
     if (count > 0 && records / (double)count >= MEMORY_ROW_RECORDS_MIN)
         report_row(&p->driver.report, "memory.per_record", index / records, "bytes");
-    connection_done(client, status, &p->driver.admin);
+    waited_status_cb(client, status, &p->waited);
 }
 
 void population_measure_space(struct population *p)
 {
     if (!driver_connect_admin(&p->driver))
         return;
-    int error = connection_wait(
-        &p->driver.admin, kho_status(p->driver.admin.client, CONNECTION_DEADLINE_MS, on_status, p));
+    int error = connection_await(
+        p->driver.admin, kho_status(p->driver.admin->client, CONNECTION_DEADLINE_MS, on_status, p),
+        &p->waited);
     driver_check(&p->driver, error, "cannot read the status of the nodes");
     for (size_t i = 0; i < p->driver.local.node_count; i++) {
         struct process_usage usage;
-        if (process_usage(p->driver.local.nodes[i].pid, &usage) != 0)
+        if (process_usage(local_cluster_pid(&p->driver.local, i), &usage) != 0)
             continue;
-        report_subrow(&p->driver.report, "memory.rss", p->driver.local.nodes[i].name,
+        report_subrow(&p->driver.report, "memory.rss", p->driver.local.layout.nodes[i].name,
                       (double)usage.rss_bytes / 1e6, "MB");
     }
 }
@@ -224,7 +227,7 @@ static void print_phase_cpu(const struct population *p)
 
 int population_finish(struct population *p, const char *success)
 {
-    connection_close(&p->connection);
+    connection_close(p->connection);
     census_fini(&p->census);
     if (p->phase_count > 0) {
         print_phases(p);

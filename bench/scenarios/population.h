@@ -24,7 +24,8 @@ enum { POPULATION_PHASES_MAX = 7 };
 struct population {
     struct census census;
     struct driver driver;
-    struct connection connection;
+    struct connection *connection;
+    struct waited_status waited;
     uint64_t seed, batch, inflight;
     struct phase_figures phases[POPULATION_PHASES_MAX]; /* one per call of population_measure() */
     size_t phase_count;

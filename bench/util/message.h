@@ -5,6 +5,9 @@
 
 #include <err.h>
 #include <stdarg.h>
+#include <stdio.h>
+
+#include "client/ops/base/error.h"
 
 /* Prints why the caller fails, and returns -1. */
 __attribute__((format(printf, 1, 2))) static inline int fail(const char *format, ...)
@@ -13,6 +16,14 @@ __attribute__((format(printf, 1, 2))) static inline int fail(const char *format,
     va_start(arguments, format);
     vwarnx(format, arguments);
     va_end(arguments);
+    return -1;
+}
+
+/* Prints the failure of an operation, and returns -1. */
+static inline int fail_with(const struct ops_error *error)
+{
+    warnx("%s", error->message);
+    fputs(error->details, stderr);
     return -1;
 }
 

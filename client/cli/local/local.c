@@ -12,8 +12,7 @@
 #include "client/ops/local/process.h"
 
 enum { NODES_DEFAULT = 3, MEMORY_SHARD_MB = 256 };
-#define SEGMENT_SIZE_DEFAULT "32M"
-#define MONITOR_URL_FORMAT   "http://127.0.0.1:%u/"
+#define MONITOR_URL_FORMAT "http://127.0.0.1:%u/"
 
 static const char *local_dir_option(const struct args *args)
 {
@@ -158,7 +157,7 @@ static int create_directory(const struct args *args, struct local *local)
     else
         snprintf(local->memory, sizeof local->memory, "%uM", MEMORY_SHARD_MB * (1 + local->shards));
     snprintf(local->segment_size, sizeof local->segment_size, "%s",
-             segment_size != NULL ? segment_size : SEGMENT_SIZE_DEFAULT);
+             segment_size != NULL ? segment_size : LOCAL_SEGMENT_SIZE);
     return local_save(local, &error) == 0 ? 0 : report_local(&error);
 }
 

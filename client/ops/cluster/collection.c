@@ -98,18 +98,29 @@ int collection_rename(struct connection *connection, const char *name, const cha
 
 struct measurement {
     struct waited_status waited;
-    struct collection_size size;
+    struct kho_verify_result *sum;
 };
 
-static void size_cb(struct kho *client, int status, const struct kho_verify_result *results,
-                    size_t count, void *arg)
+static void sum_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                   size_t count, void *arg)
 {
     struct measurement *measurement = arg;
     waited_status_cb(client, status, &measurement->waited);
     for (size_t i = 0; i < count; i++) {
-        measurement->size.records += results[i].records;
-        measurement->size.bytes += results[i].bytes;
+        measurement->sum->records += results[i].records;
+        measurement->sum->bytes += results[i].bytes;
+        measurement->sum->partitions_differing += results[i].partitions_differing;
+        measurement->sum->partitions_unreached += results[i].partitions_unreached;
+        measurement->sum->partitions_damaged += results[i].partitions_damaged;
     }
+}
+
+int collection_verify(struct connection *connection, const char *name,
+                      struct kho_verify_result *sum)
+{
+    struct measurement measurement = {.sum = sum};
+    int rc = kho_verify(connection->client, name, connection->deadline_ms, sum_cb, &measurement);
+    return connection_await(connection, rc, &measurement.waited);
 }
 
 static int describe_drop(const struct connection *connection, const char *name, int status,
@@ -126,13 +137,12 @@ static int describe_drop(const struct connection *connection, const char *name, 
 int collection_plan_drop(struct connection *connection, const char *name,
                          struct collection_size *ret_size, struct ops_error *error)
 {
-    struct measurement measurement = {.waited.done = false};
+    struct kho_verify_result sum = {0};
     if (connection_collection_held(connection, name))
         return describe(name, KHO_EHELD, error);
-    int rc = kho_verify(connection->client, name, connection->deadline_ms, size_cb, &measurement);
-    rc = connection_await(connection, rc, &measurement.waited);
+    int rc = collection_verify(connection, name, &sum);
     if (rc == 0)
-        *ret_size = measurement.size;
+        *ret_size = (struct collection_size){sum.records, sum.bytes};
     return describe_drop(connection, name, rc, error);
 }
 

@@ -17,6 +17,11 @@ int collection_set(struct connection *connection, const struct kho_collection_in
 int collection_rename(struct connection *connection, const char *name, const char *to,
                       bool take_over, struct ops_error *error);
 
+/* Compares the replicas of a collection, or of all if `name` is NULL, and adds the numbers of
+ * records, bytes and faulty partitions to `sum`. Returns the status of kho_verify(). */
+int collection_verify(struct connection *connection, const char *name,
+                      struct kho_verify_result *sum);
+
 /* The size of a collection according to its reachable replicas. `records` includes tombstones. */
 struct collection_size {
     uint64_t records, bytes;

@@ -14,6 +14,7 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
 
 enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, SLOW_MS = 2000 };
@@ -39,6 +40,7 @@ int connection_await(struct connection *connection, int started, struct waited_s
     if (started != 0)
         return started;
     connection_wait(connection, &waited->done);
+    waited->done = false;
     return waited->status;
 }
 
@@ -140,7 +142,7 @@ void connection_close(struct connection *connection)
         kho_close(connection->client, closed_cb, connection);
     else
         connection->closed = true;
-    while (!connection->closed && !connection->timed_out)
+    while (!connection->closed && (connection->target.lingers || !connection->timed_out))
         uv_run(&connection->loop, UV_RUN_ONCE);
     if (!connection->closed) {
         connection->next = closing_connections;
@@ -309,4 +311,31 @@ int connection_create_collection(struct connection *connection, const char *coll
                                         waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);
     return rc == KHO_ECOLLECTIONEXISTS ? 0 : rc;
+}
+
+struct stat_query {
+    const char *node;
+    enum wire_stat stat;
+    uint64_t value;
+    bool done;
+};
+
+static void stat_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                    size_t count, void *arg)
+{
+    struct stat_query *query = arg;
+    (void)client;
+    for (size_t i = 0; status == 0 && i < count; i++)
+        if (strcmp(nodes[i].name, query->node) == 0)
+            query->value = node_stat(&nodes[i], query->stat);
+    query->done = true;
+}
+
+uint64_t connection_node_stat(struct connection *connection, const char *node, enum wire_stat stat,
+                              uint32_t deadline_ms)
+{
+    struct stat_query query = {.node = node, .stat = stat};
+    if (kho_status(connection->client, deadline_ms, stat_cb, &query) == 0)
+        connection_wait(connection, &query.done);
+    return query.value;
 }

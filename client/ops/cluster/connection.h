@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <internal/base/stats.h>
 #include <kho/admin.h>
 #include <uv.h>
 
@@ -67,7 +68,7 @@ struct waited_status {
 };
 void waited_status_cb(struct kho *client, int status, void *arg);
 /* Returns the status of such a call. `started` is the return value of the function that starts it.
- */
+ * Afterwards, `waited` is ready for another call. */
 int connection_await(struct connection *connection, int started, struct waited_status *waited);
 
 /* Fetches the committed map from the map authority, because a seed may hold an outdated one. If
@@ -100,5 +101,9 @@ bool connection_collection_held(struct connection *connection, const char *colle
 /* Creates a collection with the default settings, unless it exists. Returns 0 or an error code.
  * kho.health is not audited, because it has no personal data and the probes would fill the log. */
 int connection_create_collection(struct connection *connection, const char *collection);
+
+/* Queries a statistic of one node. Returns 0 if the node does not respond. */
+uint64_t connection_node_stat(struct connection *connection, const char *node, enum wire_stat stat,
+                              uint32_t deadline_ms);
 
 #endif

@@ -19,6 +19,7 @@
 #include <internal/base/base.h>
 #include <kho/admin.h>
 
+#include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,
@@ -319,14 +320,8 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
         local_fini(ret_local);
         return rc;
     }
-    unsigned port = first_port(ret_local->dir);
-    for (size_t i = 0; i < count; i++, port++) {
-        while (port < 65536 && !port_is_free((uint16_t)port))
-            port++;
-        name_node(i, ret_local->nodes[i].name);
-        ret_local->nodes[i].port = (uint16_t)port;
-    }
-    ret_local->count = count;
+    while (ret_local->count < count)
+        local_add_node(ret_local);
     return 0;
 }
 
@@ -334,11 +329,22 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
  */
 static uint16_t next_port(const struct local *local)
 {
-    uint64_t port = 1 + kho_max(kho_max(local->nodes[local->count - 1].port, local->monitor.port),
-                                kho_max(local->etcd.port, local->etcd_peer));
+    uint64_t port =
+        local->count == 0
+            ? first_port(local->dir)
+            : 1 + kho_max(kho_max(local->nodes[local->count - 1].port, local->monitor.port),
+                          kho_max(local->etcd.port, local->etcd_peer));
     while (port < 65535 && !port_is_free((uint16_t)port))
         port++;
     return (uint16_t)port;
+}
+
+void local_add_node(struct local *local)
+{
+    KHO_ASSERT(local->count < LOCAL_NODES_MAX);
+    name_node(local->count, local->nodes[local->count].name);
+    local->nodes[local->count].port = next_port(local);
+    local->count++;
 }
 
 void local_add_etcd(struct local *local)
@@ -352,12 +358,8 @@ void local_add_monitor(struct local *local)
     local->monitor = (struct local_node){.name = "monitor", .port = next_port(local)};
 }
 
-int local_save(const struct local *local, struct ops_error *error)
+static void write_description(const struct local *local, FILE *out)
 {
-    char file[PATH_MAX], part[PATH_MAX];
-    FILE *out = fopen(local_path(local, NULL, "cluster.part", part), "we");
-    if (out == NULL)
-        goto fail;
     fprintf(out, "# A local cluster of kho; 'kho local' reads and writes this.\n");
     for (size_t i = 0; i < local->count; i++)
         fprintf(out, "node %s %u\n", local->nodes[i].name, local->nodes[i].port);
@@ -369,16 +371,18 @@ int local_save(const struct local *local, struct ops_error *error)
         fprintf(out, "monitor %u\n", local->monitor.port);
     if (local->secure)
         fputs("secure\n", out);
-    bool good = fflush(out) == 0 && fsync(fileno(out)) == 0;
-    if (fclose(out) != 0 || !good)
-        goto fail;
-    if (rename(part, local_path(local, NULL, "cluster", file)) == 0)
-        return 0;
-fail:;
-    int rc = -errno;
-    unlink(part);
-    ops_fail(error, rc, "cannot write %s/cluster: %s", local->dir, kho_strerror(rc));
-    return rc;
+}
+
+int local_save(const struct local *local, struct ops_error *error)
+{
+    char path[PATH_MAX];
+    struct atomic_file file;
+    int rc = atomic_file_open(&file, local_path(local, NULL, "cluster", path));
+    if (rc == 0) {
+        write_description(local, file.out);
+        rc = atomic_file_close(&file, 0);
+    }
+    return rc == 0 ? 0 : ops_fail(error, rc, "cannot write %s: %s", path, kho_strerror(rc));
 }
 
 void local_fini(struct local *local)

@@ -31,7 +31,8 @@
 #define LOCAL_MONITOR_CERTS LOCAL_CA "/monitor/" LOCAL_PRINCIPAL
 #define LOCAL_NODE_CERTS    LOCAL_CA "/node" /* has a subdirectory per node */
 
-#define LOCAL_KEY_FILE "master-key" /* in the directory of each node */
+#define LOCAL_SEGMENT_SIZE "32M"        /* the default */
+#define LOCAL_KEY_FILE     "master-key" /* in the directory of each node */
 
 enum { LOCAL_NODES_MAX = 48, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
 enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 2 }; /* with etcd and the monitor */
@@ -77,6 +78,8 @@ int local_load(const char *dir, struct local *ret_local, struct ops_error *error
  * `count` nodes. The caller fills in the node settings and calls local_save(). Returns 0 or -errno.
  */
 int local_create(const char *dir, size_t count, struct local *ret_local, struct ops_error *error);
+/* Picks a name and a free port for another node. The caller then calls local_save(). */
+void local_add_node(struct local *local);
 /* Picks free ports for an etcd. The caller then calls local_save(). */
 void local_add_etcd(struct local *local);
 /* Picks a free port for a monitor. The caller then calls local_save(). */

@@ -17,43 +17,16 @@
 
 enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
 
-struct stat_query {
-    const char *node;
-    enum wire_stat stat;
-    uint64_t value;
-    bool done;
-};
-
-static void stat_cb(struct kho *client, int status, const struct kho_node_status *nodes,
-                    size_t count, void *arg)
-{
-    struct stat_query *query = arg;
-    (void)client;
-    for (size_t i = 0; status == 0 && i < count; i++)
-        if (strcmp(nodes[i].name, query->node) == 0)
-            query->value = node_stat(&nodes[i], query->stat);
-    query->done = true;
-}
-
-/* Returns a statistic of one node, or 0 if it is unknown. */
-static uint64_t query_stat(struct connection *connection, const char *node, enum wire_stat stat)
-{
-    struct stat_query query = {.node = node, .stat = stat};
-    if (kho_status(connection->client, STATUS_MS, stat_cb, &query) == 0)
-        connection_wait(connection, &query.done);
-    return query.value;
-}
-
 /* Warns if the node's audit log is not collected. It waits up to two seconds for an auditor. */
 static void check_audit_log(const struct rebalance *rebalance, const char *node, bool has_auditor)
 {
     struct connection *connection = rebalance->connection;
     struct small_text size;
     enum wire_stat stat = has_auditor ? STAT_audit_backlog_bytes : STAT_audit_bytes;
-    uint64_t bytes = query_stat(connection, node, stat);
+    uint64_t bytes = connection_node_stat(connection, node, stat, STATUS_MS);
     for (int i = 0; has_auditor && bytes > 0 && i < COLLECT_POLLS; i++) {
         connection_sleep(connection, 100);
-        bytes = query_stat(connection, node, stat);
+        bytes = connection_node_stat(connection, node, stat, STATUS_MS);
     }
     if (bytes > 0)
         ops_warn(rebalance->observer,
@@ -72,7 +45,8 @@ static int await_rewrite(const struct rebalance *rebalance, const char *node,
     for (uint32_t pause_ms = POLL_MIN_MS;
          status == 0 && call->receipt->state == KHO_RECEIPT_OPEN && call->nodes[0].cause == 0;
          pause_ms = pause_ms < POLL_MAX_MS ? pause_ms + POLL_MIN_MS : pause_ms) {
-        uint64_t left = query_stat(connection, node, STAT_erasure_pending_bytes);
+        uint64_t left =
+            connection_node_stat(connection, node, STAT_erasure_pending_bytes, STATUS_MS);
         progress.total = left > progress.total ? left : progress.total;
         progress.bytes = progress.done = progress.total - left;
         ops_progress(rebalance->observer, &progress);

@@ -134,7 +134,7 @@ int local_signal(const struct local *local, const struct local_node *node, int s
     if (syscall(SYS_pidfd_send_signal, fd, signal_number, NULL, 0) != 0 && errno != ESRCH)
         rc = -errno;
     struct pollfd exit_poll = {.fd = fd, .events = POLLIN};
-    if (rc == 0 && poll(&exit_poll, 1, STOP_MS) == 0)
+    if (rc == 0 && TEMP_FAILURE_RETRY(poll(&exit_poll, 1, STOP_MS)) == 0)
         rc = -ETIMEDOUT;
     close(fd);
     if (rc == 0)
@@ -236,11 +236,6 @@ static int run_and_wait(uv_loop_t *loop, struct start *start, const char **argv,
     uv_close((uv_handle_t *)&start->process, NULL);
     uv_run(loop, UV_RUN_NOWAIT);
     return rc;
-}
-
-static void sleep_until_next_poll(void)
-{
-    nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
 }
 
 static int open_log(struct start *start)
@@ -390,7 +385,7 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count,
         }
         if (serving == count)
             return 0;
-        sleep_until_next_poll();
+        uv_sleep(POLL_MS);
     }
 }
 

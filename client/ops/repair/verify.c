@@ -8,7 +8,6 @@
 static int await(struct verify_run *run, int started)
 {
     int rc = connection_await(run->connection, started, &run->waited);
-    run->waited.done = false;
     ops_progress(run->observer, NULL);
     return rc;
 }
