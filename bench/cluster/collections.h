@@ -10,8 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <kho/kho.h>
-
 #include "bench/cluster/node_stats.h"
 
 #define COLLECTIONS_PREFIX   "bench."

@@ -12,7 +12,7 @@
  * Việt Nam" (2005). The middle and given names are common ones with estimated weights. */
 #include "bench/data/name_tables.h"
 
-#define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
+#include <internal/base/base.h>
 
 const struct province provinces[] = {
     {"001", "Hà Nội", 7600},
@@ -79,7 +79,7 @@ const struct province provinces[] = {
     {"095", "Bạc Liêu", 1},
     {"096", "Cà Mau", 1},
 };
-const size_t province_count = COUNT_OF(provinces);
+const size_t province_count = KHO_COUNT_OF(provinces);
 
 const struct district districts[] = {
     {"quận Ba Đình",
@@ -200,7 +200,7 @@ const struct district districts[] = {
      {"thị trấn Đại Nghĩa", "xã Đồng Tâm", "xã Tuy Lai", "xã Lê Thanh", "xã Hương Sơn",
       "xã Hợp Tiến"}},
 };
-const size_t district_count = COUNT_OF(districts);
+const size_t district_count = KHO_COUNT_OF(districts);
 
 const struct weighted families[] = {
     {"Nguyễn", 384}, {"Trần", 121}, {"Lê", 95},  {"Phạm", 70}, {"Hoàng", 51}, {"Phan", 45},
@@ -210,7 +210,7 @@ const struct weighted families[] = {
     {"Trương", 8},   {"Chu", 5},    {"Kiều", 3}, {"Khuất", 2}, {"Phùng", 4},  {"Quách", 3},
     {"Nghiêm", 2},   {"Tống", 2},   {"Thái", 2}, {"Bạch", 1},  {"Phí", 1},    {"Vương", 2},
 };
-const size_t family_count = COUNT_OF(families);
+const size_t family_count = KHO_COUNT_OF(families);
 
 const struct weighted middles_male[] = {
     {"Văn", 300}, {"Đức", 90},   {"Minh", 80},  {"Quang", 70}, {"Xuân", 60}, {"Hữu", 50},
@@ -218,7 +218,7 @@ const struct weighted middles_male[] = {
     {"Mạnh", 30}, {"Quốc", 30},  {"Trọng", 25}, {"Việt", 25},  {"Duy", 20},  {"Huy", 15},
     {"Bá", 12},   {"Gia", 12},   {"Khắc", 10},  {"Thế", 20},   {"Tiến", 20}, {"Hoàng", 20},
 };
-const size_t middle_male_count = COUNT_OF(middles_male);
+const size_t middle_male_count = KHO_COUNT_OF(middles_male);
 
 const struct weighted middles_female[] = {
     {"Thị", 420},     {"Thu", 50},       {"Ngọc", 50},       {"Thị Thu", 45}, {"Phương", 40},
@@ -227,7 +227,7 @@ const struct weighted middles_female[] = {
     {"Mai", 20},      {"Khánh", 15},     {"Quỳnh", 15},      {"Diệu", 12},    {"Thị Minh", 12},
     {"Hà", 10},       {"Bảo", 8},        {"Thị Phương", 15}, {"Lan", 10},
 };
-const size_t middle_female_count = COUNT_OF(middles_female);
+const size_t middle_female_count = KHO_COUNT_OF(middles_female);
 
 const struct weighted givens_male[] = {
     {"Hùng", 45},  {"Tuấn", 45}, {"Dũng", 42},  {"Anh", 40},   {"Minh", 38},  {"Hải", 34},
@@ -238,7 +238,7 @@ const struct weighted givens_male[] = {
     {"Thịnh", 12}, {"Phúc", 14}, {"Nghĩa", 12}, {"Hoàng", 16}, {"Bảo", 12},   {"Quyết", 8},
     {"Khôi", 8},   {"Tâm", 8},   {"Lợi", 8},    {"Khoa", 10},
 };
-const size_t given_male_count = COUNT_OF(givens_male);
+const size_t given_male_count = KHO_COUNT_OF(givens_male);
 
 const struct weighted givens_female[] = {
     {"Hương", 45}, {"Hà", 42},    {"Lan", 38},   {"Hoa", 34},  {"Thảo", 34},   {"Linh", 40},
@@ -249,7 +249,7 @@ const struct weighted givens_female[] = {
     {"Ngân", 16},  {"Giang", 16}, {"Thanh", 18}, {"Xuân", 10}, {"Hường", 12},  {"Duyên", 10},
     {"Diệp", 8},   {"My", 10},    {"Châu", 10},  {"Oanh", 14},
 };
-const size_t given_female_count = COUNT_OF(givens_female);
+const size_t given_female_count = KHO_COUNT_OF(givens_female);
 
 /* The weights are tenths of a percent of Hà Nội's population in the 2019 census. Small values are
  * rounded up. */
@@ -257,7 +257,7 @@ const struct weighted ethnicities[] = {
     {"Kinh", 978}, {"Mường", 10}, {"Tày", 4}, {"Thái", 2},
     {"Nùng", 2},   {"Dao", 2},    {"Hoa", 1}, {"Mông", 1},
 };
-const size_t ethnicity_count = COUNT_OF(ethnicities);
+const size_t ethnicity_count = KHO_COUNT_OF(ethnicities);
 
 const struct weighted occupations[] = {
     {"công nhân", 200},
@@ -272,4 +272,4 @@ const struct weighted occupations[] = {
     {"lái xe", 35},
     {"công chức", 60},
 };
-const size_t occupation_count = COUNT_OF(occupations);
+const size_t occupation_count = KHO_COUNT_OF(occupations);

@@ -3,7 +3,6 @@
 #define KHO_BENCH_DATA_NAME_TABLES_H
 
 #include <stddef.h>
-#include <stdint.h>
 
 /* A text and its frequency relative to the other entries of its table. */
 struct weighted {

@@ -3,7 +3,6 @@
 #define KHO_BENCH_ENGINE_OPTIONS_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include "bench/driver/driver_options.h"

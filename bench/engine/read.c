@@ -9,8 +9,6 @@
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 
-#include <kho/kho.h>
-
 enum {
     DEPTH = 32,
     GROUP = STORE_LOOKUP_BATCH,

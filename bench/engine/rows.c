@@ -3,7 +3,6 @@
 
 #include <internal/base/base.h>
 
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -4,8 +4,6 @@
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 
-#include <errno.h>
-
 enum {
     RESTART_STANDARD_RECORDS = 10000000,
     REQUESTS_MAX = 10000000,

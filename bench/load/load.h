@@ -6,8 +6,6 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include <kho/kho.h>
-
 #include "bench/load/workload.h"
 #include "bench/util/histogram.h"
 

@@ -3,7 +3,6 @@
 #define KHO_BENCH_LOAD_LOAD_OPTIONS_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include <kho/kho.h>

@@ -3,7 +3,6 @@
 #include "bench/load/overhead.h"
 
 #include <stdlib.h>
-#include <string.h>
 #include <uv.h>
 
 #include "bench/util/clock.h"

@@ -6,8 +6,6 @@
  * no larger than its interface allows. */
 #include "bench/rig/memory_conn.h"
 
-#include <kho/kho.h>
-
 #include "bench/util/message.h"
 
 enum { OUT_BYTES = 4 << 20, IN_BYTES = 1 << 20, RECEIVE_MAX = 256 << 10, CHECKED_ONE_IN = 16 };

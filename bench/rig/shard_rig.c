@@ -10,7 +10,6 @@
 
 #include <internal/program/logger.h>
 #include <internal/proto/map.h>
-#include <kho/kho.h>
 
 #include "bench/util/clock.h"
 #include "bench/util/message.h"

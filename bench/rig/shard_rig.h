@@ -10,7 +10,6 @@
 #include "bench/rig/record_set.h"
 #include "node/io/datadir.h"
 #include "node/io/disk.h"
-#include "node/io/engine/io_engine.h"
 #include "node/shard.h"
 #include "node/store/store.h"
 

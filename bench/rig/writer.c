@@ -6,8 +6,6 @@
  * arrive. */
 #include "bench/rig/writer.h"
 
-#include <kho/kho.h>
-
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"

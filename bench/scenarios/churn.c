@@ -14,9 +14,6 @@
 #include <math.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "bench/scenarios/churn_load.h"
@@ -24,7 +21,6 @@
 #include "bench/util/message.h"
 #include "client/ops/base/clock.h"
 #include "client/ops/cluster/collection.h"
-#include "client/ops/cluster/node_conditions.h"
 #include "client/ops/repair/rebalance.h"
 #include "client/ops/repair/repair_run.h"
 

@@ -19,7 +19,6 @@
 
 #include <internal/base/base.h>
 #include <internal/proto/map.h>
-#include <kho/admin.h>
 
 #include "client/lib/admin/bootstrap.h"
 #include "client/lib/admin/collection.h"
@@ -38,7 +37,6 @@
 #include "client/lib/admin/verify/verify.h"
 #include "client/lib/admin/verify/verify_deep.h"
 #include "client/lib/admin/verify/verify_values.h"
-#include "client/lib/base/etcd_op.h"
 #include "client/lib/base/flush.h"
 #include "client/lib/base/op.h"
 #include "client/lib/base/options.h"

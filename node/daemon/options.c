@@ -12,7 +12,6 @@
 #include <internal/program/help.h>
 #include <internal/program/logger.h>
 
-#include "node/base/op.h"
 #include "node/daemon/capacity.h"
 #include "node/io/datadir.h"
 #include "node/io/loop.h"

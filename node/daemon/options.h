@@ -5,7 +5,6 @@
 #ifndef KHO_NODE_DAEMON_OPTIONS_H
 #define KHO_NODE_DAEMON_OPTIONS_H
 
-#include <internal/base/base.h>
 #include <internal/program/args.h>
 #include <kho/kho.h>
 

@@ -148,11 +148,6 @@ struct listen_peer listen_peer_of(int fd)
     return peer;
 }
 
-bool listen_is_loopback(const struct listen_peer *peer)
-{
-    return peer->any.sa_family != AF_UNSPEC && address_scope_socket(&peer->any) == ADDRESS_LOOPBACK;
-}
-
 bool listen_same_source(const struct listen_peer *a, const struct listen_peer *b)
 {
     if (a->any.sa_family != b->any.sa_family)

@@ -41,7 +41,6 @@ struct listen_log {
 };
 
 struct listen_peer listen_peer_of(int fd);
-bool listen_is_loopback(const struct listen_peer *peer);
 /* Returns true if two peers have the same source, which is an IPv4 address or an IPv6 /64 network.
  * One machine can use any address of such a network. */
 bool listen_same_source(const struct listen_peer *a, const struct listen_peer *b);

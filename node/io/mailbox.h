@@ -7,7 +7,6 @@
 #ifndef KHO_NODE_IO_MAILBOX_H
 #define KHO_NODE_IO_MAILBOX_H
 
-#include <internal/base/base.h>
 #include <internal/proto/map.h>
 #include <internal/proto/wire.h>
 #include <internal/security/tls.h>

@@ -9,8 +9,6 @@
  * other clients are not affected. */
 #include "node/rpc/conn.h"
 
-#include <errno.h>
-
 enum { CONN_PURPOSE_SEND = 1, CONN_PURPOSE_RECEIVE, CONN_PURPOSE_CLOSE };
 
 /* The size of the input buffer is a multiple of this. */

@@ -16,8 +16,6 @@
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
 
-#include <errno.h>
-
 /* --- Summarising tombstones ------------------------------------------------------------------- */
 
 struct tombstone_summary {

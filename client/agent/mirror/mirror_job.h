@@ -3,7 +3,6 @@
 #define KHO_CLIENT_AGENT_MIRROR_MIRROR_JOB_H
 
 #include "client/agent/common/job.h"
-#include "client/ops/base/observer.h"
 
 /* The options that the job and the command share. */
 #define MIRROR_OPTIONS                                                                             \

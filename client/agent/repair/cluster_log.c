@@ -2,7 +2,6 @@
 #include "client/agent/repair/cluster_log.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include <internal/program/logger.h>
 

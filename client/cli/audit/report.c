@@ -5,8 +5,6 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include <internal/program/args.h>
-
 #include "client/agent/audit/audit_job.h"
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/files.h"

@@ -5,7 +5,6 @@
 
 #include "client/agent/backup/backup_job.h"
 #include "client/cli/common/commands.h"
-#include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"

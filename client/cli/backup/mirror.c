@@ -1,7 +1,6 @@
 /* mirror.c: `kho mirror` runs the mirror job in the foreground, or ends a mirror. */
 #include "client/agent/mirror/mirror_job.h"
 #include "client/cli/common/commands.h"
-#include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/mirror/promote.h"

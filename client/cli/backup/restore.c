@@ -4,7 +4,6 @@
 #include "client/agent/common/key_options.h"
 #include "client/agent/common/target_args.h"
 #include "client/cli/common/commands.h"
-#include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/backup/restore.h"

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "client/cli/cluster/zone_warning.h"
-#include "client/cli/common/commands.h"
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"

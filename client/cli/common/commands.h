@@ -4,8 +4,6 @@
 
 #include <internal/program/args.h>
 
-#include "client/agent/common/exit_code.h"
-
 /* Records */
 extern const struct command command_put;
 extern const struct command command_get;

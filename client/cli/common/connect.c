@@ -6,7 +6,6 @@
 
 #include <internal/security/credentials.h>
 
-#include "client/cli/common/commands.h"
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/rules.h"

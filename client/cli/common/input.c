@@ -8,7 +8,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
 #include "client/ops/health/reserved.h"
 

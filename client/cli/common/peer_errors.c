@@ -2,7 +2,6 @@
  * errors are saved at that point and printed by main(). No command needs to know about them. */
 #include "client/cli/common/peer_errors.h"
 
-#include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
 
 #include <stdlib.h>

@@ -5,7 +5,6 @@
 #include <string.h>
 #include <time.h>
 
-#include "client/agent/common/kho_conf.h"
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/local_dir.h"
 

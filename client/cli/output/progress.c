@@ -2,8 +2,6 @@
 #include "client/cli/output/progress.h"
 
 #include <stdio.h>
-#include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/cli/output/print.h"

@@ -2,7 +2,6 @@
  *
  * If a record's header cannot be read, the error is printed and determines the exit code. The
  * listing continues with the next record. */
-#include <inttypes.h>
 #include <string.h>
 
 #include "client/cli/common/commands.h"

@@ -11,7 +11,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
 #include "client/cli/repair/repair_report.h"

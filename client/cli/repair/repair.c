@@ -2,7 +2,6 @@
  * daemon (agent/repair/), or to accept a loss (accept_loss.c). `kho expire` runs the daemon's
  * other job, the deletion of expired records (ops/repair/expiry.h), once. */
 #include <errno.h>
-#include <string.h>
 
 #include "client/agent/repair/repair.h"
 #include "client/cli/common/commands.h"

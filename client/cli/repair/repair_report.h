@@ -7,7 +7,6 @@
 #include <internal/program/args.h>
 
 #include "client/agent/repair/repair.h"
-#include "client/cli/common/connect.h"
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/repair/repair_run.h"

@@ -6,8 +6,6 @@
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
-#include "client/cli/output/print.h"
-#include "client/ops/cluster/rules.h"
 #include "client/ops/policy/policy.h"
 
 /* The part of a command that needs the cluster. It returns an exit code. */

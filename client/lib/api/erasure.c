@@ -1,6 +1,5 @@
 /* erasure.c: the public functions of include/kho/erasure.h. They check their arguments and pass
  * them to the core (client/lib/erasure/). */
-#include <errno.h>
 #include <stdio.h>
 
 #include <internal/security/credentials.h>

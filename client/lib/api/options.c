@@ -12,7 +12,6 @@
 #include <internal/base/address.h>
 #include <internal/base/base.h>
 #include <internal/base/units.h>
-#include <internal/proto/key.h>
 
 #include "client/lib/io/certs.h"
 

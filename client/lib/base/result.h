@@ -6,7 +6,6 @@
 #ifndef KHO_CLIENT_LIB_BASE_RESULT_H
 #define KHO_CLIENT_LIB_BASE_RESULT_H
 
-#include <internal/base/base.h>
 #include <internal/proto/map.h>
 #include <kho/admin.h>
 #include <kho/audit.h>

@@ -23,7 +23,6 @@
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
-#include "client/lib/rpc/routing.h"
 
 /* A replica may need a moment to receive a tombstone or a map that has already been sent. */
 #define RETRY_NS    (20 * CLIENT_MS_NS)

@@ -6,8 +6,6 @@
 #ifndef KHO_CLIENT_LIB_IO_SECURE_H
 #define KHO_CLIENT_LIB_IO_SECURE_H
 
-#include <internal/security/credentials.h>
-
 #include "client/lib/io/certs.h"
 #include "client/lib/io/net.h"
 

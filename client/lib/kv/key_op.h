@@ -2,7 +2,6 @@
 #ifndef KHO_CLIENT_LIB_KV_KEY_OP_H
 #define KHO_CLIENT_LIB_KV_KEY_OP_H
 
-#include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/state/types.h"
 
 /* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it

@@ -14,7 +14,6 @@
 #include "client/lib/kv/kv_call.h"
 
 #include "client/lib/base/flush.h"
-#include "client/lib/base/quorum.h"
 #include "client/lib/kv/cas.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/replica_op.h"

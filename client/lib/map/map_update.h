@@ -6,7 +6,6 @@
 #include "client/lib/map/etcd_cas.h"
 #include "client/lib/map/map_push.h"
 #include "client/lib/map/signing.h"
-#include "client/lib/rpc/session.h"
 
 struct map_update;
 

@@ -15,7 +15,6 @@
 #ifndef KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_H
 #define KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_H
 
-#include <internal/base/base.h>
 #include <internal/proto/map.h>
 
 #define PLACEMENT_NONE UINT16_MAX

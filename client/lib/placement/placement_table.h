@@ -3,7 +3,6 @@
 #ifndef KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_TABLE_H
 #define KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_TABLE_H
 
-#include "client/lib/placement/placement.h"
 #include "client/lib/placement/targets.h"
 
 #define NO_INDEX UINT32_MAX

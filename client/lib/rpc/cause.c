@@ -4,7 +4,6 @@
 #include <stdarg.h>
 
 #include <internal/base/address.h>
-#include <internal/proto/map_signature.h>
 
 int session_down_cause(const struct session *session)
 {

@@ -8,8 +8,6 @@
  * one collection fails, the others are still backed up. */
 #include "client/ops/backup/backup.h"
 
-#include <internal/base/base.h>
-
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/clock.h"
 #include "client/ops/copy/copy.h"

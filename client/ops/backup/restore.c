@@ -8,8 +8,6 @@
  * later error or a cancellation, the temporary collection is dropped. After a crash it remains. */
 #include "client/ops/backup/restore.h"
 
-#include <internal/base/base.h>
-
 #include "client/ops/base/memory.h"
 #include "client/ops/copy/copy.h"
 

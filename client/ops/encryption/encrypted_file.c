@@ -8,7 +8,6 @@
 #include "client/ops/encryption/encrypted_file.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include <openssl/crypto.h>
 

@@ -5,8 +5,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include <internal/proto/logical_clock.h>
-
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/local_dir.h"
 #include "client/ops/cluster/peers.h"

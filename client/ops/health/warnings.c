@@ -1,7 +1,6 @@
 /* warnings.c: see warnings.h. Each warning gets its advice where it is found, as in problems.c. */
 #include "client/ops/health/warnings.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/ops/base/text.h"

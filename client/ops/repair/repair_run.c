@@ -2,7 +2,6 @@
 #include "client/ops/repair/repair_run.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "client/ops/base/memory.h"
 

@@ -2,7 +2,6 @@
  * is reused between the stat and the put. */
 #include "client/ops/transfer/import_batch.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

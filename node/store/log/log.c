@@ -11,7 +11,6 @@
  * commit is applied (R4). */
 #include "node/store/log/log.h"
 
-#include "node/store/log/log_apply.h"
 #include "node/store/log/log_inflight.h"
 #include "node/store/log/log_space.h"
 #include "node/store/state/usage.h"

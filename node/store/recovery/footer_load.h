@@ -8,7 +8,6 @@
 #ifndef KHO_NODE_STORE_RECOVERY_FOOTER_LOAD_H
 #define KHO_NODE_STORE_RECOVERY_FOOTER_LOAD_H
 
-#include "node/store/format/footer.h"
 #include "node/store/recovery/index_load.h"
 
 enum { FOOTER_LOAD_READS = 16 };

@@ -1,8 +1,6 @@
 /* index_load.c: inserts recovered records into the index (see index_load.h). */
 #include "node/store/recovery/index_load.h"
 
-#include "node/store/format/location.h"
-
 struct index_load_damage {
     uint64_t offset, end;
 };

@@ -17,8 +17,6 @@
 #include "node/store/state/recent.h"
 #include "node/store/state/types.h"
 
-#include <errno.h>
-
 enum store_purpose {
     PURPOSE_ATOMIC_FILE = 1, /* context: struct atomic_file */
     PURPOSE_PREALLOC,        /* context: struct prealloc */
