@@ -4,11 +4,12 @@
  * Each row has its own data directory and baseline file. A round writes to one and then to the
  * other for the same time. The baseline's writes have the mean size of the engine's commits in that
  * round, and at most as many are in flight as the engine allows commits. */
+#include <internal/base/clock.h>
+
 #include "bench/engine/engine.h"
 #include "bench/rig/baseline_cpu.h"
 #include "bench/rig/baseline_disk.h"
 #include "bench/rig/writer.h"
-#include "bench/util/clock.h"
 #include "bench/util/message.h"
 
 enum { MIB = 1 << 20, CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, BASELINE_MIN = 64 * MIB };
@@ -147,7 +148,7 @@ static int values_round(struct testbed *testbed, struct record_set *record_set,
         (uint32_t)kho_min(WRITER_DEPTH_MAX, kho_max(8 * MIB / record_set->value_bytes, 8));
     if (values->overwrite)
         record_set->next = 0;
-    record_set_fill(record_set, record_set->capacity, clock_wall_ms());
+    record_set_fill(record_set, record_set->capacity, wall_clock_ms());
     if (writer_run(&testbed->node, record_set, &next, depth, seconds, &writer) != 0 ||
         commits_baseline(testbed, testbed->baseline, &writer, depth, false, &baseline) != 0)
         return -1;
@@ -291,7 +292,7 @@ static int citizens_round(struct testbed *testbed, struct record_set *record_set
 {
     struct writer_figures writer;
     size_t next = 0;
-    record_set_fill(record_set, record_set->capacity, clock_wall_ms());
+    record_set_fill(record_set, record_set->capacity, wall_clock_ms());
     if (writer_run(&testbed->node, record_set, &next, c->depth, testbed->engine->options->seconds,
                    &writer) != 0)
         return -1;

@@ -5,9 +5,10 @@
  * is running. The rounds then measure both nodes until each citizen has been overwritten twice more
  * on average. The baseline is the size of the blocks, without footers, that the other node writes.
  * Segments are small, so that there are many of them. */
+#include <internal/base/clock.h>
+
 #include "bench/engine/engine.h"
 #include "bench/rig/writer.h"
-#include "bench/util/clock.h"
 #include "bench/util/message.h"
 
 enum { RECORDS_MAX = 2000000, BATCH = 65536, SEGMENT_MIB = 32, OVERWRITES_PER_RECORD = 2 };
@@ -42,9 +43,9 @@ static int side_write(struct compaction *c, struct side *side, uint64_t count, b
         struct writer_figures writer;
         size_t next = 0, batch = (size_t)kho_min(BATCH, count - written);
         if (overwrite)
-            record_set_fill_overwrites(&side->record_set, batch, c->records, clock_wall_ms());
+            record_set_fill_overwrites(&side->record_set, batch, c->records, wall_clock_ms());
         else
-            record_set_fill(&side->record_set, batch, clock_wall_ms());
+            record_set_fill(&side->record_set, batch, wall_clock_ms());
         if (writer_run(&side->node, &side->record_set, &next, WRITER_DEPTH_MAX, 1e6, &writer) != 0)
             return -1;
         figures->records += writer.records;

@@ -7,10 +7,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
+
 #include "bench/engine/stored.h"
 #include "bench/rig/baseline_cpu.h"
 #include "bench/rig/writer.h"
-#include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/proc_stats.h"
@@ -39,7 +40,7 @@ static int batch_write(struct preload *preload)
     struct pack_figures pack;
     size_t next = 0;
     size_t count = (size_t)kho_min(BATCH, preload->records - preload->written);
-    record_set_fill(&preload->record_set, count, clock_wall_ms());
+    record_set_fill(&preload->record_set, count, wall_clock_ms());
     if (writer_run(&preload->node, &preload->record_set, &next, WRITER_DEPTH_MAX, 1e6, &writer) !=
         0)
         return -1;

@@ -4,8 +4,9 @@
  * In the cold row, cache hits are not counted as reads, but their time is included. A cached read
  * does the same work as a request: it hashes the key, prefetches the index in groups, and copies
  * the record into a response. */
+#include <internal/base/clock.h>
+
 #include "bench/engine/stored.h"
-#include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 

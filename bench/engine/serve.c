@@ -5,9 +5,10 @@
  * lists the collection with its values page by page, in several partition ranges at once.
  * 'scan.log' streams the records in disk order, as a backfill does. 'scan.sweep' streams them as
  * kho_scan does, and decompresses them on the same core. */
+#include <internal/base/clock.h>
+
 #include "bench/engine/stored.h"
 #include "bench/rig/memory_conn.h"
-#include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 

@@ -5,7 +5,8 @@
 #include <stdlib.h>
 #include <uv.h>
 
-#include "bench/util/clock.h"
+#include <internal/base/clock.h>
+
 #include "bench/util/histogram.h"
 
 enum { GROUP_BYTES = 64 << 20, OVERHEAD_RECORDS = 100000 };

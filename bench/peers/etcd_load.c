@@ -16,8 +16,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/base/clock.h>
+
 #include "bench/peers/conn.h"
-#include "bench/util/clock.h"
 
 enum {
     GRPC_HEADER = 5,      /* bytes in the header of a gRPC message */

@@ -9,7 +9,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bench/util/clock.h"
+#include <internal/base/clock.h>
+
 #include "bench/util/options.h"
 #include "bench/util/proc_stats.h"
 #include "bench/util/report.h"

@@ -9,8 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/base/clock.h>
+
 #include "bench/peers/conn.h"
-#include "bench/util/clock.h"
 
 enum { WAIT_MS = 10000, COMMAND_MAX = 96 /* maximum bytes of a command without its value */ };
 

@@ -2,9 +2,8 @@
  * the compiler cannot remove the work. */
 #include "bench/rig/baseline_cpu.h"
 
+#include <internal/base/clock.h>
 #include <internal/proto/block_codec.h>
-
-#include "bench/util/clock.h"
 
 enum { BLOCK_BYTES = 16 << 10 };
 

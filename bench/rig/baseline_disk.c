@@ -14,8 +14,8 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
-#include "bench/util/clock.h"
 #include "bench/util/histogram.h"
 #include "bench/util/message.h"
 

@@ -8,10 +8,10 @@
 #include <assert.h>
 #include <errno.h>
 
+#include <internal/base/clock.h>
 #include <internal/program/logger.h>
 #include <internal/proto/map.h>
 
-#include "bench/util/clock.h"
 #include "bench/util/message.h"
 
 enum { TASKS = 4096, BUSY_POLL_NS = 50000 /* the default of kho-node's --busy-poll-us */ };
@@ -23,7 +23,7 @@ static const struct kho_id INCARNATION = {{'e', 'n', 'g', 'i', 'n', 'e'}};
 
 static struct kho_now time_read(void)
 {
-    return (struct kho_now){.mono_ns = clock_ns(), .wall_ms = clock_wall_ms()};
+    return (struct kho_now){.mono_ns = clock_ns(), .wall_ms = wall_clock_ms()};
 }
 
 /* --- Event-loop steps ------------------------------------------------------------------------- */

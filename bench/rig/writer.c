@@ -6,7 +6,8 @@
  * arrive. */
 #include "bench/rig/writer.h"
 
-#include "bench/util/clock.h"
+#include <internal/base/clock.h>
+
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 

@@ -9,6 +9,8 @@
  * Each change is compared with a steady period just before it, so that other activity on the
  * machine affects both alike. A client in this process makes the changes and repairs, as 'kho node'
  * and 'kho repair' do. */
+#include <internal/base/clock.h>
+
 #include "bench/scenarios/scenarios.h"
 
 #include <math.h>
@@ -19,7 +21,6 @@
 #include "bench/scenarios/churn_load.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
-#include "client/ops/base/clock.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/repair/rebalance.h"
 #include "client/ops/repair/repair_run.h"

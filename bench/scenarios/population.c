@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
-#include "bench/util/clock.h"
 #include "bench/util/proc_stats.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/node_conditions.h"

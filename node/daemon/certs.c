@@ -12,16 +12,15 @@
 
 #include <time.h>
 
+#include <internal/base/clock.h>
 #include <internal/program/logger.h>
 
 int certs_load(const char *directory, const struct node_key *key,
                struct credentials **ret_credentials, char error[CERTS_TEXT_MAX])
 {
     struct credentials *credentials;
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    int status = credentials_load(directory, key != NULL ? key->secret : NULL, (uint64_t)now.tv_sec,
-                                  &credentials, error);
+    int status = credentials_load(directory, key != NULL ? key->secret : NULL,
+                                  wall_clock_ms() / 1000, &credentials, error);
     if (status != 0)
         return status;
     const struct principal *self = &credentials_crypto(credentials)->self;

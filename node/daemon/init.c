@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <sys/random.h>
 #include <sys/stat.h>
-#include <time.h>
 
+#include <internal/base/clock.h>
 #include <internal/base/units.h>
 #include <internal/program/logger.h>
 
@@ -46,9 +46,7 @@ static int create(const struct options *options, struct identity *ret_identity, 
     if (identity.segment_bytes == 0)
         identity.segment_bytes =
             capacity_segment_bytes(free_bytes, identity.shard_count, defaults.reserve_bytes);
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    identity.created_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    identity.created_ms = wall_clock_ms();
     ssize_t random_len =
         getrandom(identity.incarnation.bytes, sizeof identity.incarnation.bytes, 0);
     if (random_len != (ssize_t)sizeof identity.incarnation.bytes ||

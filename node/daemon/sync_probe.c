@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
 #include <internal/proto/wire.h>
 
 #include "node/io/datadir.h"
@@ -25,13 +26,6 @@ static struct pending {
     int result;
 } current;
 
-static uint64_t mono_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
-
 static void request_ended(struct task *task, int result)
 {
     struct pending *pending = KHO_CONTAINER_OF(task, struct pending, task);
@@ -42,11 +36,11 @@ static void request_ended(struct task *task, int result)
 /* Returns the request's result, or -ETIMEDOUT if it is still in flight after KHO_STALL_MS. */
 static int request_run(struct io_engine *engine, struct io_request request)
 {
-    uint64_t deadline_ns = mono_ns() + KHO_STALL_MS * 1000000ull;
+    uint64_t deadline_ns = clock_ns() + KHO_STALL_MS * 1000000ull;
     current = (struct pending){.task = {.ended = request_ended}};
     io_engine_start(engine, &current.task, request);
     while (!current.ended) {
-        uint64_t now_ns = mono_ns();
+        uint64_t now_ns = clock_ns();
         int code = now_ns < deadline_ns ? io_engine_wait(engine, deadline_ns - now_ns) : -ETIMEDOUT;
         if (code != 0)
             return code;
@@ -101,11 +95,11 @@ int sync_probe_measure(struct sync_probe *probe, struct io_engine *engine)
     uint64_t durations[WRITES_MAX];
     memset(bytes, 0xA5, FILE_BYTES); /* some devices skip writes of zeros */
     int code = write_durably(engine, probe->fd, bytes, FILE_BYTES, 0);
-    uint64_t end_ns = mono_ns() + DURATION_MS * 1000000ull;
-    while (code == 0 && count < WRITES_MAX && (count == 0 || mono_ns() < end_ns)) {
-        uint64_t begun_ns = mono_ns();
+    uint64_t end_ns = clock_ns() + DURATION_MS * 1000000ull;
+    while (code == 0 && count < WRITES_MAX && (count == 0 || clock_ns() < end_ns)) {
+        uint64_t begun_ns = clock_ns();
         code = write_durably(engine, probe->fd, bytes, len, (uint64_t)count * len % FILE_BYTES);
-        durations[count++] = mono_ns() - begun_ns;
+        durations[count++] = clock_ns() - begun_ns;
     }
     if (code != 0)
         return code;

@@ -21,6 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
 #include <internal/program/logger.h>
 #include <internal/program/notify.h>
 #include <internal/security/openssl_cipher.h>
@@ -68,13 +69,7 @@ static atomic_bool uring_refused;
 
 static struct kho_now time_read(void)
 {
-    struct timespec mono, wall;
-    clock_gettime(CLOCK_MONOTONIC, &mono);
-    clock_gettime(CLOCK_REALTIME, &wall);
-    return (struct kho_now){
-        .mono_ns = (uint64_t)mono.tv_sec * SECOND_NS + (uint64_t)mono.tv_nsec,
-        .wall_ms = (uint64_t)wall.tv_sec * 1000 + (uint64_t)wall.tv_nsec / 1000000,
-    };
+    return (struct kho_now){.mono_ns = clock_ns(), .wall_ms = wall_clock_ms()};
 }
 
 static _Noreturn void engine_failed(int code)
@@ -406,11 +401,9 @@ static void advise_huge_pages(void *memory, size_t bytes)
  * statm is the number of resident pages. A figure that cannot be read stays 0. */
 static void process_stats(uint64_t *stats)
 {
-    struct timespec cpu;
     char text[128] = "";
     stats[STAT_uring_refused] = atomic_load(&uring_refused);
-    if (clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu) == 0)
-        stats[STAT_cpu_us] = (uint64_t)cpu.tv_sec * 1000000 + (uint64_t)cpu.tv_nsec / 1000;
+    stats[STAT_cpu_us] = clock_cpu_ns() / 1000;
     int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return;

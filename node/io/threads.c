@@ -26,6 +26,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
 #include <internal/program/logger.h>
 #include <internal/program/notify.h>
 #include <internal/program/signals.h>
@@ -64,13 +65,6 @@ struct node {
     uint32_t shard_count;
     struct worker *workers;
 };
-
-static uint64_t mono_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
 
 /* --- Threads ---------------------------------------------------------------------------------- */
 
@@ -211,7 +205,7 @@ static void listen_begin(struct node *node, const struct mailbox_summary *summar
     logger_write(LEVEL_INFO, "serving on %s: %s, %u shard%s, %llu records, started in %llu ms",
                  options->address, options->description, node->shard_count,
                  node->shard_count == 1 ? "" : "s", (unsigned long long)summary->records,
-                 (unsigned long long)(mono_ns() - node->started_ns) / 1000000);
+                 (unsigned long long)(clock_ns() - node->started_ns) / 1000000);
     notify_send("READY=1\nSTATUS=serving");
 }
 
@@ -259,7 +253,7 @@ static bool spin_check(struct node *node, uint32_t number, bool late)
  * briefly late after the whole process was paused. */
 static void workers_check(struct node *node, uint32_t started)
 {
-    uint64_t now_ns = mono_ns(), interval_ms = CHECK_INTERVAL_MS;
+    uint64_t now_ns = clock_ns(), interval_ms = CHECK_INTERVAL_MS;
     bool spinning = false;
     for (uint32_t i = 0; i < started; i++) {
         struct worker *worker = &node->workers[i];
@@ -286,7 +280,7 @@ static void supervise(struct node *node, uint32_t started)
         struct pollfd watched[] = {
             {.fd = node->signal_fd, .events = POLLIN},
             {.fd = mailbox_state_eventfd(node->mailboxes), .events = POLLIN}};
-        uint64_t wakeups, now_ns = mono_ns();
+        uint64_t wakeups, now_ns = clock_ns();
         if (now_ns >= node->next_check_ns) {
             workers_check(node, started);
             credentials_refresh(node, false);
@@ -357,7 +351,7 @@ enum loop_exit threads_run(const struct threads_options *options)
     struct node node = {.options = options,
                         .shard_count = options->datadir->identity.shard_count,
                         .encrypted = options->keyring->count > 0,
-                        .started_ns = mono_ns(),
+                        .started_ns = clock_ns(),
                         .watchdog_ms = notify_watchdog_interval_ms()};
     enum loop_exit result = LOOP_FAILED;
     int code;

@@ -23,6 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
 #include <internal/program/logger.h>
 #include <internal/proto/wire_codec.h>
 
@@ -87,13 +88,6 @@ struct tls_handshaker {
     uint64_t polled_ns; /* the input that had arrived by this time has been handled */
     struct listen_log logs[KHO_COUNT_OF(logged_causes) + 1];
 };
-
-static uint64_t mono_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
-}
 
 static struct pending *pending_of(struct queue *link)
 {
@@ -233,7 +227,7 @@ static void failure_report(struct tls_handshaker *handshaker, const struct pendi
         snprintf(why, sizeof why, "its TLS handshake failed (%s): %s", detail,
                  kho_error_sentence(error));
     mailbox_count_failed_handshake(handshaker->mailboxes);
-    listen_log_refusal(&handshaker->logs[cause], mono_ns(), &pending->peer, why);
+    listen_log_refusal(&handshaker->logs[cause], clock_ns(), &pending->peer, why);
 }
 
 /* Closes a started socket. A handshake that has already failed is not reported again. */
@@ -269,7 +263,7 @@ static void started_advance(struct tls_handshaker *handshaker, struct pending *p
                           sizeof pending->bytes - pending->len);
     if (len >= 0 && !pending->responded && tls_output(pending->tls).len > 0) {
         pending->responded = true;
-        pending->started_ns = mono_ns();
+        pending->started_ns = clock_ns();
         pending->deadline_ns = pending->started_ns + TIMEOUT_S * SECOND_NS;
     }
     if (len < 0) {
@@ -277,7 +271,7 @@ static void started_advance(struct tls_handshaker *handshaker, struct pending *p
         listen_flush(pending->fd, pending->tls);
         tls_destroy(pending->tls);
         pending->tls = NULL;
-        pending->deadline_ns = mono_ns() + GRACE_S * SECOND_NS;
+        pending->deadline_ns = clock_ns() + GRACE_S * SECOND_NS;
         shutdown(pending->fd, SHUT_WR);
     } else if (!listen_flush(pending->fd, pending->tls)) {
         started_drop(handshaker, pending, -ECONNRESET, "the client does not read the response");
@@ -323,7 +317,7 @@ static void started_receive(struct tls_handshaker *handshaker, struct pending *p
  * clients start again, and none would finish. */
 static void handshakes_schedule(struct tls_handshaker *handshaker)
 {
-    uint64_t now_ns = mono_ns();
+    uint64_t now_ns = clock_ns();
     struct pending *pending;
     for (int i = 0; i < STARTED_MAX && (pending = started_add(handshaker, now_ns)) != NULL; i++) {
         if (handshaker->started_count > STARTED_MAX)
@@ -354,7 +348,7 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
     }
     watched[count] = (struct pollfd){.fd = handshaker->event_fd, .events = POLLIN};
     int ready = poll(watched, count + 1, timeout_ms);
-    handshaker->polled_ns = mono_ns();
+    handshaker->polled_ns = clock_ns();
     if (ready <= 0)
         return;
     eventfd_read(handshaker->event_fd, &wakeups);
@@ -402,7 +396,7 @@ void tls_handshake_submit(struct tls_handshaker *handshaker, int fd, const struc
                           const uint8_t *bytes, size_t len)
 {
     KHO_ASSERT(len <= KHO_HELLO_CLIENT_SIZE);
-    uint64_t now_ns = mono_ns();
+    uint64_t now_ns = clock_ns();
     struct pending *pending = malloc(sizeof *pending);
     if (pending == NULL) {
         mailbox_count_failed_handshake(handshaker->mailboxes);

@@ -10,12 +10,12 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 #include <internal/program/config.h>
 #include <internal/program/notify.h>
 #include <internal/program/signals.h>
 
 #include "client/agent/common/kho_conf.h"
-#include "client/ops/base/clock.h"
 #include "client/ops/base/memory.h"
 
 enum { SIGNAL_POLL_MS = 100, RECONNECT_DELAY_MS = 2000 };

@@ -7,12 +7,13 @@
  * stale, and systemd's watchdog restarts the monitor. Nothing is kept across a restart. */
 #include "client/agent/monitor/monitor.h"
 
+#include <internal/base/clock.h>
+
 #include "client/agent/monitor/events.h"
 #include "client/agent/monitor/forecast.h"
 #include "client/agent/monitor/history.h"
 #include "client/agent/monitor/site.h"
 #include "client/http/server.h"
-#include "client/ops/base/clock.h"
 #include "client/ops/health/collect.h"
 
 #define LISTEN_DEFAULT "127.0.0.1:7780"

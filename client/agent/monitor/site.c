@@ -5,11 +5,11 @@
 #include <stdlib.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
 #include "client/agent/monitor/metrics.h"
 #include "client/agent/monitor/page_files.h"
 #include "client/agent/monitor/snapshot_json.h"
-#include "client/ops/base/clock.h"
 
 enum { HTTP_OK = 200, HTTP_NOT_FOUND = 404, HTTP_UNAVAILABLE = 503 };
 

@@ -27,12 +27,12 @@
 
 #include <internal/base/address.h>
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 #include <internal/base/units.h>
 
 #include "client/agent/repair/cluster_log.h"
 #include "client/agent/repair/record.h"
 #include "client/agent/repair/schedule.h"
-#include "client/ops/base/clock.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"

@@ -6,7 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "client/ops/base/clock.h"
+#include <internal/base/clock.h>
+
 #include "client/ops/base/observer.h"
 
 struct progress {

@@ -6,12 +6,13 @@
 
 #include <stdlib.h>
 
+#include <internal/base/clock.h>
+
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
-#include "client/ops/base/clock.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,
                             const struct kho_item *items, size_t count, uint32_t deadline_ms,

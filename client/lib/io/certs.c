@@ -1,9 +1,9 @@
 /* certs.c: loads a client's certificate directory (certs.h). */
 #include "client/lib/io/certs.h"
 
-#include <time.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
 #include <kho/error.h>
 
 int certs_load(struct certs *certs, const char *directory, char ret_error[CREDENTIALS_ERROR_SIZE])
@@ -20,10 +20,8 @@ int certs_load(struct certs *certs, const char *directory, char ret_error[CREDEN
         return pem_error(ret_error, KHO_ECERTFILES, directory,
                          "the path is too long; move the directory");
     /* The exact clock is needed, because a certificate may have been issued a moment ago. */
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
     int status =
-        credentials_load(directory, NULL, (uint64_t)now.tv_sec, &loaded.credentials, ret_error);
+        credentials_load(directory, NULL, wall_clock_ms() / 1000, &loaded.credentials, ret_error);
     if (status != 0)
         return status;
     const struct principal *self = &credentials_crypto(loaded.credentials)->self;

@@ -8,6 +8,8 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include <internal/base/clock.h>
+
 void *os_allocate(const struct kho_heap *heap, size_t size)
 {
     return heap->allocate(size, heap->arg);
@@ -29,14 +31,10 @@ void os_release(const struct kho_heap *heap, void *memory)
 
 struct kho_now os_now(void)
 {
-    struct timespec mono, wall;
-    clock_gettime(CLOCK_MONOTONIC, &mono);
     /* The client tolerates an error of a few milliseconds in its wall time, so the coarse clock is
      * enough. It costs a fifth as much. */
-    clock_gettime(CLOCK_REALTIME_COARSE, &wall);
-    return (struct kho_now){.mono_ns = (uint64_t)mono.tv_sec * 1000000000u + (uint64_t)mono.tv_nsec,
-                            .wall_ms =
-                                (uint64_t)wall.tv_sec * 1000u + (uint64_t)wall.tv_nsec / 1000000u};
+    return (struct kho_now){.mono_ns = clock_ns(),
+                            .wall_ms = clock_read_ns(CLOCK_REALTIME_COARSE) / 1000000u};
 }
 
 static atomic_uint forks;

@@ -15,11 +15,11 @@
 #include <stdarg.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
 #include <internal/proto/map_signature.h>
 #include <internal/security/credentials.h>
 #include <kho/audit.h>
 
-#include "client/ops/base/clock.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/policy/policy.h"

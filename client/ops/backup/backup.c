@@ -8,8 +8,9 @@
  * one collection fails, the others are still backed up. */
 #include "client/ops/backup/backup.h"
 
+#include <internal/base/clock.h>
+
 #include "client/ops/base/atomic_file.h"
-#include "client/ops/base/clock.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/health/job_record.h"

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
 
@@ -12,9 +13,7 @@ enum { HOLD_MAX_S = 3600, RETRIES = 7, FIRST_PAUSE_MS = 100 };
 
 double copy_now_s(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_BOOTTIME, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+    return (double)clock_read_ns(CLOCK_BOOTTIME) / 1e9;
 }
 
 /* Fills `items` with the batch's deletions, or with its other records. Returns their number. */

@@ -22,7 +22,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "client/ops/base/clock.h"
+#include <internal/base/clock.h>
+
 #include "client/ops/cluster/peers.h"
 #include "client/ops/health/downtime.h"
 #include "client/ops/health/probe.h"

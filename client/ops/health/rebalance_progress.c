@@ -1,7 +1,8 @@
 /* rebalance_progress.c: see rebalance_progress.h. */
 #include "client/ops/health/rebalance_progress.h"
 
-#include "client/ops/base/clock.h"
+#include <internal/base/clock.h>
+
 #include "client/ops/base/text.h"
 
 struct query {

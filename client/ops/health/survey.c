@@ -5,7 +5,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "client/ops/base/clock.h"
+#include <internal/base/clock.h>
+
 #include "client/ops/base/escape.h"
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/rules.h"

@@ -7,6 +7,7 @@
  * that was opened before this check, so a process that reuses the id is never signalled. */
 #include <errno.h>
 #include <fcntl.h>
+#include <internal/base/clock.h>
 #include <kho/kho.h>
 #include <poll.h>
 #include <signal.h>
@@ -19,7 +20,6 @@
 #include <uv.h>
 
 #include "client/ops/base/atomic_file.h"
-#include "client/ops/base/clock.h"
 #include "client/ops/local/process.h"
 
 enum { READY_MS = 30000, STOP_MS = 30000, POLL_MS = 5, LOG_TAIL = 2048 };

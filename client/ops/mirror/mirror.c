@@ -16,8 +16,8 @@
 #include <errno.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 
-#include "client/ops/base/clock.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"

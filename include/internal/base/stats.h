@@ -1,6 +1,6 @@
 /* stats.h: the statistics that a node reports. */
-#ifndef KHO_BASE_STATS_H
-#define KHO_BASE_STATS_H
+#ifndef KHO_INTERNAL_BASE_STATS_H
+#define KHO_INTERNAL_BASE_STATS_H
 
 /* The statistics in a STATUS response: X(name, description). Add new ones only at the end. */
 #define KHO_STATS(X)                                                                               \

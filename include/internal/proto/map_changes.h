@@ -1,6 +1,6 @@
 /* map_changes.h: describes in words how two cluster maps differ, for the logs. */
-#ifndef KHO_PROTO_MAP_CHANGES_H
-#define KHO_PROTO_MAP_CHANGES_H
+#ifndef KHO_INTERNAL_PROTO_MAP_CHANGES_H
+#define KHO_INTERNAL_PROTO_MAP_CHANGES_H
 
 #include <internal/proto/map.h>
 

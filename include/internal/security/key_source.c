@@ -7,6 +7,7 @@
  * Failure: a source is accepted or refused as a whole. One without a key is refused too, so that a
  * mistake cannot turn encryption off. An error quotes neither the text nor the command, because
  * both may contain secrets. */
+#include <internal/base/clock.h>
 #include <internal/security/key_source.h>
 
 #include <errno.h>
@@ -133,18 +134,11 @@ static int command_spawn(const char *command, int output_fd, pid_t *ret_pid)
     return error;
 }
 
-static time_t monotonic_s(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec;
-}
-
 /* Reads the output until the shell exits. It does not wait for the end of the output, because the
  * command may have started an agent that keeps the pipe open. */
 static int command_collect(struct reader *reader, pid_t pid, int fd)
 {
-    const time_t deadline_s = monotonic_s() + COMMAND_TIMEOUT_S;
+    const time_t deadline_s = (time_t)seconds_now() + COMMAND_TIMEOUT_S;
     int result = 0, status = 0;
     while (status == 0) {
         pid_t ended = waitpid(pid, &result, WNOHANG);
@@ -157,7 +151,7 @@ static int command_collect(struct reader *reader, pid_t pid, int fd)
                           WIFEXITED(result) ? "failed with exit code" : "was ended by signal",
                           WIFEXITED(result) ? WEXITSTATUS(result) : WTERMSIG(result));
         status = text_append(reader, fd);
-        if (status == 0 && monotonic_s() > deadline_s)
+        if (status == 0 && (time_t)seconds_now() > deadline_s)
             status = refuse(reader, "the command did not finish within %d s; check the key service",
                             COMMAND_TIMEOUT_S);
         poll(NULL, 0, COMMAND_POLL_MS);

@@ -21,6 +21,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
+
 /* liburing 2.3 introduced this flag and the calls that it needs. With an older version, the ring
  * has no optional features. The kernel then posts completions without being entered. */
 #ifdef IORING_SETUP_DEFER_TASKRUN
@@ -239,13 +241,6 @@ static int area_of(const struct uring *uring, const uint8_t *bytes, uint32_t len
 
 /* --- Waiting for completions ------------------------------------------------------------------ */
 
-static uint64_t mono_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
-
 #ifdef HAS_LIBURING_2_3
 /* Returns true if a completion is ready, or will be ready after the next entry into the kernel. */
 static bool has_completions(const struct uring *uring)
@@ -313,17 +308,17 @@ static void busy_poll_overran(struct uring *uring, uint64_t now_ns)
 static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
 {
     if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN ||
-        mono_ns() < uring->poll_resume_ns)
+        clock_ns() < uring->poll_resume_ns)
         return false;
     *ret_code = io_uring_submit(&uring->ring);
     if (*ret_code < 0)
         return true;
-    uint64_t now = mono_ns(), end = now + kho_min(timeout_ns, uring->busy_poll_ns);
+    uint64_t now = clock_ns(), end = now + kho_min(timeout_ns, uring->busy_poll_ns);
     bool short_wait = has_completions(uring);
     while (!short_wait && now < end) {
         sched_yield();
         short_wait = has_completions(uring);
-        now = mono_ns();
+        now = clock_ns();
     }
     if (now > end + POLL_OVERRUN_NS)
         busy_poll_overran(uring, now);
@@ -338,10 +333,10 @@ static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
     struct __kernel_timespec timeout = {.tv_sec = (long long)(timeout_ns / 1000000000u),
                                         .tv_nsec = (long long)(timeout_ns % 1000000000u)};
     bool measure_wait = uring->busy_poll_ns > 0 && uring->poll_score < POLL_SCORE_MIN;
-    uint64_t begun = measure_wait ? mono_ns() : 0;
+    uint64_t begun = measure_wait ? clock_ns() : 0;
     int code = submit_and_sleep(uring, timeout_ns == UINT64_MAX ? NULL : &timeout);
     if (measure_wait)
-        busy_poll_record(uring, mono_ns() - begun < uring->busy_poll_ns);
+        busy_poll_record(uring, clock_ns() - begun < uring->busy_poll_ns);
     return code;
 }
 
