@@ -4,93 +4,76 @@
 
 #include <internal/program/args.h>
 
-/* Records */
-extern const struct command command_put;
-extern const struct command command_get;
-extern const struct command command_stat;
-extern const struct command command_del;
-extern const struct command command_append;
-extern const struct command command_ls;
-extern const struct command command_feed;
-extern const struct command command_import;
-extern const struct command command_export;
+/* X(descriptor, heading), in the order of `kho help`. A heading starts a group. */
+#define ALL_COMMANDS(X)                                                                            \
+    X(command_put, "Records")                                                                      \
+    X(command_get, NULL)                                                                           \
+    X(command_stat, NULL)                                                                          \
+    X(command_del, NULL)                                                                           \
+    X(command_append, NULL)                                                                        \
+    X(command_ls, NULL)                                                                            \
+    X(command_feed, NULL)                                                                          \
+    X(command_import, NULL)                                                                        \
+    X(command_export, NULL)                                                                        \
+    X(command_collection_create, "Collections")                                                    \
+    X(command_collection_set, NULL)                                                                \
+    X(command_collection_ls, NULL)                                                                 \
+    X(command_collection_rename, NULL)                                                             \
+    X(command_collection_drop, NULL)                                                               \
+    X(command_backup, "Backup and mirror")                                                         \
+    X(command_restore, NULL)                                                                       \
+    X(command_mirror, NULL)                                                                        \
+    X(command_status, "Health and repair")                                                         \
+    X(command_monitor, NULL)                                                                       \
+    X(command_verify, NULL)                                                                        \
+    X(command_repair, NULL)                                                                        \
+    X(command_expire, NULL)                                                                        \
+    X(command_debug_bundle, NULL)                                                                  \
+    X(command_cluster_init, "Cluster")                                                             \
+    X(command_cluster_map, NULL)                                                                   \
+    X(command_cluster_rebalance, NULL)                                                             \
+    X(command_cluster_set_authority, NULL)                                                         \
+    X(command_node_add, "Nodes")                                                                   \
+    X(command_node_ok_to_stop, NULL)                                                               \
+    X(command_node_drain, NULL)                                                                    \
+    X(command_node_undrain, NULL)                                                                  \
+    X(command_node_remove, NULL)                                                                   \
+    X(command_node_replace, NULL)                                                                  \
+    X(command_node_readmit, NULL)                                                                  \
+    X(command_node_destroyed, NULL)                                                                \
+    X(command_node_reweight, NULL)                                                                 \
+    X(command_node_set_zone, NULL)                                                                 \
+    X(command_node_set_address, NULL)                                                              \
+    X(command_cert_ca, "Certificates")                                                             \
+    X(command_cert_issue, NULL)                                                                    \
+    X(command_cert_show, NULL)                                                                     \
+    X(command_cert_revoke, NULL)                                                                   \
+    X(command_cluster_sign, "Access control")                                                      \
+    X(command_grant_add, NULL)                                                                     \
+    X(command_grant_rm, NULL)                                                                      \
+    X(command_grant_ls, NULL)                                                                      \
+    X(command_auditor_add, NULL)                                                                   \
+    X(command_auditor_rm, NULL)                                                                    \
+    X(command_auditor_ls, NULL)                                                                    \
+    X(command_limit, NULL)                                                                         \
+    X(command_key_add, "Encryption at rest")                                                       \
+    X(command_key_ls, NULL)                                                                        \
+    X(command_key_rm, NULL)                                                                        \
+    X(command_audit_collect, "Audit log")                                                          \
+    X(command_audit_verify, NULL)                                                                  \
+    X(command_audit_who, NULL)                                                                     \
+    X(command_audit_events, NULL)                                                                  \
+    X(command_erase, "Erasure")                                                                    \
+    X(command_receipt_check, NULL)                                                                 \
+    X(command_local_up, "Local test cluster")                                                      \
+    X(command_local_down, NULL)                                                                    \
+    X(command_local_status, NULL)                                                                  \
+    X(command_local_start, NULL)                                                                   \
+    X(command_local_stop, NULL)                                                                    \
+    X(command_local_kill, NULL)
 
-/* Collections */
-extern const struct command command_collection_create;
-extern const struct command command_collection_set;
-extern const struct command command_collection_ls;
-extern const struct command command_collection_rename;
-extern const struct command command_collection_drop;
-
-/* Backup and mirror */
-extern const struct command command_backup;
-extern const struct command command_restore;
-extern const struct command command_mirror;
-
-/* Health and repair */
-extern const struct command command_status;
-extern const struct command command_monitor;
-extern const struct command command_verify;
-extern const struct command command_repair;
-extern const struct command command_expire;
-extern const struct command command_debug_bundle;
-
-/* Cluster */
-extern const struct command command_cluster_init;
-extern const struct command command_cluster_map;
-extern const struct command command_cluster_rebalance;
-extern const struct command command_cluster_set_authority;
-
-/* Nodes */
-extern const struct command command_node_add;
-extern const struct command command_node_ok_to_stop;
-extern const struct command command_node_drain;
-extern const struct command command_node_undrain;
-extern const struct command command_node_remove;
-extern const struct command command_node_replace;
-extern const struct command command_node_readmit;
-extern const struct command command_node_destroyed;
-extern const struct command command_node_reweight;
-extern const struct command command_node_set_zone;
-extern const struct command command_node_set_address;
-
-/* Certificates */
-extern const struct command command_cert_ca;
-extern const struct command command_cert_issue;
-extern const struct command command_cert_show;
-extern const struct command command_cert_revoke;
-
-/* Access control */
-extern const struct command command_cluster_sign;
-extern const struct command command_grant_add;
-extern const struct command command_grant_rm;
-extern const struct command command_grant_ls;
-extern const struct command command_auditor_add;
-extern const struct command command_auditor_rm;
-extern const struct command command_auditor_ls;
-extern const struct command command_limit;
-
-/* Encryption at rest */
-extern const struct command command_key_add;
-extern const struct command command_key_ls;
-extern const struct command command_key_rm;
-
-/* Audit log */
-extern const struct command command_audit_collect;
-extern const struct command command_audit_verify;
-extern const struct command command_audit_who;
-extern const struct command command_audit_events;
-
-/* Erasure */
-extern const struct command command_erase;
-extern const struct command command_receipt_check;
-
-/* Local test cluster */
-extern const struct command command_local_up;
-extern const struct command command_local_down;
-extern const struct command command_local_status;
-extern const struct command command_local_start;
-extern const struct command command_local_stop;
-extern const struct command command_local_kill;
+#define COMMAND_DECLARE(descriptor, heading) extern const struct command descriptor;
+ALL_COMMANDS(COMMAND_DECLARE)
+#undef COMMAND_DECLARE
 
 #endif

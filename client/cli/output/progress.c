@@ -7,24 +7,28 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/terminal.h"
 
-void progress_init(struct progress *progress, const char *what, uint64_t total)
-{
-    *progress = (struct progress){.what = what,
-                                  .total = total,
-                                  .begun = seconds_now(),
-                                  .active = isatty(STDERR_FILENO) != 0,
-                                  .color = print_colored(stderr)};
-}
+static struct {
+    double begun; /* when the work began, from seconds_now(); 0 if there is none */
+    double drawn; /* when the line was last due */
+    bool shown;   /* the line is on the screen */
+} line;
 
-void progress_draw(struct progress *progress, uint64_t records, uint64_t bytes, uint64_t done)
+/* Redraws the line, at most five times per second. */
+static void progress_draw(const struct ops_progress *progress)
 {
     double now = seconds_now();
-    if (!progress->active || now - progress->drawn < 0.2)
+    if (line.begun == 0)
+        line.begun = now;
+    if (now - line.drawn < 0.2)
         return;
-    progress->drawn = now;
-    double elapsed = now - progress->begun;
+    line.drawn = now;
+    if (!isatty(STDERR_FILENO))
+        return;
+    uint64_t records = progress->records, bytes = progress->bytes, done = progress->done;
+    bool color = print_colored(stderr);
+    double elapsed = now - line.begun;
     struct small_text count, rate, size, left;
-    const char *dim = progress->color ? "\033[2m" : "", *plain = progress->color ? "\033[0m" : "";
+    const char *dim = color ? "\033[2m" : "", *plain = color ? "\033[0m" : "";
     fprintf(stderr, "\r\033[K%s%s%s  %s records", dim, progress->what, plain,
             human_count(records, &count));
     if (elapsed > 0.5)
@@ -36,36 +40,32 @@ void progress_draw(struct progress *progress, uint64_t records, uint64_t bytes, 
                 human_seconds(remaining, &left));
     }
     fflush(stderr);
-    progress->shown = true;
+    line.shown = true;
 }
 
-void progress_clear(struct progress *progress)
+static void progress_clear(void)
 {
-    if (progress->shown)
+    if (line.shown)
         fputs("\r\033[K", stderr);
-    progress->shown = false;
+    line.shown = false;
 }
 
 static void warning_cb(void *arg, const char *message)
 {
-    progress_clear(arg);
+    (void)arg;
+    progress_clear();
     report_message("%s", message);
 }
 
-static void progress_cb(void *arg, const struct ops_progress *now)
+static void progress_cb(void *arg, const struct ops_progress *progress)
 {
-    struct progress *line = arg;
-    if (now == NULL) {
-        progress_clear(line);
-        line->what = NULL;
-        return;
+    (void)arg;
+    if (progress != NULL) {
+        progress_draw(progress);
+    } else {
+        progress_clear();
+        line.begun = line.drawn = 0;
     }
-    if (line->what == NULL)
-        progress_init(line, now->what, now->total);
-    line->what = now->what;
-    line->total = now->total;
-    progress_draw(line, now->records, now->bytes, now->done);
 }
 
-static struct progress terminal_line;
-const struct ops_observer terminal_observer = {warning_cb, progress_cb, &terminal_line};
+const struct ops_observer terminal_observer = {warning_cb, progress_cb, NULL};

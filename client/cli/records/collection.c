@@ -19,7 +19,7 @@
 /* --- Create and set --------------------------------------------------------------------------- */
 
 static const char *const compression_names[] = {
-    [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd"};
+    [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd", NULL};
 
 /* Each of the parsers returns false after printing an error. */
 static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
@@ -34,21 +34,6 @@ static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
         return false;
     }
     return true;
-}
-
-static bool parse_compression(const struct args *args, enum kho_compression *ret_compression)
-{
-    const char *text = args_text(args, "compression");
-    if (text == NULL)
-        return true;
-    for (enum kho_compression c = KHO_COMPRESSION_LZ4; c <= KHO_COMPRESSION_ZSTD; c++) {
-        if (strcmp(text, compression_names[c]) == 0) {
-            *ret_compression = c;
-            return true;
-        }
-    }
-    report_message("--compression takes 'lz4' or 'zstd', not '%s'", text);
-    return false;
 }
 
 /* Stores 1 if the option has the value `set_by`, and 0 if it has the other one or is absent. */
@@ -69,11 +54,13 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
                            unsigned *ret_which)
 {
     const char *retention = args_text(args, "retention");
+    uint64_t compression = KHO_COMPRESSION_LZ4;
     if (!parse_switch(args, "expiry", "on", &settings->expiry) ||
         !parse_switch(args, "audit", "off", &settings->unaudited) ||
         !parse_switch(args, "hold", "on", &settings->held) ||
-        !parse_compression(args, &settings->compression))
+        !args_choice(args, "compression", compression_names, &compression))
         return false;
+    settings->compression = (enum kho_compression)compression;
     *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
                  (args_flag(args, "expiry") ? KHO_SET_EXPIRY : 0) |
                  (args_flag(args, "audit") ? KHO_SET_AUDIT : 0) |

@@ -21,10 +21,11 @@ typedef int (*records_call)(struct kho *client, const char *collection,
 struct request {
     const struct args *args;
     const char *collection;
-    /* Prints one successful result. */
+    /* Prints one successful result. NULL prints nothing. */
     void (*print)(struct request *request, const struct kho_result *result);
     size_t printed;     /* the number of results printed so far */
     bool writes;        /* the command is put, del or append */
+    bool reads_values;  /* the command is get */
     bool several_keys;  /* the command has more than one key */
     bool text_key;      /* an argument in UUID form turned out to name a text key */
     bool generates_key; /* an append without --key */
@@ -103,10 +104,14 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
         request->exit = more_serious_exit_code(request->exit, code);
         if (result->status != 0)
             explain_failure(request, result);
-        if (args_flag(request->args, "json"))
-            print_json_line(result_json(result, request->writes));
-        else if (result->status == 0)
+        if (args_flag(request->args, "json")) {
+            json_t *json = result_json(result, request->writes);
+            if (request->reads_values && result->status == 0)
+                result_json_add_value(json, result);
+            print_json_line(json);
+        } else if (result->status == 0 && request->print != NULL) {
             request->print(request, result);
+        }
     }
     if (request->failed > REPORTED_MAX)
         report_message(
@@ -115,10 +120,10 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
     request->done = true;
 }
 
-static void print_nothing(struct request *request, const struct kho_result *result)
+static void print_value(struct request *request, const struct kho_result *result)
 {
     (void)request;
-    (void)result;
+    print_bytes(result->value, result->value_len);
 }
 
 static void print_key(struct request *request, const struct kho_result *result)
@@ -209,8 +214,8 @@ static int resolve_key(struct connection *connection, struct request *request, c
 
 /* Connects, runs `call` on the items and returns an exit code. `arguments` holds each item's key as
  * it was typed, for resolve_key(). If it is NULL, the keys are used as they are. */
-static int send_request(struct request *request, records_call call, kho_records_cb cb,
-                        const char *const *arguments, struct kho_item *items, size_t count)
+static int send_request(struct request *request, records_call call, const char *const *arguments,
+                        struct kho_item *items, size_t count)
 {
     int code;
     if (request->writes && refuse_reserved_collection(request->collection))
@@ -226,7 +231,7 @@ static int send_request(struct request *request, records_call call, kho_records_
         }
     }
     int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
-                  cb, request, NULL);
+                  records_cb, request, NULL);
     if (rc == 0) {
         connection_wait(connection, &request->done);
     } else {
@@ -318,7 +323,7 @@ static int run_for_keys(const struct args *args, records_call call,
                               .writes = writes,
                               .several_keys = count > 1};
     if (code == 0)
-        code = send_request(&request, call, records_cb, &args->words[1], items, count);
+        code = send_request(&request, call, &args->words[1], items, count);
     for (size_t i = 0; i < parsed; i++)
         input_fini(&keys[i]);
     free(keys);
@@ -342,9 +347,8 @@ static int put_run(const struct args *args)
         item.key_len = key.len;
         item.value = value.bytes;
         item.value_len = value.len;
-        struct request request = {
-            .args = args, .collection = args->words[0], .print = print_nothing, .writes = true};
-        code = send_request(&request, kho_put, records_cb, &args->words[1], &item, 1);
+        struct request request = {.args = args, .collection = args->words[0], .writes = true};
+        code = send_request(&request, kho_put, &args->words[1], &item, 1);
         input_fini(&value);
     }
     input_fini(&key);
@@ -384,41 +388,19 @@ static int append_run(const struct args *args)
                               .print = print_key,
                               .writes = true,
                               .generates_key = given == NULL};
-    code = send_request(&request, kho_append, records_cb, NULL, &item, 1);
+    code = send_request(&request, kho_append, NULL, &item, 1);
     input_fini(&value);
     return code;
 }
 
 static int del_run(const struct args *args)
 {
-    return run_for_keys(args, kho_del, print_nothing, true);
+    return run_for_keys(args, kho_del, NULL, true);
 }
 
 static int stat_run(const struct args *args)
 {
     return run_for_keys(args, kho_stat, print_stat, false);
-}
-
-/* `get` writes the value and nothing else, so it has its own callback. */
-static void get_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
-{
-    struct request *request = arg;
-    (void)client;
-    for (size_t i = 0; i < count; i++) {
-        request->exit = exit_code_for_status(results[i].status);
-        bool json = args_flag(request->args, "json");
-        if (results[i].status != 0)
-            explain_failure(request, &results[i]);
-        if (!json && results[i].status == 0)
-            print_bytes(results[i].value, results[i].value_len);
-        if (!json)
-            continue;
-        json_t *object = result_json(&results[i], false);
-        if (results[i].status == 0)
-            result_json_add_value(object, &results[i]);
-        print_json_line(object);
-    }
-    request->done = true;
 }
 
 static int get_run(const struct args *args)
@@ -427,9 +409,10 @@ static int get_run(const struct args *args)
     int code = input_key(args, args->words[1], &key);
     if (code != 0)
         return code;
-    struct request request = {.args = args, .collection = args->words[0]};
+    struct request request = {
+        .args = args, .collection = args->words[0], .print = print_value, .reads_values = true};
     struct kho_item item = {.key = key.bytes, .key_len = key.len};
-    code = send_request(&request, kho_get, get_cb, &args->words[1], &item, 1);
+    code = send_request(&request, kho_get, &args->words[1], &item, 1);
     input_fini(&key);
     return code;
 }

@@ -98,10 +98,9 @@ const struct command command_repair = {
 
 static void expire_progress(struct expiry *expiry)
 {
-    if (expiry->idle)
-        progress_clear(expiry->owner);
-    else
-        progress_draw(expiry->owner, expiry->result.records, expiry->result.bytes, 0);
+    const struct ops_progress progress = {
+        .what = "expire", .records = expiry->result.records, .bytes = expiry->result.bytes};
+    ops_progress(&terminal_observer, expiry->idle ? NULL : &progress);
 }
 
 static void nodes_responded(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -150,11 +149,9 @@ static void expire_print(const struct args *args, const struct expiry *expiry)
 
 static int expire_command(const struct args *args)
 {
-    struct progress progress;
     struct expiry expiry = {.only = args->word_count > 0 ? args->words[0] : NULL,
                             .dry_run = args_flag(args, "dry-run"),
-                            .report = expire_progress,
-                            .owner = &progress};
+                            .report = expire_progress};
     struct ops_error error;
     int code;
     if (!parse_max_rate(args, &expiry.bytes_per_second))
@@ -164,7 +161,6 @@ static int expire_command(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    progress_init(&progress, "expire", 0);
     expiry_init(&expiry, connection);
     int rc = expire_wait(connection, &expiry);
     expiry_fini(&expiry);
