@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "bench/data/name_tables.h"
+#include "bench/util/rng.h"
 
 enum {
     YEAR_FIRST = 1922, /* the oldest citizens are 100 years old */
@@ -49,14 +50,6 @@ enum kind { KIND_CITIZEN = 1, KIND_MOVE, KIND_EID, KIND_ACTIVATION, KIND_COHORT 
 
 /* --- Randomness ------------------------------------------------------------------------------ */
 
-/* The finaliser of splitmix64 (Steele, Lea and Flood, 2014), a bijection on 64-bit integers. */
-static uint64_t mix(uint64_t z)
-{
-    z = (z ^ (z >> 30)) * 0xBF58476D1CE4E5B9u;
-    z = (z ^ (z >> 27)) * 0x94D049BB133111EBu;
-    return z ^ (z >> 31);
-}
-
 /* A stream of random bits. */
 struct draw {
     uint64_t state, pool;
@@ -65,14 +58,15 @@ struct draw {
 
 static struct draw draw_begin(uint64_t seed, enum kind kind, uint64_t i)
 {
-    return (struct draw){.state = mix(seed + (uint64_t)kind * 0x9E3779B97F4A7C15u) ^ mix(i + 1)};
+    return (struct draw){.state =
+                             rng_mix(seed + (uint64_t)kind * 0x9E3779B97F4A7C15u) ^ rng_mix(i + 1)};
 }
 
 static unsigned draw_bits(struct draw *draw, unsigned n)
 {
     if (draw->bits < n) {
         draw->state += 0x9E3779B97F4A7C15u;
-        draw->pool = mix(draw->state);
+        draw->pool = rng_mix(draw->state);
         draw->bits = 64;
     }
     unsigned value = (unsigned)(draw->pool & ((1u << n) - 1));
@@ -94,7 +88,7 @@ static uint32_t permute_bits(uint32_t x, unsigned n, uint64_t key)
 {
     uint32_t mask = (1u << n) - 1;
     for (int round = 0; round < 3; round++) {
-        key = mix(key + 0x9E3779B97F4A7C15u);
+        key = rng_mix(key + 0x9E3779B97F4A7C15u);
         x = (x * ((uint32_t)key | 1u) + (uint32_t)(key >> 32)) & mask;
         x ^= x >> (n / 2);
     }
@@ -352,7 +346,7 @@ static struct citizen citizen_at(const struct census *census, uint64_t i)
 {
     uint32_t position = permute((uint32_t)i, census->number_count, NUMBER_BITS, census->seed);
     uint32_t cohort = cohort_of(census, position);
-    uint64_t key = mix(census->seed + KIND_COHORT) ^ mix(cohort);
+    uint64_t key = rng_mix(census->seed + KIND_COHORT) ^ rng_mix(cohort);
     return (struct citizen){
         .province = cohort / (YEARS * 2),
         .female = cohort % 2 == 1,

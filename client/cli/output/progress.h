@@ -3,9 +3,6 @@
 #ifndef KHO_CLIENT_CLI_OUTPUT_PROGRESS_H
 #define KHO_CLIENT_CLI_OUTPUT_PROGRESS_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
 #include <internal/base/clock.h>
 
 #include "client/ops/base/observer.h"

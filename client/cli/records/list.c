@@ -19,7 +19,7 @@ struct listing {
     struct kho_cursor cursor;
     int exit;
     int status;
-    bool page_done;
+    struct waited_status page;
     bool end;
 };
 
@@ -39,9 +39,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
                     const struct kho_cursor *next, int done, void *arg)
 {
     struct listing *listing = arg;
-    (void)client;
-    listing->page_done = true;
-    listing->status = status;
+    waited_status_cb(client, status, &listing->page);
     for (size_t i = 0; status == 0 && i < count && listing->records_left > 0; i++) {
         listing->records_left--;
         listing->exit =
@@ -67,7 +65,6 @@ static int request_page(struct listing *listing, const struct connection *connec
     const char *collection = listing->args->words[0];
     size_t limit =
         listing->records_left < PAGE_RECORDS ? (size_t)listing->records_left : PAGE_RECORDS;
-    listing->page_done = false;
     if (listing->group.bytes != NULL)
         return kho_list_group(connection->client, collection, listing->group.bytes,
                               listing->group.len, &listing->cursor, limit, 0,
@@ -107,13 +104,9 @@ static int ls_run(const struct args *args)
     }
     connection_refresh_if_missing(connection, args->words[0]);
     while (!listing.end) {
-        int rc = request_page(&listing, connection);
-        if (rc != 0) {
-            listing.status = rc;
-            break;
-        }
-        connection_wait(connection, &listing.page_done);
-        if (!print_flush())
+        listing.status =
+            connection_await(connection, request_page(&listing, connection), &listing.page);
+        if (listing.status != 0 || !print_flush())
             break;
     }
     if (listing.status != 0) {

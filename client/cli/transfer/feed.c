@@ -44,7 +44,8 @@ struct following {
     double stored_at;
     struct ops_progress progress;
     int status; /* of the latest page */
-    bool page_done, caught_up, interrupted;
+    struct waited_status page;
+    bool caught_up, interrupted;
 };
 
 /* --- The cursor ------------------------------------------------------------------------------- */
@@ -155,9 +156,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
                     const struct kho_feed_cursor *cursor, int caught_up, void *arg)
 {
     struct following *f = arg;
-    (void)client;
-    f->page_done = true;
-    f->status = status;
+    waited_status_cb(client, status, &f->page);
     if (status != 0)
         return;
     for (size_t i = 0; i < count; i++) {
@@ -180,10 +179,8 @@ static void interrupted_cb(void *arg)
 /* Prints one page, or sets f->status to its error. */
 static void print_page(struct following *f, struct connection *connection, struct kho_feed *feed)
 {
-    f->page_done = false;
-    f->status = kho_feed_next(connection->client, feed, connection->deadline_ms, page_cb, f, NULL);
-    if (f->status == 0)
-        connection_wait(connection, &f->page_done);
+    int rc = kho_feed_next(connection->client, feed, connection->deadline_ms, page_cb, f, NULL);
+    f->status = connection_await(connection, rc, &f->page);
     if (f->status == 0 && !isatty(STDOUT_FILENO))
         ops_progress(&terminal_observer, &f->progress);
     else

@@ -195,9 +195,9 @@ static int open_client(struct connection *connection, const struct kho_options *
     kho_on_event(connection->client, connection->target.on_event, NULL);
     if (program_hooks.slow != NULL && connection->deadline_ms > SLOW_MS)
         uv_timer_start(&connection->timer, slow_cb, SLOW_MS, 0);
-    connection_wait(connection, &opened.done);
+    rc = connection_await(connection, rc, &opened);
     uv_timer_stop(&connection->timer);
-    return opened.status;
+    return rc;
 }
 
 int connection_create(const struct target *target, struct connection **ret_connection,

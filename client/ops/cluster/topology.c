@@ -146,12 +146,6 @@ void topology_warn_loopback_names(const char *entered, const char *all,
     }
 }
 
-unsigned topology_partitions_rebalancing(struct kho *client)
-{
-    struct kho_map map;
-    return topology_map(client, &map) ? map.partitions_rebalancing : 0;
-}
-
 unsigned topology_zone_count(struct kho *client)
 {
     struct kho_map map;

@@ -36,8 +36,6 @@ unsigned topology_zone_count(struct kho *client);
 /* Returns the number of partitions that will have two replicas in one zone after the current round
  * of rebalancing. */
 unsigned topology_partitions_sharing_zone(struct kho *client);
-/* Returns the number of partitions that move in the current round of rebalancing. */
-unsigned topology_partitions_rebalancing(struct kho *client);
 
 struct topology_warning {
     const char *code; /* a stable name for programs; NULL if there is nothing to warn of */

@@ -257,10 +257,7 @@ int remote_report(struct remote *remote, const char *prefix, const char *collect
                   bool wait)
 {
     char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = {.key = key,
-                                  .key_len = health_key(prefix, collection, key),
-                                  .value = text,
-                                  .value_len = text != NULL ? strlen(text) : 0};
+    const struct kho_item item = reserved_item(health_key(prefix, collection, key), text);
     const struct kho_request request = {.operation = text != NULL ? KHO_OP_PUT : KHO_OP_DEL,
                                         .collection = HEALTH_COLLECTION,
                                         .items = &item,

@@ -245,7 +245,7 @@ static void exchange_records(struct collector *collector)
         health_key(HEALTH_PREFIX_MIRROR, name, keys[KEYS_FIXED + 2 * i + 1]);
     }
     for (size_t i = 0; i < count; i++)
-        items[i] = (struct kho_item){.key = keys[i], .key_len = strlen(keys[i])};
+        items[i] = reserved_item(keys[i], NULL);
     uint32_t deadline_ms =
         (uint32_t)kho_min(deadline_of_records(collector), deadline_of_optional(collector));
     if (connection_has_collection(connection, HEALTH_COLLECTION) &&

@@ -7,6 +7,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "client/ops/health/reserved.h"
+
 enum { PROBE_KEYS_MAX = 1024 };
 /* The accepted probability that a node holds none of the keys. */
 #define PROBE_MISS_PROBABILITY 1e-6
@@ -80,16 +82,12 @@ static bool is_inconclusive(int status)
 
 void probe_run(struct connection *connection, struct snapshot *snapshot, uint32_t deadline_ms)
 {
-    static const char value[] = "probe";
     struct probe *probe = abort_if_null(calloc(1, sizeof *probe));
     struct probe_result result = {.outcome = PROBE_UNTESTED};
     probe->count = key_count(snapshot);
     for (unsigned i = 0; i < probe->count; i++) {
-        int len = snprintf(probe->keys[i], sizeof probe->keys[i], "probe/%u", i);
-        probe->items[i] = (struct kho_item){.key = probe->keys[i],
-                                            .key_len = (size_t)len,
-                                            .value = value,
-                                            .value_len = sizeof value - 1};
+        snprintf(probe->keys[i], sizeof probe->keys[i], "probe/%u", i);
+        probe->items[i] = reserved_item(probe->keys[i], "probe");
     }
     result.status = probe_step(connection, probe, deadline_ms, &result.write_ms);
     probe->reading = true;

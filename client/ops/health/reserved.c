@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
+const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
 {
     snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);
-    return strlen(ret_key);
+    return ret_key;
 }
 
 bool collection_is_reserved(const char *name)
@@ -25,22 +25,21 @@ int reserved_check(const char *name, struct ops_error *error)
                     name);
 }
 
-static void ignore_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+struct kho_item reserved_item(const char *key, const char *value)
 {
-    (void)client;
-    (void)results;
-    (void)count;
-    (void)arg;
+    return (struct kho_item){.key = key,
+                             .key_len = strlen(key),
+                             .value = value,
+                             .value_len = value != NULL ? strlen(value) : 0};
 }
 
 int reserved_put(struct connection *connection, const char *key, char *value)
 {
-    const struct kho_item item = {
-        .key = key, .key_len = strlen(key), .value = value, .value_len = strlen(value)};
+    const struct kho_item item = reserved_item(key, value);
     int rc = KHO_ENOCOLLECTION;
     if (connection_has_collection(connection, HEALTH_COLLECTION))
-        rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     ignore_cb, NULL, NULL);
+        rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms, NULL,
+                     NULL, NULL);
     free(value);
     return rc;
 }

@@ -19,14 +19,16 @@
 #define HEALTH_PREFIX_MIRROR  "mirror/"
 
 enum { HEALTH_KEY_SIZE = 80 };
-/* Makes the key of a collection's record, and returns its length. */
-size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
+/* Makes the key of a collection's record, and returns it. */
+const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
 
 /* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
 bool collection_is_reserved(const char *name);
 /* Fails with OPS_EUSAGE if the collection is reserved, so that users may only read it. */
 int reserved_check(const char *name, struct ops_error *error);
 
+/* Returns the item for a record, which borrows both texts. `value` is NULL to read or delete it. */
+struct kho_item reserved_item(const char *key, const char *value);
 /* Starts to write the text `value` under `key`, and frees it. It does not wait for the outcome, so
  * it may be called from a callback. Returns 0, KHO_ENOCOLLECTION if the client's map lacks the
  * collection, or an error of kho_put(). To create the collection, call

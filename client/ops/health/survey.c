@@ -150,7 +150,7 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     copy_settings(snapshot, &info);
     snapshot->zones = topology_zone_count(client);
     snapshot->partitions_sharing_zone = topology_partitions_sharing_zone(client);
-    snapshot->partitions_rebalancing = topology_partitions_rebalancing(client);
+    snapshot->partitions_rebalancing = map.partitions_rebalancing;
     snapshot->topology = topology_check(client, NULL);
 }
 

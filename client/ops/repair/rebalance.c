@@ -12,35 +12,27 @@ static void changed_cb(struct kho *client, int status, const struct kho_node_cha
                        void *arg)
 {
     struct rebalance *rebalance = arg;
-    (void)client;
-    rebalance->status = status;
     rebalance->change = *result;
-    rebalance->done = true;
+    waited_status_cb(client, status, &rebalance->waited);
 }
 
 int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    rebalance->done = false;
     if (rebalance->stop)
         return KHO_ECANCELED;
     int rc = kho_node_change(rebalance->connection->client, wanted,
                              rebalance->connection->deadline_ms, changed_cb, rebalance);
-    if (rc == 0) {
-        connection_wait(rebalance->connection, &rebalance->done);
-        rc = rebalance->status;
-    }
-    return rc;
+    return connection_await(rebalance->connection, rc, &rebalance->waited);
 }
 
 static void repair_cb(struct kho *client, int status, const struct kho_repair_result *result,
                       int done, void *arg)
 {
     struct rebalance *rebalance = arg;
-    (void)client;
     rebalance->repair = *result;
     repair_run_progress(rebalance->observer, "rebalance", result);
-    rebalance->done = done != 0;
-    rebalance->status = status;
+    if (done)
+        waited_status_cb(client, status, &rebalance->waited);
 }
 
 /* Finishes the current round with a repair. Unrelated problems that the repair finds, such as an
@@ -49,21 +41,20 @@ static int copy_round(struct rebalance *rebalance)
 {
     if (rebalance->stop)
         return KHO_ECANCELED;
-    rebalance->done = false;
     const struct kho_repair_options options = {.struct_size = sizeof options,
                                                .bytes_per_second = rebalance->max_rate};
     int rc =
         kho_repair(rebalance->connection->client, &options, repair_cb, rebalance, &rebalance->call);
     if (rc != 0)
         return rc;
-    connection_wait(rebalance->connection, &rebalance->done);
+    rc = connection_await(rebalance->connection, rc, &rebalance->waited);
     rebalance->call = 0;
     ops_progress(rebalance->observer, NULL);
     rebalance->copied_records += rebalance->repair.records_copied;
     rebalance->copied_bytes += rebalance->repair.bytes_copied;
     if (rebalance->repair.partitions_rebalancing == 0)
         return 0;
-    return rebalance->status != 0 ? rebalance->status : KHO_EREBALANCING;
+    return rc != 0 ? rc : KHO_EREBALANCING;
 }
 
 static const struct kho_node_change next_round = {.struct_size = sizeof next_round,
@@ -102,7 +93,7 @@ static int rebuild_node(struct rebalance *rebalance, const struct kho_node_chang
         return rc;
     rebalance->rounds++;
     rc = copy_round(rebalance);
-    int repaired = rc != 0 ? rc : rebalance->status;
+    int repaired = rc != 0 ? rc : rebalance->waited.status;
     if (repaired == 0)
         rebalance->change.epoch = rebalance->repair.epoch;
     else if (rebalance_commit(rebalance, &remaining) != 0 || rebalance->change.partitions > 0)

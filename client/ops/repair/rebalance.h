@@ -22,8 +22,7 @@ struct rebalance {
     bool address_failed; /* the error is that of the new address, not of a node in the map */
 
     kho_call_id call; /* the repair in flight, for kho_cancel() */
-    bool done;
-    int status;
+    struct waited_status waited;
     struct kho_repair_result repair;
 };
 

@@ -26,8 +26,7 @@ enum { VERSION = 1, FIXED_LEN = 12, KEY_MAX = 16 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
 
 struct layout_call {
-    bool done;
-    int status;
+    struct waited_status waited;
     struct csv_layout *layout; /* receives the result of a get; NULL for a put */
 };
 
@@ -72,12 +71,11 @@ static uint8_t *encode(const struct csv_layout *layout)
 static void result_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
     struct layout_call *call = arg;
-    (void)client;
     (void)count;
-    call->done = true;
-    call->status = results[0].status;
-    if (call->status == 0 && call->layout != NULL)
-        call->status = decode(results[0].value, results[0].value_len, call->layout);
+    int status = results[0].status;
+    if (status == 0 && call->layout != NULL)
+        status = decode(results[0].value, results[0].value_len, call->layout);
+    waited_status_cb(client, status, &call->waited);
 }
 
 /* Puts `value` as the layout of a collection or, if `value` is NULL, gets that layout. */
@@ -92,10 +90,7 @@ static int call_and_wait(struct connection *connection, const char *collection,
     struct layout_call call = {.layout = ret_layout};
     int rc = (value != NULL ? kho_put : kho_get)(connection->client, LAYOUT_COLLECTION, &item, 1,
                                                  connection->deadline_ms, result_cb, &call, NULL);
-    if (rc != 0)
-        return rc;
-    connection_wait(connection, &call.done);
-    return call.status;
+    return connection_await(connection, rc, &call.waited);
 }
 
 /* Returns 0 or a negative error code. */

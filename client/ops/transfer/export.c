@@ -26,7 +26,8 @@ struct exporting {
     struct kho_cursor cursor; /* where the listing continues */
     struct export_counts counts;
     bool header_due; /* the CSV header has yet to be written */
-    bool page_done, end;
+    struct waited_status page;
+    bool end;
     int status;      /* of the latest page */
     int write_error; /* 0 or -errno */
 };
@@ -137,9 +138,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
                     int done, void *arg)
 {
     struct exporting *ex = arg;
-    (void)client;
-    ex->page_done = true;
-    ex->status = status;
+    waited_status_cb(client, status, &ex->page);
     for (size_t i = 0; status == 0 && i < count; i++)
         export_record(ex, &results[i]);
     ex->end = done != 0;
@@ -158,7 +157,6 @@ static void listed_cb(struct kho *client, int status, const struct kho_result *r
 
 static int request_page(struct exporting *ex, const struct connection *connection)
 {
-    ex->page_done = false;
     if (ex->scan != NULL)
         return kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex,
                              NULL);
@@ -179,9 +177,8 @@ static int export_pages(struct exporting *ex, struct connection *connection)
         ex->status = kho_scan_open(connection->client, ex->options->collection, ex->options->memory,
                                    &ex->scan);
     while (ex->status == 0 && !ex->end && ex->write_error == 0) {
-        ex->status = request_page(ex, connection);
-        if (ex->status == 0)
-            connection_wait(connection, &ex->page_done);
+        int rc = request_page(ex, connection);
+        ex->status = connection_await(connection, rc, &ex->page);
         if (ex->out == ex->options->stream && ex->write_error == 0 && fflush(ex->out) != 0)
             ex->write_error = -errno;
     }
