@@ -1,5 +1,6 @@
 /* record.h: the repair daemon's job record, which `kho status` reads from the reserved collection
- * (ops/health/reserved.h). It decides what the record says and when it is written, and does no I/O.
+ * (ops/cluster/reserved.h). It decides what the record says and when it is written, and does no
+ * I/O.
  *
  * The record is an ordinary write, so it must be rare. A replica that misses it needs a repair, and
  * a shard that receives it makes repairs yield for a second. The record therefore describes only

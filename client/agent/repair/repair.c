@@ -36,7 +36,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/repair/auto_replace.h"
 #include "client/ops/repair/repair_run.h"
 

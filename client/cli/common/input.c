@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "client/cli/output/print.h"
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 
 static int read_all(int fd, const char *name, struct input *ret_input)
 {

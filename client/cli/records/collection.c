@@ -14,7 +14,7 @@
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
 #include "client/ops/cluster/collection.h"
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
 

@@ -11,8 +11,8 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
 #include "client/cli/repair/repair_report.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
-#include "client/ops/health/reserved.h"
 #include "client/ops/repair/verify.h"
 
 #include <internal/base/address.h>

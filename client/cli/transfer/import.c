@@ -13,9 +13,9 @@
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
 #include "client/cli/transfer/common.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/erased.h"
 #include "client/ops/format/format_reader.h"
-#include "client/ops/health/reserved.h"
 #include "client/ops/transfer/import.h"
 
 /* What the callbacks of an import use. */

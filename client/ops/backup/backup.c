@@ -11,10 +11,10 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/health/job_record.h"
-#include "client/ops/health/reserved.h"
 
 enum { POLL_MS = 250 };
 

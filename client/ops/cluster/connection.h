@@ -94,7 +94,7 @@ bool connection_has_collection(const struct connection *connection, const char *
 void connection_refresh_if_missing(struct connection *connection, const char *collection);
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);
-#define HEALTH_COLLECTION "kho.health" /* see ops/health/reserved.h */
+#define HEALTH_COLLECTION "kho.health" /* see ops/cluster/reserved.h */
 
 /* Returns true if the client's map has this collection, and it is under a legal hold. */
 bool connection_collection_held(struct connection *connection, const char *collection);

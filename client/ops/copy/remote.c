@@ -9,7 +9,7 @@
 #include <internal/base/base.h>
 
 #include "client/ops/base/escape.h"
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 
 /* How long to wait for the map authority to confirm the map. Records can be copied without it. */
 enum { REFRESH_MS = 2000 };

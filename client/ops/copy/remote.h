@@ -70,7 +70,7 @@ int remote_drop(struct remote *remote, const char *name);
 /* Creates kho.health unless it exists. */
 int remote_prepare_reports(struct remote *remote);
 /* Writes a job's encoded record on a collection to kho.health and frees `text`, or deletes the
- * record if that is NULL. `prefix` is one of those in health/reserved.h. Without `wait`, the
+ * record if that is NULL. `prefix` is one of those in cluster/reserved.h. Without `wait`, the
  * outcome is ignored, so a cluster that is down does not delay the caller. */
 int remote_report(struct remote *remote, const char *prefix, const char *collection, char *text,
                   bool wait);

@@ -25,11 +25,11 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/cluster/peers.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/health/downtime.h"
 #include "client/ops/health/probe.h"
 #include "client/ops/health/problems.h"
 #include "client/ops/health/rebalance_progress.h"
-#include "client/ops/health/reserved.h"
 #include "client/ops/health/survey.h"
 
 /* A node whose map is behind may be in the middle of a map change. It is therefore queried again

@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 
 enum { PROBE_KEYS_MAX = 1024 };
 /* The accepted probability that a node holds none of the keys. */

@@ -9,8 +9,8 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/cluster/peers.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
-#include "client/ops/health/reserved.h"
 
 struct survey {
     struct waited_status waited;

@@ -19,10 +19,10 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/escape.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/health/job_record.h"
-#include "client/ops/health/reserved.h"
 #include "client/ops/mirror/mirror_state.h"
 
 enum { PAUSE_MS = 250, INSPECT_S = 10, ONCE_PATIENCE_S = 30 };

@@ -10,7 +10,7 @@
 #include <errno.h>
 
 #include "client/ops/base/escape.h"
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/mirror/mirror_state.h"
 
 int mirror_forget(struct remote *remote, const char *name, struct ops_error *error)

@@ -1,5 +1,5 @@
 /* reserved.c: see reserved.h. */
-#include "client/ops/health/reserved.h"
+#include "client/ops/cluster/reserved.h"
 
 #include <stdlib.h>
 #include <string.h>

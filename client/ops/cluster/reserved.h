@@ -1,15 +1,15 @@
 /* reserved.h: the reserved collection kho.health, in which kho's own programs keep small
  * records about the cluster. The first probe creates it. Its keys are:
  *
- *   probe/N      a record that probes overwrite and read back; see probe.h
- *   nodes/down   since when each node is down; see downtime.h
- *   job/repair   the state of the repair job; see job_record.h, also for the next two
+ *   probe/N      a record that probes overwrite and read back; see health/probe.h
+ *   nodes/down   since when each node is down; see health/downtime.h
+ *   job/repair   the state of the repair job; see health/job_record.h, also for the next two
  *   backup/NAME  the latest backup of the collection NAME
  *   mirror/NAME  the state of its mirror
  *
  * All records are advisory. A reader must tolerate a record that is missing or malformed. */
-#ifndef KHO_CLIENT_OPS_HEALTH_RESERVED_H
-#define KHO_CLIENT_OPS_HEALTH_RESERVED_H
+#ifndef KHO_CLIENT_OPS_CLUSTER_RESERVED_H
+#define KHO_CLIENT_OPS_CLUSTER_RESERVED_H
 
 #include "client/ops/cluster/connection.h"
 
