@@ -20,8 +20,8 @@
 #include <internal/proto/map.h>
 #include <internal/proto/wire.h>
 
-#include "node/base/config.h"
 #include "node/base/op.h"
+#include "node/base/shard_options.h"
 
 struct shard;
 

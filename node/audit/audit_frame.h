@@ -21,7 +21,7 @@
 #ifndef KHO_NODE_AUDIT_AUDIT_FRAME_H
 #define KHO_NODE_AUDIT_AUDIT_FRAME_H
 
-#include "node/base/config.h"
+#include "node/base/shard_options.h"
 
 #include <internal/proto/audit.h>
 

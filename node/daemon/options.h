@@ -8,7 +8,7 @@
 #include <internal/program/args.h>
 #include <kho/kho.h>
 
-#include "node/base/config.h"
+#include "node/base/shard_options.h"
 #include "node/io/engine/io_engine.h"
 
 enum { OPTIONS_PATH_MAX = 4096, OPTIONS_NAME_MAX = 256, OPTIONS_ERROR_MAX = ARGS_ERROR_MAX };

@@ -11,7 +11,7 @@
 #include <internal/proto/wire.h>
 #include <internal/security/tls.h>
 
-#include "node/base/config.h"
+#include "node/base/shard_options.h"
 
 struct mailboxes;
 

@@ -17,8 +17,8 @@
 #include <internal/proto/wire.h>
 #include <internal/proto/wire_metrics.h>
 
-#include "node/base/config.h"
 #include "node/base/env.h"
+#include "node/base/shard_options.h"
 #include "node/store/state/types.h"
 
 struct erasure_key;

@@ -1,9 +1,9 @@
 /* store_changes.c: finds the index entries whose version is above a feed's cursor (store.h, R9).
  *
- * Normally the ring of recent writes (recent.h) names the few keys of a partition that may have
- * changed, and the index supplies their current versions. If the cursor is older than the ring, the
- * table is swept bucket by bucket, unless its highest counter shows that nothing has changed.
- * Neither way reads the disk. Without memory for the ring, every round sweeps. */
+ * Normally the ring of recent writes (recent_writes.h) names the few keys of a partition that may
+ * have changed, and the index supplies their current versions. If the cursor is older than the
+ * ring, the table is swept bucket by bucket, unless its highest counter shows that nothing has
+ * changed. Neither way reads the disk. Without memory for the ring, every round sweeps. */
 #include "node/store/store_internal.h"
 
 #include <assert.h>

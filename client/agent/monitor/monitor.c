@@ -14,7 +14,7 @@
 #include "client/agent/monitor/history.h"
 #include "client/agent/monitor/site.h"
 #include "client/http/server.h"
-#include "client/ops/health/collect.h"
+#include "client/ops/health/snapshot_take.h"
 
 #define LISTEN_DEFAULT "127.0.0.1:7780"
 

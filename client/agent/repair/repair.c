@@ -31,8 +31,8 @@
 #include <internal/base/units.h>
 
 #include "client/agent/repair/cluster_log.h"
-#include "client/agent/repair/record.h"
 #include "client/agent/repair/schedule.h"
+#include "client/agent/repair/status_record.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"

@@ -24,7 +24,7 @@
 #include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
 #include "client/ops/base/atomic_file.h"
-#include "client/ops/health/collect.h"
+#include "client/ops/health/snapshot_take.h"
 
 enum { BUNDLE_FORMAT = 1 };
 

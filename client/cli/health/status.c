@@ -10,7 +10,7 @@
 #include "client/cli/output/progress.h"
 #include "client/cli/output/terminal.h"
 #include "client/ops/cluster/topology.h"
-#include "client/ops/health/collect.h"
+#include "client/ops/health/snapshot_take.h"
 
 enum { SAMPLE_MS = 1000, WATCH_PAUSE_MS = 2000, WATCH_COLLECTIONS_MS = 10000 };
 

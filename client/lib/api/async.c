@@ -14,7 +14,7 @@
 
 #include "client/lib/api/options.h"
 #include "client/lib/io/etcd_http.h"
-#include "client/lib/io/secure.h"
+#include "client/lib/io/tls_filter.h"
 
 enum { CALLBACKS_KEPT = 1024 };
 

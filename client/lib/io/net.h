@@ -32,7 +32,7 @@ struct net_core {
 struct net {
     uv_loop_t *loop;
     struct kho_heap heap;
-    const struct net_core *core; /* secure.c may replace this and `owner` before net_start() */
+    const struct net_core *core; /* tls_filter.c may replace this and `owner` before net_start() */
     void *owner;
     void (*closed)(void *owner);
     void *closed_owner; /* the `owner` that was passed to net_init() */

@@ -8,7 +8,7 @@
  * send was definitely refused. Otherwise it ends in doubt, with a token. */
 #include "client/lib/kv/key_op.h"
 
-#include "client/lib/kv/detail.h"
+#include "client/lib/kv/error_detail.h"
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/proof.h"
 #include "client/lib/kv/proposer.h"

@@ -8,7 +8,7 @@
  *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
  *          cannot supply the value, the next one is tried.
  *   SETTLE Keys whose newest version is not chosen get a chosen one
- *          (reconcile_cas.c). A restricted client also settles the keys that need a copy.
+ *          (reconcile_settle.c). A restricted client also settles the keys that need a copy.
  *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
  *
  * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
@@ -27,9 +27,9 @@
  * A replica whose request fails is excluded from then on (`failed`). A newer map ends the
  * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
 #include "client/lib/kv/proof.h"
-#include "client/lib/reconcile/reconcile_cas.h"
 #include "client/lib/reconcile/reconcile_copy.h"
 #include "client/lib/reconcile/reconcile_internal.h"
+#include "client/lib/reconcile/reconcile_settle.h"
 
 /* For each phase, a bit mask of the phases that may follow it. */
 static const uint8_t reconcile_transitions[] = {

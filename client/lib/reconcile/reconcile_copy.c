@@ -11,8 +11,8 @@
  * then checks what remains. */
 #include "client/lib/reconcile/reconcile_copy.h"
 
-#include "client/lib/reconcile/reconcile_cas.h"
 #include "client/lib/reconcile/reconcile_internal.h"
+#include "client/lib/reconcile/reconcile_settle.h"
 
 /* --- Read ------------------------------------------------------------------------------------- */
 

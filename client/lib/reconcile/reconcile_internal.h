@@ -1,5 +1,5 @@
 /* reconcile_internal.h: declarations shared by reconcile.c (windows, votes and decisions),
- * reconcile_copy.c (reads and writes) and reconcile_cas.c (versions that are not chosen). */
+ * reconcile_copy.c (reads and writes) and reconcile_settle.c (versions that are not chosen). */
 #ifndef KHO_CLIENT_LIB_RECONCILE_RECONCILE_INTERNAL_H
 #define KHO_CLIENT_LIB_RECONCILE_RECONCILE_INTERNAL_H
 

@@ -84,7 +84,7 @@
 #include <internal/proto/key.h>
 #include <internal/proto/version.h>
 
-#include "node/base/config.h"
+#include "node/base/shard_options.h"
 #include "node/store/format/segment.h"
 
 struct shard_env;

@@ -9,12 +9,12 @@
 #include <internal/proto/map.h>
 
 #include "node/base/atomic_file.h"
-#include "node/base/config.h"
 #include "node/base/env.h"
+#include "node/base/shard_options.h"
 #include "node/store/format/footer.h"
 #include "node/store/format/manifest.h"
 #include "node/store/index/index.h"
-#include "node/store/state/recent.h"
+#include "node/store/state/recent_writes.h"
 #include "node/store/state/types.h"
 
 enum store_purpose {

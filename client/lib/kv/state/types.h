@@ -184,7 +184,7 @@ struct kv_call {
      * NULL. */
     struct replica_op *replica_ops_allocated;
     struct value_arena *arenas;
-    struct detail **details; /* a hash table of the results' details (detail.c), or NULL */
+    struct detail **details; /* a hash table of the results' details (error_detail.c), or NULL */
     const char *denial;      /* the detail of the records that were denied, or NULL */
     size_t block_bytes;
     /* Unused bytes at the end of the call's allocation, for values that are read. */

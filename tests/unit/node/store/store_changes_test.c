@@ -2,7 +2,7 @@
  * recent writes knows them or the index is swept. */
 #include "tests/lib/node/store_fixture.h"
 
-#include "node/store/state/recent.h"
+#include "node/store/state/recent_writes.h"
 
 enum { KEYS = 2000 };
 

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "client/agent/repair/record.h"
+#include "client/agent/repair/status_record.h"
 
 static const struct kho_repair_result progress = {.partitions = 9, .records_copied = 5};
 

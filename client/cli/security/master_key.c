@@ -1,4 +1,4 @@
-/* key.c: `kho key add`, `kho key ls` and `kho key rm`.
+/* master_key.c: `kho key add`, `kho key ls` and `kho key rm`.
  *
  * Each command ends by reading the file, and reports the ids of its keys. None prints a key.
  * key_file.c makes the changes. */

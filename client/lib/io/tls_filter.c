@@ -1,4 +1,4 @@
-/* secure.c: owns the TLS state of a client's connections, and its credentials (secure.h).
+/* tls_filter.c: owns the TLS state of a client's connections, and its credentials (tls_filter.h).
  *
  * A CONNECT op goes to net.c unchanged, but the core learns of its end only after the handshake.
  * SEND ops wait here. The first one is encrypted straight from the core's buffer, and ends when
@@ -11,7 +11,7 @@
  * The metadata of the certificate files is checked once per second, and before each handshake.
  * Invalid files leave the old credentials in use. They are reported only if they are still there a
  * second later, because the files of a valid set are not replaced at the same instant. */
-#include "client/lib/io/secure.h"
+#include "client/lib/io/tls_filter.h"
 
 #include <errno.h>
 

@@ -1,4 +1,4 @@
-/* detail.c: owns the details of a call's failed records (detail.h).
+/* error_detail.c: owns the details of a call's failed records (error_detail.h).
  *
  * The culprits of a record are the peers that caused its failure, each with an error code. They are
  * its replicas, or the peers that were asked for a map if the record never got that far. The
@@ -7,7 +7,7 @@
  * limit.
  *
  * The table and the texts are in the call's memory. Without memory, a record has no detail. */
-#include "client/lib/kv/detail.h"
+#include "client/lib/kv/error_detail.h"
 
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/rpc/cause.h"

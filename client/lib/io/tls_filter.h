@@ -1,10 +1,11 @@
-/* secure.h: puts TLS between a core and its sockets, and keeps the client's credentials current.
+/* tls_filter.h: puts TLS between a core and its sockets, and keeps the client's credentials
+ * current.
  *
  * It is a filter. To net.c it is the core, and to the core it is the driver. A client without a
  * certificate has no filter, so it pays nothing, and a client with one has no path for plaintext.
  */
-#ifndef KHO_CLIENT_LIB_IO_SECURE_H
-#define KHO_CLIENT_LIB_IO_SECURE_H
+#ifndef KHO_CLIENT_LIB_IO_TLS_FILTER_H
+#define KHO_CLIENT_LIB_IO_TLS_FILTER_H
 
 #include "client/lib/io/certs.h"
 #include "client/lib/io/net.h"

@@ -1,7 +1,7 @@
-/* reconcile_cas.h: the steps of a reconciliation which ensure that only chosen versions are
+/* reconcile_settle.h: the steps of a reconciliation which ensure that only chosen versions are
  * delivered or copied (R8). */
-#ifndef KHO_CLIENT_LIB_RECONCILE_RECONCILE_CAS_H
-#define KHO_CLIENT_LIB_RECONCILE_RECONCILE_CAS_H
+#ifndef KHO_CLIENT_LIB_RECONCILE_RECONCILE_SETTLE_H
+#define KHO_CLIENT_LIB_RECONCILE_RECONCILE_SETTLE_H
 
 #include "client/lib/reconcile/reconcile.h"
 

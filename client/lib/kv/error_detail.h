@@ -1,6 +1,6 @@
-/* detail.h: the text in a failed record's result that names the nodes to blame. */
-#ifndef KHO_CLIENT_LIB_KV_DETAIL_H
-#define KHO_CLIENT_LIB_KV_DETAIL_H
+/* error_detail.h: the text in a failed record's result that names the nodes to blame. */
+#ifndef KHO_CLIENT_LIB_KV_ERROR_DETAIL_H
+#define KHO_CLIENT_LIB_KV_ERROR_DETAIL_H
 
 #include "client/lib/kv/state/types.h"
 

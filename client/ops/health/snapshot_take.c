@@ -1,4 +1,4 @@
-/* collect.c: see collect.h. A snapshot is taken in these steps:
+/* snapshot_take.c: see snapshot_take.h. A snapshot is taken in these steps:
  *
  * 1. kho_health() queries every node (survey.c).
  * 2. If a node did not respond, a search finds out whether it has moved.
@@ -17,7 +17,7 @@
  *
  * All writes come after those calls. A node whose disk hangs responds to queries, but a write that
  * waits for its audit log also delays every later request on the same connection. */
-#include "client/ops/health/collect.h"
+#include "client/ops/health/snapshot_take.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,9 +1,9 @@
-/* recent.c: owns the ring of recent writes (recent.h).
+/* recent_writes.c: owns the ring of recent writes (recent_writes.h).
  *
  * A write overwrites the oldest one in the ring, and becomes the head of its partition's chain.
  * Nothing is ever unlinked: a search recognises an overwritten write by its number. Only the
  * allocation can fail, and the feed then sweeps the index. */
-#include "node/store/state/recent.h"
+#include "node/store/state/recent_writes.h"
 
 #include <errno.h>
 

@@ -1,5 +1,5 @@
-/* record.c: see record.h. */
-#include "client/agent/repair/record.h"
+/* status_record.c: see status_record.h. */
+#include "client/agent/repair/status_record.h"
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
-/* config.c: the defaults and the valid ranges of a shard's options. */
-#include "node/base/config.h"
+/* shard_options.c: the defaults and the valid ranges of a shard's options. */
+#include "node/base/shard_options.h"
 
 #include <kho/kho.h>
 

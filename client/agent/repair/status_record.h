@@ -1,12 +1,12 @@
-/* record.h: the repair daemon's job record, which `kho status` reads from the reserved collection
- * (ops/cluster/reserved.h). It decides what the record says and when it is written, and does no
- * I/O.
+/* status_record.h: the repair daemon's job record, which `kho status` reads from the reserved
+ * collection (ops/cluster/reserved.h). It decides what the record says and when it is written, and
+ * does no I/O.
  *
  * The record is an ordinary write, so it must be rare. A replica that misses it needs a repair, and
  * a shard that receives it makes repairs yield for a second. The record therefore describes only
  * repairs that found work, and its progress is written only every RECORD_PROGRESS_MS. */
-#ifndef KHO_CLIENT_AGENT_REPAIR_RECORD_H
-#define KHO_CLIENT_AGENT_REPAIR_RECORD_H
+#ifndef KHO_CLIENT_AGENT_REPAIR_STATUS_RECORD_H
+#define KHO_CLIENT_AGENT_REPAIR_STATUS_RECORD_H
 
 #include <kho/admin.h>
 

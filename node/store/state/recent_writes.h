@@ -1,5 +1,5 @@
-/* recent.h: a ring of the latest writes to a shard. It tells the feed which keys may have changed,
- * so that a round need not sweep the index (R9).
+/* recent_writes.h: a ring of the latest writes to a shard. It tells the feed which keys may have
+ * changed, so that a round need not sweep the index (R9).
  *
  * The writes of each partition form a chain, from the newest to the oldest. Each link knows an
  * upper bound on the counters of all older writes in the partition, including those that have left
@@ -8,8 +8,8 @@
  * slows down only its own partition.
  *
  * The ring is allocated when a feed first asks. Until then, writes do not touch it. */
-#ifndef KHO_NODE_STORE_STATE_RECENT_H
-#define KHO_NODE_STORE_STATE_RECENT_H
+#ifndef KHO_NODE_STORE_STATE_RECENT_WRITES_H
+#define KHO_NODE_STORE_STATE_RECENT_WRITES_H
 
 #include <internal/proto/key.h>
 

@@ -1,6 +1,6 @@
-/* collect.h: takes a snapshot of a cluster. */
-#ifndef KHO_CLIENT_OPS_HEALTH_COLLECT_H
-#define KHO_CLIENT_OPS_HEALTH_COLLECT_H
+/* snapshot_take.h: takes a snapshot of a cluster. */
+#ifndef KHO_CLIENT_OPS_HEALTH_SNAPSHOT_TAKE_H
+#define KHO_CLIENT_OPS_HEALTH_SNAPSHOT_TAKE_H
 
 #include "client/ops/cluster/connection.h"
 #include "client/ops/health/snapshot.h"

@@ -1,4 +1,4 @@
-/* reconcile_cas.c: handles the keys whose newest version is not chosen (R8).
+/* reconcile_settle.c: handles the keys whose newest version is not chosen (R8).
  *
  * A version is chosen if Q replicas of the old placement have it. Any other version may have been
  * overruled by a later ballot, and a copy could revive it. Damaged and suspect replicas count,
@@ -14,7 +14,7 @@
  *
  * A key fails if too few replicas can vote, or with the error of its settle. If the map changes
  * during a settle, the reconciliation ends with KHO_EEPOCHOLD. */
-#include "client/lib/reconcile/reconcile_cas.h"
+#include "client/lib/reconcile/reconcile_settle.h"
 
 #include "client/lib/reconcile/reconcile_internal.h"
 

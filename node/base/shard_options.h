@@ -1,6 +1,6 @@
-/* config.h: the configuration of one shard. */
-#ifndef KHO_NODE_BASE_CONFIG_H
-#define KHO_NODE_BASE_CONFIG_H
+/* shard_options.h: the configuration of one shard. */
+#ifndef KHO_NODE_BASE_SHARD_OPTIONS_H
+#define KHO_NODE_BASE_SHARD_OPTIONS_H
 
 #include <internal/base/base.h>
 #include <internal/proto/cipher.h>
