@@ -162,7 +162,8 @@ static inline int map_may_follow(const struct crypto *crypto, const struct map *
 {
     *ret = (struct map_judgement){0};
     if (!map_is_signed(next)) {
-        if (held == NULL ? KHO_MUTATION(map_unsigned_first) : KHO_MUTATION(map_unsigned_follows))
+        if ((held == NULL && KHO_MUTATION(map_unsigned_first)) ||
+            (held != NULL && KHO_MUTATION(map_unsigned_follows)))
             return 0;
         ret->reason = "it is not signed";
         return KHO_EUNSIGNED;
