@@ -233,7 +233,7 @@ int job_target(const struct job *job, struct target *ret_target, struct ops_erro
     if (rc == 0 && (rc = target_options(ret_target, &options, error)) != 0)
         target_fini(ret_target);
     kho_options_destroy(options);
-    if (rc != 0)
+    if (rc == KHO_ECERTFILES)
         rc = error->status = OPS_EUSAGE;
     return rc;
 }

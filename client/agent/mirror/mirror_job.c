@@ -80,7 +80,8 @@ static int derive_target(const struct args *args, const struct target *source,
     int rc = target_options(ret_target, &checked, error);
     const char *problem = rc != 0 ? error->message : kho_options_error(checked);
     if (problem != NULL)
-        rc = ops_fail(error, OPS_EUSAGE, "the target cluster: %s", problem);
+        rc = ops_fail(error, rc == 0 || rc == KHO_ECERTFILES ? OPS_EUSAGE : rc,
+                      "the target cluster: %s", problem);
     kho_options_destroy(checked);
     /* The mirror creates and renames collections in the target. */
     return rc == 0 ? role_check(args, certs_option, ROLES_ADMIN, error) : rc;

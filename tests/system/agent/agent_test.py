@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import signal
+import struct
 
 import pytest
 
@@ -140,3 +141,21 @@ def test_job_does_not_wait_for_a_local_cluster_whose_admin_certificate_is_invali
                 ["monitor", "--listen", "127.0.0.1:%d" % free_ports(1)[0]]):
         result = run(AGENT, *job, "--dir", path("local"), expect=2, within=20)
         assert "key.pem" in result.text, "the error names the file: %s" % result
+
+
+def shifted_clock(days):
+    """Returns the environment of a program whose wall clock is ahead by `days`."""
+    pathlib.Path(path("clock")).write_bytes(struct.pack("q", days * 86400 * 10 ** 9))
+    return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+            "KHO_CLOCK_SHIFT": path("clock"),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+
+
+@pytest.mark.parametrize("words", ["repair --certs", "monitor --certs", "backup dir --certs", "audit dir --certs",
+                                   "mirror notes --to 127.0.0.1:2 --certs",
+                                   "mirror notes --to 127.0.0.1:2 --to-certs"])
+def test_refused_certificate_has_an_exit_code_that_allows_a_restart(words):
+    command = AGENT, "--cluster", NOWHERE, *words.split()
+    early = dict(shifted_clock(-3), KHO_CERTS="")
+    assert "check the clock" in run(*command, issue("admin", "main"), environment=early, expect=10).text
+    run(*command, issue("node", "a"), expect=10)
