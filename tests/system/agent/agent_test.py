@@ -159,3 +159,20 @@ def test_refused_certificate_has_an_exit_code_that_allows_a_restart(words):
     early = dict(shifted_clock(-3), KHO_CERTS="")
     assert "check the clock" in run(*command, issue("admin", "main"), environment=early, expect=10).text
     run(*command, issue("node", "a"), expect=10)
+
+
+def test_auditors_clock_alone_does_not_expire_the_archive(clusters):
+    members = [clusters.member(name) for name in "abc"]
+    clusters.of(members)
+    collect = (AGENT, "audit", "archive", "--once", "--retention", "1d", "--cluster", members[0].address,
+               "--certs", issue("auditor", "main"))
+    for days in 0, 2, 4:
+        run(*collect, environment=shifted_clock(days))
+    assert os.path.exists(path("archive", "0000000001.log"))
+    later = dict(os.environ, **shifted_clock(4))
+    for member in members[:2]:
+        member.stop()
+        member.environment = later
+        member.start()
+    run(*collect, environment=later)
+    assert not os.path.exists(path("archive", "0000000001.log")), "a majority of the nodes agrees"

@@ -433,13 +433,12 @@ static int first_volume_expire(struct writer *writer, uint64_t end_ms, uint32_t 
     return status;
 }
 
-int writer_expire(struct writer *writer, uint32_t retention_s)
+int writer_expire(struct writer *writer, uint32_t retention_s, uint64_t cluster_ms)
 {
     uint64_t retention_ms = (uint64_t)retention_s * 1000, end_ms;
     int status = 0;
-    while (status == 0 && retention_s != 0 &&
-           (end_ms = first_volume_end_ms(writer)) < writer->now_ms &&
-           writer->now_ms - end_ms >= retention_ms)
+    while (status == 0 && retention_s != 0 && (end_ms = first_volume_end_ms(writer)) < cluster_ms &&
+           cluster_ms - end_ms >= retention_ms)
         status = first_volume_expire(writer, end_ms, retention_s);
     if (status == 0 && writer->head.length > writer->start_length &&
         writer->now_ms / DAY_MS > writer->started_ms / DAY_MS)

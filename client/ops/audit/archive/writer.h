@@ -46,7 +46,8 @@ int writer_add_block(struct writer *writer, uint32_t chain, struct item *item);
 /* Makes everything durable, and raises the chains' `committed`. */
 int writer_commit(struct writer *writer);
 /* Ends the last volume if it began on an earlier day, and removes the volumes that ended more than
- * `retention_s` ago. With 0, it removes none. */
-int writer_expire(struct writer *writer, uint32_t retention_s);
+ * `retention_s` before `cluster_ms`, which comes from kho_cluster_time(). If either is 0, it
+ * removes none. */
+int writer_expire(struct writer *writer, uint32_t retention_s, uint64_t cluster_ms);
 
 #endif

@@ -57,7 +57,7 @@ static uint16_t block_add(uint32_t node)
 static void next_day(uint32_t retention_s)
 {
     site.writer.now_ms += DAY_MS;
-    assert_int_equal(writer_expire(&site.writer, retention_s), 0);
+    assert_int_equal(writer_expire(&site.writer, retention_s, site.writer.now_ms), 0);
 }
 
 /* Makes three volumes. Volume N has the blocks 3N - 2 to 3N of node b, and nothing else. */
@@ -370,9 +370,9 @@ static void retention_removes_only_old_volumes_and_is_no_change(void **state)
     struct path path;
     (void)state;
     fill();
-    assert_int_equal(writer_expire(&site.writer, 86401), 0);
+    assert_int_equal(writer_expire(&site.writer, 86401, site.writer.now_ms), 0);
     assert_int_equal(site.writer.head.first_volume, 1);
-    assert_int_equal(writer_expire(&site.writer, 86400), 0);
+    assert_int_equal(writer_expire(&site.writer, 86400, site.writer.now_ms), 0);
     assert_int_equal(access(volume_path(dir, 1, &path), F_OK), -1);
     assert_int_equal(verify(), 0);
     assert_int_equal(found.blocks, 6);

@@ -59,7 +59,7 @@ static void log_range(const char *service, uint8_t action, uint32_t collection,
 static void volume_end(void)
 {
     site.writer.now_ms += 86400000;
-    assert_int_equal(writer_expire(&site.writer, 0), 0);
+    assert_int_equal(writer_expire(&site.writer, 0, site.writer.now_ms), 0);
 }
 
 /* Returns the accesses as "SERVICE ACTION ENTRIES; ", with a '?' if they are uncertain. */
@@ -235,7 +235,7 @@ static void the_maps_show_when_auditing_was_off(void **state)
     site_map(&site);
     volume_end();
     site.writer.now_ms += 2000;
-    assert_int_equal(writer_expire(&site.writer, 1), 0);
+    assert_int_equal(writer_expire(&site.writer, 1, site.writer.now_ms), 0);
     assert_string_equal(who("notes", "x", false), "");
     assert_int_equal(search.unaudited_count, 1);
     assert_int_equal(search.unaudited[0].from_ms, off_ms);
