@@ -62,6 +62,9 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     if (status != 0)
         return status;
     state->has_result = true;
+    if (collector->damaged)
+        return ops_fail(error, KHO_ECHECKSUM,
+                        "the archive has lost blocks; see 'kho audit verify %s'", collector->dir);
     if (collector->shard_error != 0)
         return ops_fail(error, collector->shard_error, "not every shard was collected: %s",
                         collector_strerror(collector->shard_error));
@@ -147,8 +150,8 @@ const char audit_details[] =
     "durable in this archive, and refuses audited requests if its log fills up. The command "
     "may be killed at any time. It waits for nodes that are down, and for space on a full "
     "disk. A broken chain is logged and stays on record, and collection goes on.\n\n"
-    "With --once, the exit code is 3 if a node is unreachable, and 8 if a chain has ever been "
-    "broken.";
+    "With --once, the exit code is 3 if a node is unreachable, 5 if the last volume is "
+    "incomplete, and 8 if a chain has ever been broken.";
 
 const struct job_type audit_job = {
     .command = {.words = "audit",

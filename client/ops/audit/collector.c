@@ -498,9 +498,10 @@ int collector_run(struct collector *collector, struct connection *connection,
     writer->now_ms = wall_clock_ms();
     int status = writer_open(writer, &cluster);
     bool unusable = archive_is_unusable(status);
-    if (status == 0 && writer->truncated)
+    collector->damaged = status == 0 && writer->truncated;
+    if (collector->damaged)
         notify(collector, event_of(NULL, COLLECTOR_ERROR, "archive_damaged", KHO_ECHECKSUM),
-               "%s: the last volume has been truncated; see 'kho audit verify'", writer->dir);
+               "%s: the last volume is missing or truncated; see 'kho audit verify'", writer->dir);
     if (status == 0)
         status = archive_fill(collector, error);
     writer_close(writer);

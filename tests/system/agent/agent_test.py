@@ -176,3 +176,17 @@ def test_auditors_clock_alone_does_not_expire_the_archive(clusters):
         member.start()
     run(*collect, environment=later)
     assert not os.path.exists(path("archive", "0000000001.log")), "a majority of the nodes agrees"
+
+
+def test_audit_job_notices_a_deleted_volume(cluster):
+    certs = cluster.issue("auditor", "main")
+    first, second = (pathlib.Path(path("kho-audit", "%010d.log" % number)) for number in (1, 2))
+    job = Instance("audit", settings_of("audit", cluster.seeds(), certs))
+    job.wait_for("a block in the archive", lambda: first.exists() and b"records" in first.read_bytes())
+    first.unlink()
+    cluster.kho("collection", "create", "afterwards")
+    job.await_event("archive_damaged")
+    job.wait_for("the event in a new volume", lambda: second.exists() and b"afterwards" in second.read_bytes())
+    job.stop()
+    max(first.parent.glob("*.log")).unlink()
+    cluster.kho("audit", "collect", path("kho-audit"), "--once", "--certs", certs, expect=5)

@@ -90,6 +90,16 @@ static int head_write(struct writer *writer)
     return status == 0 ? sync_fd(writer->dir_fd) : status;
 }
 
+/* Returns false if the open volume no longer has its name. Writes to it would still succeed. */
+static bool volume_is_in_place(const struct writer *writer)
+{
+    struct path path;
+    struct stat opened, named;
+    return fstat(writer->volume_fd, &opened) == 0 &&
+           stat(volume_path(writer->dir, writer->head.volume, &path), &named) == 0 &&
+           opened.st_dev == named.st_dev && opened.st_ino == named.st_ino;
+}
+
 int writer_commit(struct writer *writer)
 {
     const struct principal *self = &writer->crypto->self;
@@ -98,6 +108,8 @@ int writer_commit(struct writer *writer)
         return failed(writer, KHO_ECERTEXPIRED, "cannot sign the file 'head'");
     if (writer->dirty && writer->volume_fd >= 0 && fdatasync(writer->volume_fd) != 0)
         return failed(writer, -errno, "cannot sync the last volume");
+    if (writer->volume_fd >= 0 && !volume_is_in_place(writer))
+        return failed(writer, -ESTALE, "the last volume has been removed or replaced");
     int status = head_write(writer);
     if (status != 0)
         return failed(writer, status, "cannot write the file 'head'");
