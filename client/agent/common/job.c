@@ -252,6 +252,10 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
             rc = ops_fail(error, KHO_ECANCELED, "stopped before a node returned the cluster map");
             break;
         }
+        /* Each attempt reads the certificate files again. */
+        if (job->type->roles != 0 &&
+            (rc = role_check(&job->started, "certs", job->type->roles, error)) != 0)
+            break;
     }
     if (rc == 0)
         job->connections[0] = ret_connection;

@@ -243,7 +243,8 @@ static int options_store_certs(struct kho_options *options, const char *director
 {
     char problem[CREDENTIALS_ERROR_SIZE];
     struct credentials *old = options->certs.credentials;
-    int error = directory != NULL ? certs_load(&options->certs, directory, problem) : 0;
+    int error =
+        directory != NULL ? certs_load(&options->certs, directory, KHO_ROLE_NONE, problem) : 0;
     if (error != 0)
         return options_fail(options, error, "%s", problem);
     credentials_unref(old);

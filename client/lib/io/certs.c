@@ -6,7 +6,8 @@
 #include <internal/base/clock.h>
 #include <kho/error.h>
 
-int certs_load(struct certs *certs, const char *directory, char ret_error[CREDENTIALS_ERROR_SIZE])
+int certs_load(struct certs *certs, const char *directory, enum kho_role role,
+               char ret_error[CREDENTIALS_ERROR_SIZE])
 {
     struct certs loaded = {.stamp = credentials_files_stamp(directory)};
     /* Symbolic links are not resolved, because replacing one is a way to install new files. */
@@ -25,13 +26,20 @@ int certs_load(struct certs *certs, const char *directory, char ret_error[CREDEN
     if (status != 0)
         return status;
     const struct principal *self = &credentials_crypto(loaded.credentials)->self;
-    if (self->role == KHO_ROLE_NODE) {
-        pem_error(ret_error, KHO_ECERTNAME, directory,
-                  "this is the certificate of node '%s', which a client cannot use; name that of a "
-                  "service, an admin, a monitor or an auditor",
-                  self->name);
+    if (self->role == KHO_ROLE_NODE)
+        status = pem_error(
+            ret_error, KHO_ECERTNAME, directory,
+            "this is the certificate of node '%s', which a client cannot use; name that of a "
+            "service, an admin, a monitor or an auditor",
+            self->name);
+    else if (role != KHO_ROLE_NONE && self->role != role)
+        status = pem_error(ret_error, KHO_ECERTNAME, directory,
+                           "the role has changed from %s to %s; install a certificate with the old "
+                           "role, or restart the program",
+                           kho_role_name(role), kho_role_name(self->role));
+    if (status != 0) {
         credentials_unref(loaded.credentials);
-        return KHO_ECERTNAME;
+        return status;
     }
     *certs = loaded;
     return 0;

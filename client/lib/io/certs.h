@@ -13,7 +13,9 @@ struct certs {
 };
 
 /* Loads a directory. Returns 0, or an error of credentials_load() with a sentence in `ret_error`,
- * and `certs` is then unchanged. The caller releases the reference that `certs` held before. */
-int certs_load(struct certs *certs, const char *directory, char ret_error[CREDENTIALS_ERROR_SIZE]);
+ * and `certs` is then unchanged. The caller releases the reference that `certs` held before.
+ * A reload passes the `role` that the certificate must keep, and other callers KHO_ROLE_NONE. */
+int certs_load(struct certs *certs, const char *directory, enum kho_role role,
+               char ret_error[CREDENTIALS_ERROR_SIZE]);
 
 #endif

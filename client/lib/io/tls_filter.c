@@ -57,7 +57,8 @@ static bool reload(struct secure *secure, struct kho_now now)
 {
     char problem[CREDENTIALS_ERROR_SIZE];
     struct credentials *old = secure->certs.credentials;
-    int error = certs_load(&secure->certs, secure->certs.directory, problem);
+    int error = certs_load(&secure->certs, secure->certs.directory,
+                           credentials_crypto(old)->self.role, problem);
     if (error == 0) {
         secure->reloaded(secure->owner, credentials_crypto(secure->certs.credentials), 0, NULL);
         credentials_unref(old);

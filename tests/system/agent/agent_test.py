@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import struct
 
@@ -190,3 +191,18 @@ def test_audit_job_notices_a_deleted_volume(cluster):
     job.stop()
     max(first.parent.glob("*.log")).unlink()
     cluster.kho("audit", "collect", path("kho-audit"), "--once", "--certs", certs, expect=5)
+
+
+def test_running_job_does_not_adopt_a_certificate_with_another_role(cluster):
+    certs = cluster.issue("admin", "repair")
+    job = Instance("repair", settings_of("repair", cluster.seeds(), certs))
+    waiting = Instance("repair-waiting", settings_of("repair", NOWHERE, certs) + "deadline = 200ms\n")
+    job.await_event("watching")
+    waiting.await_event("no_cluster")
+    shutil.copytree(cluster.issue("monitor", "main"), certs, dirs_exist_ok=True)
+    job.reload()
+    job.await_event("reload_failed")
+    job.wait_for("the rejection", lambda: "from admin to monitor" in str(job.messages("certificate_rejected")))
+    job.stop()
+    assert "monitor" not in str(job.messages("certificate_reloaded"))
+    assert waiting.process.wait(60) == 10, "a job without a connection has no old certificate to keep"
