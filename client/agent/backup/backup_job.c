@@ -3,8 +3,11 @@
  * The job runs several rounds per interval, and each backs up the collections that are due. The
  * schedule thus follows from the points themselves, so a restart neither adds nor misses one.
  *
- * Failure: a failure is logged, and the next round tries again. */
+ * Failure: the job does not start without its keys and its directory. A later failure is logged,
+ * and the next round comes early. That pause doubles while the failures last. */
 #include "client/agent/backup/backup_job.h"
+
+#include <errno.h>
 
 #include <internal/base/base.h>
 
@@ -13,10 +16,11 @@
 
 /* A point can be incremental only within the collection's --keep-deletes of the previous one. That
  * is one day by default, so the default interval is well below a day. */
-enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100 };
+enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100, RETRY_MS = 5000 };
 
 struct schedule {
     uint64_t every_ms, full_every_ms;
+    uint64_t retry_ms; /* the pause after the previous round if that has failed, or else 0 */
     unsigned failures; /* in the current round */
 };
 
@@ -101,18 +105,38 @@ static bool configure(struct job *job, const struct args *args)
     return true;
 }
 
+static int check_keys_and_directory(const struct args *args, struct ops_error *error)
+{
+    struct keyring keyring;
+    struct catalog catalog;
+    int rc = key_options_load(args, &keyring, error);
+    if (rc != 0)
+        return rc;
+    rc = catalog_init_locked(&catalog, args->words[0], &keyring, error);
+    catalog_fini(&catalog);
+    return rc == -EBUSY ? 0 : rc; /* the other backup will end */
+}
+
+static uint64_t next_pause_ms(struct schedule *schedule)
+{
+    uint64_t pause_ms = kho_max(schedule->every_ms / ROUNDS_PER_INTERVAL, PAUSE_MIN_MS);
+    if (schedule->failures > 0)
+        pause_ms = kho_min(pause_ms, kho_max(2 * schedule->retry_ms, RETRY_MS));
+    schedule->retry_ms = schedule->failures > 0 ? pause_ms : 0;
+    return pause_ms;
+}
+
 static int run(struct job *job, struct ops_error *error)
 {
-    const struct schedule *schedule = job->state;
     struct target target;
-    if (job_target(job, &target, error) != 0)
+    if (check_keys_and_directory(&job->started, error) != 0 || job_target(job, &target, error) != 0)
         return error->status;
     job_ready(job);
     job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                "backing up %s to %s", target.seeds, job->started.words[0]);
     do
         run_round(job, &target);
-    while (job_sleep(job, kho_max(schedule->every_ms / ROUNDS_PER_INTERVAL, PAUSE_MIN_MS)));
+    while (job_sleep(job, next_pause_ms(job->state)));
     logger_event(LEVEL_INFO, "stopped", 0, NULL, "the backup job has stopped");
     target_fini(&target);
     return 0;
@@ -131,7 +155,7 @@ const struct job_type backup_job = {
                 .summary = "Back up collections to a directory at an interval.",
                 .details = "Adds points to DIR as 'kho backup' does. The job looks for collections "
                            "that are due when it starts, after SIGHUP, and twelve times per "
-                           "interval. That also repeats a backup that has failed.",
+                           "interval. It retries a failure after 5s, and then with growing pauses.",
                 .examples = "kho-agent backup /srv/backup --every 1h --full-every 7d",
                 .options = job_options,
                 .words_min = 1,

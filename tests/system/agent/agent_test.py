@@ -206,3 +206,15 @@ def test_running_job_does_not_adopt_a_certificate_with_another_role(cluster):
     job.stop()
     assert "monitor" not in str(job.messages("certificate_reloaded"))
     assert waiting.process.wait(60) == 10, "a job without a connection has no old certificate to keep"
+
+
+@pytest.mark.parametrize("words, code, message", [("dir --key-file a --key-command b", 2, "only one of"),
+                                                  ("dir --key-file missing", 6, "key file missing"),
+                                                  ("/proc/dir", 6, "cannot create the directory")])
+def test_backup_job_does_not_start_if_it_cannot_work(words, code, message):
+    assert message in run(AGENT, "backup", *words.split(), "--cluster", NOWHERE, expect=code, within=20).text
+
+
+def test_backup_job_retries_a_failure_soon():
+    job = Instance("backup", settings_of("backup", NOWHERE, issue("service", "backup")) + "deadline = 200ms\n")
+    job.wait_for("a second attempt", lambda: len(job.messages("backup_failed")) >= 2)
