@@ -238,7 +238,9 @@ static int create_staging(struct mirror *mirror)
     if (found.id != state->staging_id)
         state->cursor = (struct kho_feed_cursor){{0}};
     state->staging_id = found.id;
-    announce(mirror, (struct mirror_event){MIRROR_FILLING, .staging = state->staging});
+    /* A failure remains the latest event until a page has been copied. */
+    if (mirror->failure == 0)
+        announce(mirror, (struct mirror_event){MIRROR_FILLING, .staging = state->staging});
     return save(mirror);
 }
 
@@ -309,6 +311,8 @@ static int finish_page(struct mirror *mirror, const struct kho_completion *page)
         mirror->progress.bytes += page->records[i].value_len;
     if (mirror->failure != 0)
         announce(mirror, (struct mirror_event){.kind = MIRROR_RESUMED});
+    if (mirror->failure != 0 && state->staging[0] != '\0')
+        announce(mirror, (struct mirror_event){MIRROR_FILLING, .staging = state->staging});
     mirror->failure = 0;
     ops_progress(mirror->options->observer, &mirror->progress);
     if (state->staging[0] != '\0')

@@ -8,6 +8,7 @@ import re
 import shutil
 import signal
 import struct
+import time
 
 import pytest
 
@@ -218,3 +219,14 @@ def test_backup_job_does_not_start_if_it_cannot_work(words, code, message):
 def test_backup_job_retries_a_failure_soon():
     job = Instance("backup", settings_of("backup", NOWHERE, issue("service", "backup")) + "deadline = 200ms\n")
     job.wait_for("a second attempt", lambda: len(job.messages("backup_failed")) >= 2)
+
+
+def test_denied_mirror_keeps_the_error_as_its_status(clusters, cluster):
+    spare = clusters.local(collection=None, directory="spare", service=False)
+    job = Instance("mirror", "cluster = %s\ncerts = %s\narguments = records\nto = %s\nto-certs = %s\n"
+                   % (cluster.seeds(), cluster.issue("service", "mirror"), spare.seeds(), spare.admin))
+    job.wait_for("the denial", lambda: "denied" in str(job.messages("mirror_waiting")))
+    time.sleep(3)  # the mirror tries again several times
+    assert "mirror_filling" not in job.log.read_text().split("mirror_waiting", 1)[1]
+    cluster.grant("mirror", "records", "list")
+    job.await_event("mirror_filled")
