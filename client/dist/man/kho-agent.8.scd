@@ -16,7 +16,8 @@ kho-agent - run a long-lived job for a kho cluster
 The file of *--config* has the syntax of *kho.conf*(5). Each line sets an option
 without its dashes, as in *interval = 10s*, and a flag takes *yes* or *no*. One or
 more lines such as *arguments = /srv/backup people* give the arguments. The command
-line overrides the file, which overrides the environment and _kho.conf_.
+line overrides the file, which overrides the environment and _kho.conf_. A relative
+path starts at the file's directory.
 
 After SIGHUP, the log says which changes have been applied, and which need a
 restart. If the file is invalid, the job logs the cause and keeps its settings.

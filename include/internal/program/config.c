@@ -13,6 +13,7 @@ struct reader {
     const struct config_format *format;
     const char *path;
     FILE *file;
+    int prefix_len; /* of the directory that was put before the first argument */
     int line;
     int error_line; /* the line of the first error, or 0 */
     char cause[ARGS_ERROR_MAX / 2];
@@ -60,10 +61,22 @@ static char *read_line(char *to, int size, void *arg)
     return good ? to : NULL;
 }
 
+/* Returns how many characters of the file's own path belong before a path that it contains. */
+static int path_prefix_len(const struct reader *reader, const char *value)
+{
+    const char *slash = strrchr(reader->path, '/');
+    bool relative = reader->format->paths_start_at_file && *value != '/' && slash != NULL;
+    return relative ? (int)(slash + 1 - reader->path) : 0;
+}
+
 static int add_arguments(struct reader *reader, const char *value)
 {
     char *old = reader->args->file_words, *all;
-    if (asprintf(&all, "%s %s", old != NULL ? old : "", value) < 0)
+    if (old == NULL && strncmp(reader->args->command->arguments, "DIR", strlen("DIR")) == 0)
+        reader->prefix_len = path_prefix_len(reader, value);
+    int len = old != NULL ? asprintf(&all, "%s %s", old, value)
+                          : asprintf(&all, "%.*s%s", reader->prefix_len, reader->path, value);
+    if (len < 0)
         return refuse(reader, "out of memory");
     reader->args->file_words = all;
     free(old);
@@ -76,14 +89,12 @@ static int set_option(struct reader *reader, const struct option_spec *spec, con
     static const char *const no[] = {"no", "false", "off", "0", NULL};
     static const char *const paths[] = {"FILE", "DIR", NULL};
     char source[PATH_MAX + 100], path[2 * PATH_MAX];
-    const char *slash = strrchr(reader->path, '/');
     if (spec->value == NULL) {
         if (!config_is_listed(yes, value) && !config_is_listed(no, value))
             return refuse(reader, "%s takes yes or no, not '%s'", spec->name, value);
         value = config_is_listed(yes, value) ? "" : NULL;
-    } else if (reader->format->paths_start_at_file && config_is_listed(paths, spec->value) &&
-               *value != '/' && slash != NULL) {
-        snprintf(path, sizeof path, "%.*s/%s", (int)(slash - reader->path), reader->path, value);
+    } else if (config_is_listed(paths, spec->value)) {
+        snprintf(path, sizeof path, "%.*s%s", path_prefix_len(reader, value), reader->path, value);
         value = path;
     }
     snprintf(source, sizeof source, "%s, line %d: %s", reader->path, reader->line, spec->name);
@@ -103,7 +114,7 @@ static int setting_cb(void *arg, const char *section, const char *name, const ch
         return refuse(reader, "unknown section [%s]; put the options in [%s]", section,
                       format->section);
     if (format->has_arguments && strcmp(name, "arguments") == 0)
-        return add_arguments(reader, value);
+        return *value == '\0' || add_arguments(reader, value);
     if (spec == NULL && similar != NULL)
         return refuse(reader, "unknown option '%s'; did you mean '%s'?", name, similar);
     if (spec == NULL)
@@ -136,7 +147,10 @@ bool config_read(struct args *args, const char *path, const struct config_format
         return args_fail(args, "cannot read the configuration file %s: %s; %s", path,
                          strerror(cause), format->remedy);
     for (char *rest = args->word_count == 0 ? args->file_words : NULL; rest != NULL;) {
-        const char *word = strsep(&rest, " \t");
+        const char *word = rest;
+        if (word == args->file_words)
+            rest += reader.prefix_len; /* the directory's name may contain spaces */
+        strsep(&rest, " \t");
         if (*word != '\0' && !args_add_word(args, word))
             return false;
     }

@@ -230,3 +230,10 @@ def test_denied_mirror_keeps_the_error_as_its_status(clusters, cluster):
     assert "mirror_filling" not in job.log.read_text().split("mirror_waiting", 1)[1]
     cluster.grant("mirror", "records", "list")
     job.await_event("mirror_filled")
+
+
+def test_relative_directory_in_the_arguments_starts_at_the_file():
+    os.mkdir(path("my etc"))
+    pathlib.Path(path("my etc", "job.conf")).write_text("arguments = missing/dir notes\n")
+    result = run(AGENT, "backup", "--cluster", NOWHERE, "--config", "my etc/job.conf", expect=6, within=20)
+    assert "directory my etc/missing/dir:" in result.text
