@@ -176,7 +176,7 @@ int collections_prepare(struct collections *collections)
 {
     struct connection *connection = NULL;
     struct kho_cluster_info cluster;
-    int error = connection_open(&connection, collections->seeds, collections->certs, false);
+    int error = connection_open(&connection, collections->seeds, collections->certs);
     if (error == 0)
         error = kho_cluster(connection->client, &cluster);
     if (error != 0)
@@ -196,7 +196,7 @@ int collections_prepare(struct collections *collections)
 static int drop_collection(const struct collections *collections, const char *name)
 {
     struct connection *connection = NULL;
-    int error = connection_open(&connection, collections->seeds, collections->certs, false);
+    int error = connection_open(&connection, collections->seeds, collections->certs);
     if (error == 0) {
         connection->deadline_ms = DROP_DEADLINE_MS;
         error = collection_drop(connection, name, NULL);

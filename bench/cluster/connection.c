@@ -7,14 +7,10 @@
 
 #include "bench/util/message.h"
 
-int connection_open(struct connection **ret_connection, const char *seeds, const char *certs,
-                    bool no_compression)
+int connection_open(struct connection **ret_connection, const char *seeds, const char *certs)
 {
-    const struct target target = {.seeds = seeds,
-                                  .certs = certs,
-                                  .deadline_ms = CONNECT_DEADLINE_MS,
-                                  .no_compression = no_compression,
-                                  .lingers = true};
+    const struct target target = {
+        .seeds = seeds, .certs = certs, .deadline_ms = CONNECT_DEADLINE_MS, .lingers = true};
     struct ops_error error;
     char message[ADDRESS_MESSAGE_SIZE];
     int status = address_list_check(seeds, message, sizeof message)

@@ -98,16 +98,14 @@ bool driver_start(struct driver *d, struct collections collections, uint64_t rec
 
 bool driver_connect(struct driver *d, struct connection **ret_connection)
 {
-    return driver_check(d, connection_open(ret_connection, d->seeds, d->load_certs, false),
-                        d->seeds);
+    return driver_check(d, connection_open(ret_connection, d->seeds, d->load_certs), d->seeds);
 }
 
 bool driver_connect_admin(struct driver *d)
 {
     connection_close(d->admin);
     d->admin = NULL;
-    return driver_check(d, connection_open(&d->admin, d->seeds, d->collections.certs, false),
-                        d->seeds);
+    return driver_check(d, connection_open(&d->admin, d->seeds, d->collections.certs), d->seeds);
 }
 
 void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats *ret_stats)

@@ -164,8 +164,7 @@ static int client_main(struct workers *workers, size_t index, void *arg)
     if (index == b->options->clients)
         return crowd_main(b, workers, result);
     struct client c = {.options = b->options, .figures = &result->figures};
-    int error = connection_open(&c.connection, b->driver.seeds, b->driver.load_certs,
-                                b->options->no_compression);
+    int error = connection_open(&c.connection, b->driver.seeds, b->driver.load_certs);
     if (error == 0) {
         error = workload_init(&c.workload, b->options, &b->values, index, b->options->clients);
         if (error == 0)

@@ -67,7 +67,6 @@ static const struct option_spec common_options[] = {
      "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K. Default: "
      "300."},
     {"incompressible", NULL, "Use random bytes as values instead of compressible JSON records."},
-    {"plain", NULL, "Disable the client's compression of individual values."},
     {"seed", "N", "Seed of the generated records and operations. Default: 1."},
     {"rows", NULL, "Print every row of the report before the summary."},
     {"html", "FILE",
@@ -287,7 +286,6 @@ bool load_options_read(const struct args *args, struct load_options *ret_options
                              .collection = text_or(args, "collection", COLLECTIONS_PREFIX "load"),
                              .histogram = args_text(args, "histogram"),
                              .fixed_intervals = args_flag(args, "fixed"),
-                             .no_compression = args_flag(args, "plain"),
                              .loaded = args_flag(args, "loaded"),
                              .conditional = args_flag(args, "conditional"),
                              .incompressible = args_flag(args, "incompressible"),

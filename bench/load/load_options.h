@@ -43,7 +43,6 @@ struct load_options {
     const struct ycsb_mix *mix;        /* the YCSB workload; only mixed uses it */
     uint64_t value_min, value_max;     /* range of value sizes, in bytes */
     bool incompressible;
-    bool no_compression; /* the client does not compress values */
     uint64_t seed;
     bool rows;             /* All rows are printed too. */
     const char *histogram; /* path of the latency distribution, or NULL */

@@ -120,11 +120,8 @@ class Results:
         ratios = [a / b for a, b in zip(self.series("kho", case, "rate"), self.series(peer, case, "rate"))]
         if len(ratios) > 1:
             evidence += f" Single rounds gave {factor(min(ratios))} to {factor(max(ratios))}."
-        variants = [f"{factor(self.median(variant, case, 'rate') / theirs)} {how}"
-                    for variant, how in [("kho-secured", "with TLS")]
-                    if self.candidates(variant, case)]
-        if variants:
-            evidence += f" The ratio is {' and '.join(variants)}."
+        if secured := self.median("kho-secured", case, "rate"):
+            evidence += f" The ratio is {factor(secured / theirs)} with TLS."
         rank = ", the fastest peer" if peer == self.fastest_peer(case) else ""
         return Comparison(name, capitalise(CASES[case]), ours / theirs,
                           f"the rate of {SYSTEMS[peer].label}{rank}", evidence)

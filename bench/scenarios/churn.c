@@ -32,7 +32,7 @@ enum phase { WARM, STEADY_1, DRAIN, STEADY_2, REPLACE, STEADY_3, OUTAGE, REPAIR,
 struct options {
     uint64_t records, value, rate, reads, clients, seed, max_rate;
     double seconds, outage;
-    bool check, replace_only;
+    bool check;
 };
 
 static const struct option_spec option_table[] = {
@@ -51,7 +51,6 @@ static const struct option_spec option_table[] = {
      "the library's own limit applies."},
     {"shards", "N", "Shards per node. Default: 1."},
     {"seed", "N", "Seed of the generated records. Default: 1."},
-    {"replace-only", NULL, "Skip the changes under load, and measure only the final replacement."},
     {"check", NULL,
      "Exit with 1 unless all targets are met: the p99 latency at most doubles during a change; a "
      "replacement node is filled at 70 % or more of the cluster's put rate; the suspended node "
@@ -405,9 +404,9 @@ static bool run_changes(struct churn *c)
 static void run(struct churn *c)
 {
     report_row_baseline(&c->driver.report, "put.rate", put_rate(c), "copies/s", 0);
-    bool ok = c->options->replace_only || run_changes(c);
+    bool ok = run_changes(c);
     churn_load_stop(&c->load);
-    if (ok && !c->options->replace_only)
+    if (ok)
         report_latencies(c);
     if (ok && verify(c))
         (void)replace_unthrottled(c, put_rate(c));
@@ -424,8 +423,7 @@ int churn_main(const struct args *args)
                         .seconds = 10,
                         .outage = 60,
                         .seed = 1,
-                        .check = args_flag(args, "check"),
-                        .replace_only = args_flag(args, "replace-only")};
+                        .check = args_flag(args, "check")};
     struct churn c = {.options = &o};
     if (!driver_options_read(args, &c.driver.options) ||
         !args_number(args, "records", 1000, 100000000, &o.records) ||
@@ -438,17 +436,11 @@ int churn_main(const struct args *args)
         !args_size_within(args, "max-rate", 1000, 1ull << 40, &o.max_rate) ||
         !args_number(args, "seed", 0, UINT32_MAX, &o.seed))
         return 2;
-    if (o.check && o.replace_only) {
-        args_fail(args, "--check needs all results, so it cannot be used with --replace-only");
-        return 2;
-    }
     c.driver.options.local = NODES;
     if (!driver_init(&c.driver, "churn"))
         return 1;
     report_heading(&c.driver.report,
-                   o.replace_only
-                       ? "Measuring how fast a lost node is replaced"
-                       : "Measuring the latency while nodes are drained, replaced and repaired");
+                   "Measuring the latency while nodes are drained, replaced and repaired");
     driver_describe(&c.driver);
     if (prepare(&c))
         run(&c);

@@ -179,8 +179,7 @@ static int client_run(struct workers *workers, size_t index, void *arg)
     c->rng = rng_from_seed(load->seed * 1000 + index);
     int error = UV_ENOMEM;
     if (c->acked != NULL && c->sent != NULL && c->written_in != NULL && c->value != NULL)
-        error =
-            connection_open(&c->connection, load->driver->seeds, load->driver->load_certs, false);
+        error = connection_open(&c->connection, load->driver->seeds, load->driver->load_certs);
     if (error == 0)
         error = preload(c);
     if (error == 0 && workers_await_order(workers)) {

@@ -245,8 +245,7 @@ static int measure_catch_up(struct bench *b)
     double get_rate = 0;
     int error = run_batches(b, kho_get, &get_rate);
     if (error == 0)
-        error =
-            connection_open(&consumer->connection, b->driver.seeds, b->driver.load_certs, false);
+        error = connection_open(&consumer->connection, b->driver.seeds, b->driver.load_certs);
     if (error == 0)
         error = kho_feed_open(consumer->connection->client, COLLECTION, NULL, &consumer->feed);
     uint64_t began_ns = uv_hrtime();

@@ -32,20 +32,6 @@ static inline const char *rules_collection_name(const struct kho_map *map, uint3
     return "?";
 }
 
-/* Finds the grant with the service, the collection and the purpose of `like`. */
-static inline bool rules_find_grant(const struct kho_map *map, const struct kho_grant *like,
-                                    struct kho_grant *ret_grant)
-{
-    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
-        kho_map_grant(map, i, ret_grant);
-        if (ret_grant->collection == like->collection &&
-            strcmp(ret_grant->service, like->service) == 0 &&
-            strcmp(ret_grant->purpose, like->purpose) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* Returns the limit of a service. Both rates are 0 if it has none. */
 static inline struct kho_limit rules_limit_of(const struct kho_map *map, const char *service)
 {

@@ -53,8 +53,6 @@ int target_options(const struct target *target, struct kho_options **ret_options
         return rc;
     }
     set_etcd(target, options);
-    if (target->no_compression)
-        kho_options_set(options, "compress_min", "off");
     kho_options_set(options, "cluster", target->seeds);
     if (target->deadline_ms != 0) {
         snprintf(text, sizeof text, "%u",
