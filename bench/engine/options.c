@@ -15,7 +15,7 @@ static const struct option_spec option_table[] = {
      "selects all rows that start with 'append.'."},
     {"rounds", "N", "How many times each measurement is repeated. Default: 5."},
     {"records", "N",
-     "Records in the data set that the memory, disk, restart, read, multiget, scan and compact "
+     "Records in the data set that the memory, disk, restart, read and compact "
      "rows use. Default: 10000000."},
     {"seconds", "TIME", "Maximum length of each measurement in a round. Default: 1s."},
     DRIVER_OPTIONS,
@@ -54,14 +54,6 @@ const struct command engine_command = {
         "restart.10m\tRecovery time after a crash. The suffix is the value of --records.\n"
         "read.cold.qd32\tRandom uncached reads, 32 in flight. Baseline: direct 4 KiB reads.\n"
         "read.cached\tRandom cached reads per CPU second.\n\n"
-        "The next rows show uncompressed MB/s. Baseline: sequential 1 MiB reads.\n"
-        "multiget.neighbours\tRequests for 256 consecutively written records, 8 in flight.\n"
-        "scan, scan.reclustered\tLists the collection with its values, before and after compaction "
-        "has sorted the records by partition (a node does that when it is idle).\n"
-        "scan.sweep\tStreams, verifies and decompresses blocks in disk order, as kho_scan does for "
-        "a collection in which nothing was overwritten.\n"
-        "scan.log\tStreams blocks in disk order as a repair does: the node decompresses them, "
-        "looks up their records and sends them in their stored form.\n\n"
         "The next rows randomly overwrite up to 2,000,000 records while half of the log consists "
         "of obsolete versions. Baseline: a node that never compacts.\n"
         "compact.overwrite\tBlock and footer bytes written per record (baseline: blocks only).\n"
@@ -72,20 +64,12 @@ const struct command engine_command = {
 };
 
 static const char *const known_rows[] = {
-    "append.1m",           "append.64k",
-    "append.16k",          "append.1k",
-    "append.new.1m",       "append.new.64k",
-    "append.new.16k",      "append.new.1k",
-    "overwrite.1m",        "overwrite.64k",
-    "append.300.qd1",      "append.300.qd64",
-    "append.300.qd4096",   "append.300.core",
-    "memory.per_record",   "disk.over_lz4",
-    "disk.footers",        "restart.10m",
-    "read.cold.qd32",      "read.cached",
-    "multiget.neighbours", "scan",
-    "scan.sweep",          "scan.log",
-    "scan.reclustered",    "compact.overwrite",
-    "compact.foreground",
+    "append.1m",         "append.64k",         "append.16k",        "append.1k",
+    "append.new.1m",     "append.new.64k",     "append.new.16k",    "append.new.1k",
+    "overwrite.1m",      "overwrite.64k",      "append.300.qd1",    "append.300.qd64",
+    "append.300.qd4096", "append.300.core",    "memory.per_record", "disk.over_lz4",
+    "disk.footers",      "restart.10m",        "read.cold.qd32",    "read.cached",
+    "compact.overwrite", "compact.foreground",
 };
 
 /* Returns true if a name in `rows` equals `row`, or is a prefix of `row` that ends before a dot. */

@@ -1,5 +1,5 @@
 /* read.c: the 'read' rows, which read single records from the disk and from the cache through the
- * store's interface. The cost of requests and responses is measured in serve.c.
+ * store's interface. 'kho-bench get' also measures the cost of requests and responses.
  *
  * In the cold row, cache hits are not counted as reads, but their time is included. A cached read
  * does the same work as a request: it hashes the key, prefetches the index in groups, and copies

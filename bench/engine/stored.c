@@ -107,8 +107,6 @@ static int reads_run(struct stored *stored, uint64_t bytes)
             baseline_create_prewritten(path, kho_max(bytes, BASELINE_BYTES_MIN), &stored->baseline);
     if (error == 0)
         error = engine_read(stored);
-    if (error == 0)
-        error = engine_serve(stored);
     baseline_close(stored->baseline);
     scratch_remove(path);
     free(stored->read_requests);
@@ -121,12 +119,7 @@ int engine_stored(struct engine *engine)
     struct stored_figures figures;
     stored = (struct stored){.engine = engine, .records = engine->options->records};
     bool reads = engine_row_selected(engine->options, "read.cold.qd32") ||
-                 engine_row_selected(engine->options, "read.cached") ||
-                 engine_row_selected(engine->options, "multiget.neighbours") ||
-                 engine_row_selected(engine->options, "scan") ||
-                 engine_row_selected(engine->options, "scan.sweep") ||
-                 engine_row_selected(engine->options, "scan.log") ||
-                 engine_row_selected(engine->options, "scan.reclustered");
+                 engine_row_selected(engine->options, "read.cached");
     char count[24], restart[48];
     snprintf(restart, sizeof restart, "restart.%s", count_abbreviate(stored.records, count));
     if (!reads && !engine_row_selected(engine->options, restart) &&

@@ -38,9 +38,7 @@ struct stored_figures {
 int stored_preload(struct engine *engine, const char *path, uint64_t records, uint64_t memory,
                    struct stored_figures *ret_figures);
 
-/* These functions measure reads of the data set: from the store directly, and through a complete
- * shard. */
+/* Measures reads of the data set from the store. */
 int engine_read(struct stored *stored);
-int engine_serve(struct stored *stored);
 
 #endif

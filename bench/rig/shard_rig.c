@@ -28,11 +28,6 @@ static struct kho_now time_read(void)
 
 /* --- Event-loop steps ------------------------------------------------------------------------- */
 
-static uint64_t node_deadline(const struct shard_rig *node)
-{
-    return node->shard != NULL ? shard_deadline(node->shard) : store_deadline(node->store);
-}
-
 void shard_rig_step_begin(struct shard_rig *node)
 {
     struct queue ended, *link;
@@ -43,26 +38,17 @@ void shard_rig_step_begin(struct shard_rig *node)
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
         KHO_ASSERT(node->in_flight > 0);
         node->in_flight--;
-        if (node->shard != NULL)
-            shard_completed(node->shard, op, node->now);
-        else
-            store_completed(node->store, op, node->now);
+        store_completed(node->store, op, node->now);
     }
     disk_tick(node->disk, node->now);
-    if (node_deadline(node) > node->now.mono_ns)
-        return;
-    if (node->shard != NULL)
-        shard_tick(node->shard, node->now);
-    else
+    if (store_deadline(node->store) <= node->now.mono_ns)
         store_tick(node->store, node->now);
 }
 
-/* Takes the next log event from the shard or the store. Returns false if there is none. */
+/* Takes the next log event from the store. Returns false if there is none. */
 static bool event_next(struct shard_rig *node, struct event *ret_event)
 {
     struct shard_env *env = &node->env;
-    if (node->shard != NULL)
-        return shard_next_event(node->shard, ret_event);
     if (env->event_count == 0)
         return false;
     *ret_event = env->events[env->event_head];
@@ -73,8 +59,6 @@ static bool event_next(struct shard_rig *node, struct event *ret_event)
 
 static struct op *op_next(struct shard_rig *node)
 {
-    if (node->shard != NULL)
-        return shard_next_op(node->shard);
     struct queue *link = queue_pop(&node->env.outbox);
     return link != NULL ? KHO_CONTAINER_OF(link, struct op, link) : NULL;
 }
@@ -86,10 +70,7 @@ static void outputs_perform(struct shard_rig *node)
     while ((op = op_next(node)) != NULL) {
         node->in_flight++;
         queue_init(&op->link);
-        if (op->kind >= OP_SEND)
-            queue_push(&node->sockets, &op->link);
-        else
-            disk_start(node->disk, op, node->now);
+        disk_start(node->disk, op, node->now);
     }
     while (event_next(node, &event))
         logger_write((enum log_level)(event.level - EVENT_INFO), "%s", event.text);
@@ -97,11 +78,6 @@ static void outputs_perform(struct shard_rig *node)
 
 static int node_check_failure(const struct shard_rig *node)
 {
-    if (node->shard != NULL) {
-        if (shard_phase(node->shard) == SHARD_FAILED)
-            return fail("the node under test failed: its shard cannot start");
-        return 0;
-    }
     if (store_phase(node->store) == STORE_FAILED)
         return fail("the node under test failed: its store cannot start");
     return store_failed(node->store) == 0
@@ -111,7 +87,7 @@ static int node_check_failure(const struct shard_rig *node)
 
 static uint64_t wait_ns(const struct shard_rig *node)
 {
-    uint64_t deadline = kho_min(node_deadline(node), disk_deadline(node->disk));
+    uint64_t deadline = kho_min(store_deadline(node->store), disk_deadline(node->disk));
     if (deadline == UINT64_MAX)
         return UINT64_MAX;
     return deadline > node->now.mono_ns ? deadline - node->now.mono_ns : 0;
@@ -119,12 +95,9 @@ static uint64_t wait_ns(const struct shard_rig *node)
 
 int shard_rig_step_end(struct shard_rig *node, bool wait)
 {
-    if (node->shard != NULL)
-        shard_step_end(node->shard, node->now);
-    else
-        store_step_end(node->store, node->now);
+    store_step_end(node->store, node->now);
     outputs_perform(node);
-    bool idle = node->in_flight > 0 && queue_empty(&node->done) && queue_empty(&node->sockets);
+    bool idle = node->in_flight > 0 && queue_empty(&node->done);
     int code = io_engine_wait(node->engine, wait && idle ? wait_ns(node) : 0);
     return code != 0 ? fail("cannot wait for io_uring completions: %s", strerror(-code))
                      : node_check_failure(node);
@@ -136,15 +109,13 @@ int shard_rig_wait_idle(struct shard_rig *node)
     do {
         shard_rig_step_begin(node);
         error = shard_rig_step_end(node, true);
-    } while (error == 0 && node->in_flight > 0 && queue_empty(&node->sockets));
+    } while (error == 0 && node->in_flight > 0);
     return error;
 }
 
 uint64_t shard_rig_stat(const struct shard_rig *node, enum wire_stat stat)
 {
     uint64_t stats[STAT_COUNT] = {0};
-    if (node->shard != NULL)
-        return shard_stat(node->shard, stat);
     store_stats(node->store, stats);
     return stats[stat];
 }
@@ -216,31 +187,21 @@ static int map_install_own(struct shard_rig *node)
     return status == 0 ? 0 : fail("cannot install the cluster map: %s", kho_strerror(status));
 }
 
-static bool is_starting(const struct shard_rig *node)
-{
-    if (node->shard != NULL)
-        return shard_phase(node->shard) == SHARD_STARTING;
-    return store_phase(node->store) == STORE_STARTING;
-}
-
 /* Starts the core and runs steps until it is ready to serve. */
 static int start_await(struct shard_rig *node, const char *path, double *ret_seconds)
 {
     uint64_t began_ns = clock_ns();
     const struct shard_dir *dir = &node->dir.shards[0];
     node->now = time_read();
-    if (node->shard != NULL)
-        shard_start(node->shard, dir->files, dir->file_count, node->now);
-    else
-        store_start(node->store, dir->files, dir->file_count, node->now);
-    while (is_starting(node)) {
+    store_start(node->store, dir->files, dir->file_count, node->now);
+    while (store_phase(node->store) == STORE_STARTING) {
         shard_rig_step_begin(node);
         if (shard_rig_step_end(node, true) != 0)
             return fail("cannot start a node in %s", path);
     }
     if (ret_seconds != NULL)
         *ret_seconds = (double)(clock_ns() - began_ns) / 1e9;
-    if (node->store != NULL && store_map(node->store) == NULL && map_install_own(node) != 0)
+    if (store_map(node->store) == NULL && map_install_own(node) != 0)
         return -1;
     return shard_rig_wait_idle(node);
 }
@@ -253,7 +214,6 @@ static int driver_open(struct shard_rig *node, const char *path)
         .kind = IO_ENGINE_URING, .tasks_max = TASKS, .busy_poll_ns = BUSY_POLL_NS};
     *node = (struct shard_rig){.dir = {.fd = -1, .lock_fd = -1}};
     queue_init(&node->done);
-    queue_init(&node->sockets);
     if (datadir_open(path, &node->dir, error) != 0)
         return fail("%s", error);
     if (io_engine_create(&io, &node->engine, error) != 0) {
@@ -269,15 +229,14 @@ static int driver_open(struct shard_rig *node, const char *path)
 }
 
 /* The kind of core to open. */
-enum core { CORE_STORE, CORE_STORE_NO_COMPACTION, CORE_STORE_UNTHROTTLED, CORE_SHARD };
+enum core { CORE_STORE, CORE_STORE_NO_COMPACTION };
 
 /* Registers the I/O buffers with the engine. Like a real node, it continues with plain buffers if
  * that fails. */
 static void areas_register(struct shard_rig *node)
 {
     struct io_area areas[IO_AREAS_MAX];
-    uint32_t count =
-        node->shard != NULL ? shard_areas(node->shard, areas) : store_areas(node->store, areas);
+    uint32_t count = store_areas(node->store, areas);
     io_engine_register(node->engine, areas, count);
 }
 
@@ -297,15 +256,12 @@ static int core_open(struct shard_rig *node, const char *path, uint64_t memory, 
     env_init(&node->env, memory, 1);
     if (core == CORE_STORE_NO_COMPACTION)
         options->compact_rate = 0;
-    if (core == CORE_STORE_UNTHROTTLED)
-        options->compact_rate = options->recluster_rate = (uint64_t)1 << 40;
-    int code = core == CORE_SHARD ? shard_create(options, &node->shard)
-                                  : store_create(options, &node->env, &node->store);
+    int code = store_create(options, &node->env, &node->store);
     if (code == 0)
         areas_register(node);
     if (code != 0 || start_await(node, path, ret_seconds) != 0) {
         shard_rig_crash(node);
-        return code != 0 ? fail("cannot create the shard: %s", strerror(-code)) : -1;
+        return code != 0 ? fail("cannot create the store: %s", strerror(-code)) : -1;
     }
     return 0;
 }
@@ -320,20 +276,8 @@ int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint6
     return core_open(node, path, memory, CORE_STORE_NO_COMPACTION, NULL);
 }
 
-int shard_rig_open_unthrottled(struct shard_rig *node, const char *path, uint64_t memory)
-{
-    return core_open(node, path, memory, CORE_STORE_UNTHROTTLED, NULL);
-}
-
-int shard_rig_open_shard(struct shard_rig *node, const char *path, uint64_t memory)
-{
-    return core_open(node, path, memory, CORE_SHARD, NULL);
-}
-
 void shard_rig_crash(struct shard_rig *node)
 {
-    while (queue_pop(&node->sockets) != NULL)
-        node->in_flight--;
     /* Wait for the ops in flight before freeing anything, because the kernel may still write into
      * their buffers. */
     for (;;) {
@@ -347,7 +291,6 @@ void shard_rig_crash(struct shard_rig *node)
     io_engine_destroy(node->engine);
     disk_destroy(node->disk);
     store_destroy(node->store);
-    shard_destroy(node->shard);
     datadir_close(&node->dir);
     *node = (struct shard_rig){.dir = {.fd = -1, .lock_fd = -1}};
 }

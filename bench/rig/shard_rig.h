@@ -1,4 +1,4 @@
-/* shard_rig.h: runs one store or shard on the node's real io_uring and disk driver, without
+/* shard_rig.h: runs the store of a shard on the node's real io_uring and disk driver, without
  * sockets. The benchmark takes the role of the connections in each event-loop step:
  *
  *   shard_rig_step_begin(node);       reads the clock and delivers completions
@@ -10,7 +10,6 @@
 #include "bench/rig/record_set.h"
 #include "node/io/datadir.h"
 #include "node/io/disk.h"
-#include "node/shard.h"
 #include "node/store/store.h"
 
 enum { NODE_PARTITIONS = KHO_PARTITIONS_DEFAULT };
@@ -24,9 +23,7 @@ struct shard_rig {
     uint64_t in_flight; /* ops taken from the core and not yet returned */
     struct shard_options options;
     struct shard_env env; /* used by `store` */
-    struct store *store;  /* exactly one of `store` and `shard` is set */
-    struct shard *shard;
-    struct queue sockets; /* socket ops that the benchmark must perform */
+    struct store *store;
     struct kho_now now;
 };
 
@@ -39,10 +36,6 @@ int shard_rig_init(const char *path, uint32_t segment_mib);
 int shard_rig_open(struct shard_rig *node, const char *path, uint64_t memory, double *ret_seconds);
 /* Opens a store that never compacts. */
 int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint64_t memory);
-/* Opens a store that compacts without a rate limit. */
-int shard_rig_open_unthrottled(struct shard_rig *node, const char *path, uint64_t memory);
-/* Opens a complete shard. The data directory must already have a map. */
-int shard_rig_open_shard(struct shard_rig *node, const char *path, uint64_t memory);
 /* Shuts a store down cleanly. */
 int shard_rig_close(struct shard_rig *node);
 /* Waits for the ops in flight, and then frees the core without a shutdown, as in a crash. */
@@ -52,12 +45,6 @@ void shard_rig_step_begin(struct shard_rig *node);
 /* Ends a step and submits the queued ops. If `wait` is set and an op is in flight, it then blocks
  * until an op completes or a deadline passes. */
 int shard_rig_step_end(struct shard_rig *node, bool wait);
-/* Completes an op from `sockets`. The shard receives it in the next step. */
-static inline void shard_rig_socket_done(struct shard_rig *node, struct op *op, int32_t result)
-{
-    op->result = result;
-    queue_push(&node->done, &op->link);
-}
 /* Runs steps until no disk op is in flight. */
 int shard_rig_wait_idle(struct shard_rig *node);
 uint64_t shard_rig_stat(const struct shard_rig *node, enum wire_stat stat);

@@ -36,11 +36,6 @@ ROWS = {
     "restart.5k": False,
     "read.cold.qd32": True,
     "read.cached": False,
-    "multiget.neighbours": True,
-    "scan": True,
-    "scan.sweep": True,
-    "scan.log": True,
-    "scan.reclustered": True,
     "compact.overwrite": True,
     "compact.foreground": True,
 }
