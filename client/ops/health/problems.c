@@ -17,8 +17,9 @@ static struct finding *add(struct snapshot *snapshot, const char *code,
                            const struct snapshot_node *node, char *message)
 {
     struct finding *problem = LIST_PUSH(snapshot->problems);
-    *problem = (struct finding){
-        .code = code, .message = message, .node = node, .cause = node != NULL ? node->cause : 0};
+    *problem =
+        (struct finding){.code = code, .node = node, .cause = node != NULL ? node->cause : 0};
+    problem->message = message;
     if (snapshot->verdict == KHO_HEALTHY)
         snapshot->verdict = KHO_DEGRADED;
     return problem;

@@ -21,7 +21,8 @@ static struct finding *warn(struct snapshot *snapshot, const char *code,
                             const struct snapshot_node *node, char *message)
 {
     struct finding *warning = LIST_PUSH(snapshot->warnings);
-    *warning = (struct finding){.code = code, .message = message, .node = node};
+    *warning = (struct finding){.code = code, .node = node};
+    warning->message = message;
     return warning;
 }
 

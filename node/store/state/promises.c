@@ -243,7 +243,8 @@ void promises_note_write(struct promises *promises, uint32_t collection, struct 
     if (entry == NULL || entry->hold_start_ms == 0 || given_to_reader(entry) ||
         version_compare(ballot_of(entry), ballot) != 0)
         return;
-    uint64_t needed_ms = kho_max(HOLD_FACTOR * hold_age_ms(entry, mono_ns), PROMISE_HOLD_MS);
+    uint64_t needed_ms =
+        kho_max((uint64_t)HOLD_FACTOR * hold_age_ms(entry, mono_ns), PROMISE_HOLD_MS);
     struct promise_hold *hold = &promises->holds[hold_index(promises, collection)];
     uint32_t hold_ms = PROMISE_HOLD_MS + hold->extra_ms;
     uint16_t now_s = (uint16_t)(mono_ns / 1000000000u);
