@@ -240,10 +240,11 @@ KHO_API uint64_t kho_inflight_bytes(const struct kho *client);
  * The client keeps one such callback, so a later call replaces an earlier one. */
 KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 
-/* Waits until all writes submitted earlier are on all R replicas. The callback then receives 0.
+/* Waits until all R replicas have each write submitted earlier, or a later write of its key. The
+ * callback then receives 0.
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
- * replica refused it or was unreachable for too long, or the option retained_bytes_max was reached.
+ * replica could not store it by the write's deadline, or the option retained_bytes_max was reached.
  * A service in a secured cluster also gives up if the map changes. kho_repair copies such writes. A
  * write that ended in doubt has the same effect on a flush, even if it has been resolved since.
  * Such a write does not make this flush fail if another flush had already failed because of it

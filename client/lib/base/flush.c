@@ -53,6 +53,14 @@ static const struct call_kind flush_kind = {
     .release = call_free,
 };
 
+void flush_extend(struct client *client, uint64_t serial)
+{
+    QUEUE_FOREACH (link, &client->flushes) {
+        struct flush *flush = KHO_CONTAINER_OF(link, struct flush, link);
+        flush->remaining += serial <= flush->serial;
+    }
+}
+
 void flush_settled(struct client *client, uint64_t serial)
 {
     QUEUE_FOREACH (link, &client->flushes) {

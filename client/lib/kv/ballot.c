@@ -29,7 +29,6 @@
 #include "client/lib/rpc/clock_skew.h"
 
 #define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
-#define BALLOT_LOSSES_MAX     8u
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
@@ -405,11 +404,28 @@ static bool ballot_is_outdated(const struct client *client, const struct key_op 
     return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(client, key_op, now);
 }
 
+/* Continues the ballot of a catch-up, which is useless without the promises of all replicas. */
+static void ballot_await_all(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    proposer->contended = true; /* this limits the wait, during which the ballot holds the key */
+    if (ballot_summarise(client, key_op, now).awaited != 0) {
+        ballot_wait(client, key_op, now);
+        return;
+    }
+    ballot_note_loss(client, key_op, now);
+    ballot_back_off(client, key_op, now);
+}
+
 static void ballot_check_promises(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
     const struct kv_call *call = key_op->call;
     KHO_ASSERT(key_op->phase == KEY_OP_QUERY && proposer->step == PROPOSER_PREPARING);
+    if (call->is_catch_up && key_op->responded != placements_all(key_op->placements)) {
+        ballot_await_all(client, key_op, now);
+        return;
+    }
     if (ballot_has_promises(key_op)) {
         if (ballot_is_outdated(client, key_op, now)) {
             ballot_note_loss(client, key_op, now);
@@ -599,7 +615,9 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     KHO_ASSERT(key_op->phase == KEY_OP_WRITE && proposer->step == PROPOSER_PROPOSING);
     KHO_ASSERT(version_compare(key_op->version, proposer->ballot) == 0);
     if (placements_have_quorum(key_op->placements, key_op->acks, quorum)) {
-        if (proposer->rewriting)
+        if (key_op->call->is_catch_up)
+            key_op_applied(client, key_op, now);
+        else if (proposer->rewriting)
             cas_read_done(client, key_op, now);
         else
             cas_applied(client, key_op, now);
@@ -654,7 +672,7 @@ void ballot_write_response(struct client *client, struct replica_op *replica_op,
         return;
     if (key_op->retained) {
         ballot_copy_to(client, replica_op, now);
-        if (key_op_pending_replicas(key_op) == 0)
+        if (key_op_pending_replicas(key_op) == 0 && !catch_up_schedule(client, key_op, now))
             key_op_retained_end(client, key_op);
         return;
     }

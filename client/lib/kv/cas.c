@@ -84,7 +84,7 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
         cas_count_holders(client, key_op);
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         ballot_copy_to(client, r, now);
-    key_op_applied(client, key_op);
+    key_op_applied(client, key_op, now);
     if (proposer->own_saved) {
         struct kho_result *result = &key_op->call->results[key_op->index];
         cas_report_version(key_op, record_origin(&proposer->own));

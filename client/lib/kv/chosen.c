@@ -167,7 +167,7 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
                            const struct reader_view *view, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    KHO_ASSERT(proposer->overdue);
+    KHO_ASSERT(proposer->overdue || key_op->call->is_catch_up);
     struct reader_view target = chosen_target(key_op, view);
     /* Without `far_replicas`, no record is left to rewrite, and no node attests an absence. So try
      * those replicas again. Their refusal has started a relay of the logical clocks, which lets an
@@ -193,6 +193,11 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
     struct reader_view chosen = *view;
     KHO_ASSERT(key_op->phase == KEY_OP_READ && proposer->step == PROPOSER_READING);
     KHO_ASSERT((view->votes & ~view->responded) == 0);
+    if (key_op->call->is_catch_up) {
+        if (catch_up_needs_rewrite(client, key_op, now))
+            chosen_rewrite(client, key_op, view, now);
+        return;
+    }
     if (chosen_find(key_op, &chosen)) {
         proposer->wake_ns = 0;
         if (chosen_obtain(client, key_op, &chosen, now))
@@ -224,9 +229,7 @@ void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now no
 {
     struct proposer *proposer = proposer_of(key_op);
     KHO_ASSERT(key_op->phase == KEY_OP_READ && proposer->step == PROPOSER_READING);
-    uint64_t patience_ns =
-        kho_max(CAS_PATIENCE_NS, CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns);
-    proposer->overdue = now.mono_ns >= proposer->disagreed_ns + patience_ns;
+    proposer->overdue = now.mono_ns >= proposer->disagreed_ns + proposer_patience_ns(proposer);
     if (proposer->overdue) {
         reader_advance(client, key_op, now);
         return;

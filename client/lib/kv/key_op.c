@@ -79,11 +79,21 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     }
 }
 
+void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct kv_call *call = key_op->call;
+    KHO_ASSERT(key_op->phase == KEY_OP_QUEUED);
+    if (call->running_count >= call->window && kv_call_stores(call))
+        queue_push(&call->waiters, &key_op->link);
+    else
+        key_op_start(client, key_op, now);
+}
+
 void key_ops_run_ready(struct client *client, struct kho_now now)
 {
     struct queue *link;
     while ((link = queue_pop(&client->ready_key_ops)) != NULL)
-        key_op_start(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
+        key_op_admit(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
 }
 
 /* --- Ending ----------------------------------------------------------------------------------- */
@@ -128,13 +138,13 @@ static void key_op_abandoned(struct client *client, const struct key_op *key_op)
     observed->lagging_node[0] = '\0';
     for (uint32_t i = 0; key_op->replica_ops != NULL && i < key_op->replica_count; i++) {
         const struct replica_op *r = &key_op->replica_ops[i];
-        if (!r->acked && r->session->endpoint != NULL)
+        if ((key_op->acks & replica_op_bit(r)) == 0 && r->session->endpoint != NULL)
             memcpy(observed->lagging_node, r->session->endpoint->name,
                    sizeof observed->lagging_node);
     }
 }
 
-void key_op_applied(struct client *client, struct key_op *key_op)
+void key_op_applied(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
     result->status = 0;
@@ -142,7 +152,8 @@ void key_op_applied(struct client *client, struct key_op *key_op)
     key_op_report_version(key_op, result);
     result->value_len = key_op->value_len;
     memcpy(result->hash, key_op->content_hash.bytes, 16);
-    if (key_op_pending_replicas(key_op) > 0) {
+    key_op->call->window += key_op->call->window < KEY_OP_WINDOW_MAX;
+    if (key_op_pending_replicas(key_op) > 0 || catch_up_schedule(client, key_op, now)) {
         key_op->retained = true;
         key_op->call->retained_count++;
     } else if (key_op->acks != placements_all(key_op->placements)) {
@@ -184,6 +195,8 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
     result->status = status;
+    if (status != 0 && key_op->call->is_catch_up)
+        key_op_abandoned(client, key_op);
     if (status == 0 || status == KHO_ENOTFOUND)
         key_op_report_version(key_op, result);
     else
@@ -275,6 +288,7 @@ void key_op_retained_restart(struct client *client, struct key_op *key_op, struc
         key_op_retained_end(client, key_op);
         return;
     }
+    key_op->acks = 0;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         replica_op_submit(client, r, REPLICA_OP_WRITE_BACK, now);
     if (key_op_pending_replicas(key_op) == 0)
@@ -327,6 +341,9 @@ static void key_op_refused(struct replica_op *replica_op, int status)
 {
     struct key_op *key_op = replica_op->key_op;
     replica_op->refused = true;
+    if (status == KHO_EPROMISED)
+        key_op->call->window =
+            (uint32_t)kho_max(key_op->call->window - KEY_OP_WINDOW_STEP, KEY_OP_WINDOW_MIN);
     if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
         replica_op->maybe_stored = false;
     /* A conflict means that one version names two values, which violates R6. No later refusal

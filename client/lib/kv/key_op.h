@@ -4,19 +4,27 @@
 
 #include "client/lib/kv/state/types.h"
 
+/* A call that stores records runs only a window of its key ops at a time. Otherwise the ballots of
+ * a large batch would evict each other from the nodes' tables of promises. The client does not know
+ * the size of those tables, so the window shrinks by KEY_OP_WINDOW_STEP if a promise makes a
+ * replica refuse a write, and grows by one with each applied write. */
+enum { KEY_OP_WINDOW_MIN = 256, KEY_OP_WINDOW_MAX = 4096, KEY_OP_WINDOW_STEP = 16 };
+
 /* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
  * continues with its other replicas, or ends if they cannot form a quorum. */
 void key_ops_session_unavailable(struct client *client, struct session *session,
                                  struct kho_now now);
 /* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Starts a queued key op as soon as its call's window has room. */
+void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the key ops that reached the front of their key queue in this step. */
 void key_ops_run_ready(struct client *client, struct kho_now now);
 /* Withdraws the key op's requests, and forgets what its replicas have reported. */
 void key_op_reset_replicas(struct client *client, struct key_op *key_op);
 /* Ends a write whose record has reached the replicas in `acks`. It is retained while requests to
- * other replicas are outstanding. */
-void key_op_applied(struct client *client, struct key_op *key_op);
+ * other replicas are outstanding, or until its catch-up starts. */
+void key_op_applied(struct client *client, struct key_op *key_op, struct kho_now now);
 void key_op_end_read(struct client *client, struct key_op *key_op, int status);
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
  * write that some replica may have stored ends in doubt. It does nothing if the key op has already
@@ -37,14 +45,27 @@ bool key_op_note_write(struct client *client, struct replica_op *replica_op, int
 /* Returns true if the key op is in the phase WRITE, and a replica may have stored its record. */
 bool key_op_attempt_may_be_stored(const struct key_op *key_op);
 
-/* Sets the phase, and counts the call's key ops that are in the phase QUERY (send.c). */
+static inline bool key_op_running(const struct key_op *key_op)
+{
+    return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
+}
+/* Sets the phase, and counts the call's key ops that are running or in the phase QUERY (send.c). */
 static inline void key_op_set_phase(struct client *client, struct key_op *key_op,
                                     enum key_op_phase phase)
 {
-    key_op->call->querying_count += phase == KEY_OP_QUERY;
-    if (key_op->phase == KEY_OP_QUERY && --key_op->call->querying_count == 0)
+    struct kv_call *call = key_op->call;
+    bool was_running = key_op_running(key_op);
+    call->querying_count += phase == KEY_OP_QUERY;
+    if (key_op->phase == KEY_OP_QUERY && --call->querying_count == 0)
         client->writes_due = true;
     key_op->phase = (uint8_t)phase;
+    call->running_count += key_op_running(key_op);
+    call->running_count -= was_running;
+    if (!was_running || key_op_running(key_op))
+        return;
+    /* One waiter may take this key op's place, and another may fit if the window has grown. */
+    for (int i = 0; i < 2 && !queue_empty(&call->waiters); i++)
+        queue_push(&client->ready_key_ops, queue_pop(&call->waiters));
 }
 /* Returns true if a replica may have stored an earlier attempt of the write. */
 static inline bool key_op_in_doubt(const struct key_op *key_op)
@@ -56,10 +77,6 @@ static inline bool key_op_in_doubt(const struct key_op *key_op)
 static inline bool key_op_held(const struct key_op *key_op, bool live)
 {
     return key_op->call->held && (live || key_op->call->verb == CLIENT_DEL);
-}
-static inline bool key_op_running(const struct key_op *key_op)
-{
-    return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
 }
 
 /* --- Prefetching ------------------------------------------------------------------------------ */

@@ -16,6 +16,7 @@
 #include "client/lib/base/flush.h"
 #include "client/lib/kv/cas.h"
 #include "client/lib/kv/key_op.h"
+#include "client/lib/kv/proposer.h"
 #include "client/lib/kv/replica_op.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/token.h"
@@ -236,6 +237,9 @@ struct kv_call *kv_call_create(struct client *client, enum client_verb verb, siz
     struct kv_call *call = (struct kv_call *)(void *)block;
     memset(call, 0, sizeof *call);
     queue_init(&call->retained_link);
+    queue_init(&call->waiters);
+    call->window = KEY_OP_WINDOW_MAX;
+    call->catch_up_ns = CLIENT_NEVER;
     call->verb = verb;
     call->count = (uint32_t)count;
     call->replica_ops_per_key = width;
@@ -370,7 +374,7 @@ static void kv_call_start_key_op(struct client *client, struct kv_call *call, st
 {
     key_op_set_phase(client, key_op, KEY_OP_QUEUED);
     if (!kv_call_is_write(call) || key_queue_join(client, key_op))
-        key_op_start(client, key_op, now);
+        key_op_admit(client, key_op, now);
 }
 
 /* Replaces the call's array of replica ops with a larger, zeroed one if the current map needs more
@@ -646,7 +650,7 @@ static void kv_call_check_settled(struct client *client, struct kv_call *call)
         client->retained_bytes -= call->bytes;
         call_timer_set(client, &call->call, CLIENT_NEVER);
     }
-    if (kv_call_is_write(call) && !call->settled) {
+    if (kv_call_stores(call) && !call->settled) {
         call->settled = true;
         KHO_ASSERT(client->unsettled_writes > 0);
         client->unsettled_writes--;
@@ -656,6 +660,11 @@ static void kv_call_check_settled(struct client *client, struct kv_call *call)
         call_unregister(client, &call->call);
         kv_call_free(client, call);
     }
+}
+
+void kv_call_set_retained_timer(struct client *client, struct kv_call *call)
+{
+    call_timer_set(client, &call->call, kho_min(call->call.deadline_ns, call->catch_up_ns));
 }
 
 void kv_call_key_op_ended(struct client *client, struct kv_call *call)
@@ -675,7 +684,7 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call)
         call->in_retained_list = true;
         client->retained_bytes += call->bytes;
         queue_push(&client->retained, &call->retained_link);
-        call_timer_set(client, &call->call, call->call.deadline_ns);
+        kv_call_set_retained_timer(client, call);
     }
     kv_call_check_settled(client, call);
 }
@@ -709,14 +718,23 @@ void kv_calls_limit_retained(struct client *client)
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }
 
+static void kv_call_shorten(struct client *client, struct call *call, uint64_t deadline_ns)
+{
+    call->deadline_ns = kho_min(call->deadline_ns, deadline_ns);
+    if (deadline_ns < call->timer_ns)
+        call_timer_set(client, call, deadline_ns);
+}
+
 void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
 {
     QUEUE_FOREACH_SAFE (link, &client->retained) {
         struct call *call = &KHO_CONTAINER_OF(link, struct kv_call, retained_link)->call;
-        if (call->deadline_ns <= deadline_ns)
-            continue;
-        call->deadline_ns = deadline_ns;
-        call_timer_set(client, call, deadline_ns);
+        kv_call_shorten(client, call, deadline_ns);
+    }
+    QUEUE_FOREACH (link, &client->internal_calls) {
+        struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, call.link);
+        if (call->is_catch_up)
+            kv_call_shorten(client, &call->call, deadline_ns);
     }
 }
 
@@ -752,7 +770,10 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
     }
     if (now.mono_ns < base->deadline_ns) {
         call_timer_set(client, base, base->deadline_ns);
-        cas_timer(client, call, now);
+        if (call->all_ended)
+            catch_up_start(client, call, now);
+        else
+            cas_timer(client, call, now);
         return;
     }
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)

@@ -39,6 +39,8 @@ struct kv_call *kv_call_of(struct call *call);
 uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len);
 /* Notes that one key op of the call has ended and has filled in its result. */
 void kv_call_key_op_ended(struct client *client, struct kv_call *call);
+/* Sets the timer of an ended call that has retained key ops. */
+void kv_call_set_retained_timer(struct client *client, struct kv_call *call);
 /* Notes that a retained key op of the call has no more requests outstanding. */
 void kv_call_key_op_settled(struct client *client, struct kv_call *call);
 /* Starts the calls that were waiting for a map, and restarts all other kv calls under the new
@@ -53,7 +55,7 @@ void kv_calls_detach_all(struct client *client);
  * It abandons the oldest calls until the rest fit within options.retained_bytes_max, but always
  * keeps the newest call. */
 void kv_calls_limit_retained(struct client *client);
-/* Makes the retained writes end at `deadline_ns` at the latest. */
+/* Makes the retained writes and the catch-ups end at `deadline_ns` at the latest. */
 void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns);
 /* Frees a kv call in any state. It is for client_destroy(). */
 void kv_call_destroy(struct client *client, struct call *call);

@@ -1,8 +1,9 @@
-/* proposer.h: the state of a key op in the protocol (R8), and how its three parts call each other.
+/* proposer.h: the state of a key op in the protocol (R8), and how its four parts call each other.
  *
  *   cas.c      what the caller asked for: the condition, the verdict and the result
  *   ballot.c   one ballot: the promises, and then the proposal
  *   chosen.c   a read that ends with a chosen record, and rewrites one if it must
+ *   catch_up.c a read that brings a restricted client's write to a replica that has refused it
  *
  * A write runs ballots until one is chosen. It reads if it needs the record to decide its
  * condition, or a verdict on a proposal in doubt. A read runs a ballot only to rewrite. In each
@@ -20,6 +21,7 @@ struct reader_view;
 #define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
 /* A slower response is taken for a stall, which says nothing about the next round trip. */
 #define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
+#define BALLOT_LOSSES_MAX     8u /* where the count of lost ballots stops */
 
 /* This bit of a ballot's writer id marks a rewrite. It is only a hint that the record's origin is
  * not its ballot. */
@@ -88,6 +90,11 @@ static inline void proposer_note_round_trip(struct proposer *proposer, uint64_t 
     proposer->round_trip_ns = (uint32_t)kho_min(took_ns, CAS_ROUND_TRIP_MAX_NS);
 }
 
+static inline uint64_t proposer_patience_ns(const struct proposer *proposer)
+{
+    return kho_max(CAS_PATIENCE_NS, CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns);
+}
+
 /* --- cas.c ------------------------------------------------------------------------------------ */
 
 static inline bool cas_reads_parent(const struct key_op *key_op)
@@ -118,7 +125,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
 /* Releases the ballot's promises, if it has any, and calls cas_attempt() after a random pause. */
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Sends the key op's record, which must be chosen, as a copy if the replica lacks it and would not
- * refuse a copy. A restricted client sends nothing (R11). */
+ * refuse a copy. A restricted client sends nothing (R11), and relies on catch_up.c. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now);
 /* Takes the next action in the phases QUERY and WRITE, as after a replica became unavailable. */
 void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now);
@@ -139,5 +146,16 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
                    struct kho_now now);
 /* Continues a read whose pause is over. */
 void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now now);
+
+/* --- catch_up.c ------------------------------------------------------------------------------- */
+
+/* Takes an applied write that has no request outstanding. Returns true if it must stay retained for
+ * a catch-up, which is then due at the call's `catch_up_ns`. */
+bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Passes those writes of an ended call on to a catch-up. This may free the call. */
+void catch_up_start(struct client *client, struct kv_call *call, struct kho_now now);
+/* Returns true if the read of a catch-up has shown that a rewrite is needed. Otherwise the key op
+ * waits for a response or has ended. */
+bool catch_up_needs_rewrite(struct client *client, struct key_op *key_op, struct kho_now now);
 
 #endif

@@ -81,7 +81,8 @@ struct key_op {
     /* At the front of a key queue: the next key op in its bucket, and the pointer to this one. */
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
-    struct queue link;    /* in the `waiters` of another key op, or in client->ready_key_ops */
+    struct queue
+        link; /* in the `waiters` of another key op or of the call, or in client->ready_key_ops */
     struct queue waiters; /* at the front of a key queue: the key ops behind this one */
     struct kv_call *call;
     uint32_t index;
@@ -158,6 +159,10 @@ struct kv_call {
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
     uint32_t querying_count; /* key ops in the phase QUERY */
+    uint32_t running_count;  /* key ops in the phases QUERY, WRITE and READ */
+    uint32_t window;         /* the limit of `running_count` (key_op.h) */
+    struct queue waiters;    /* key ops that wait for room in the window */
+    uint64_t catch_up_ns;    /* when a catch-up is due, or CLIENT_NEVER */
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */
     uint32_t replica_ops_per_key; /* replica ops allocated per key op */
@@ -166,6 +171,7 @@ struct kv_call {
     bool resolved;         /* the collection was found and the keys are hashed */
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
+    bool is_catch_up;      /* see catch_up.c */
     bool has_expiry;       /* some item has an expiry time */
     bool has_backed_off;   /* a key op has backed off, so its writes are due at once (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
@@ -235,6 +241,11 @@ _Static_assert(offsetof(struct request_frame, request) == 0 &&
 static inline bool kv_call_is_write(const struct kv_call *call)
 {
     return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
+}
+/* Returns true if the call's purpose is to store records on all replicas. */
+static inline bool kv_call_stores(const struct kv_call *call)
+{
+    return kv_call_is_write(call) || call->is_catch_up;
 }
 static inline struct key_condition key_op_condition(const struct key_op *key_op)
 {

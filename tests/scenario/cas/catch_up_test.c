@@ -1,0 +1,128 @@
+/* catch_up_test.c: a service's writes reach all replicas, although it may send no copy (R11.2). */
+#include "tests/scenario/cas/cas_story.h"
+
+/* Creates a secured cluster with two services, which have not connected yet. */
+static struct story *services_begin(void)
+{
+    static struct fake_crypto service;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.clients = 2;
+    options.level = KHO_SECURITY_ENFORCED;
+    struct story *s = story_begin(&options, 7);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "writer", 0);
+    story_grant(s, "writer", 1, KHO_RIGHT_WRITE);
+    for (unsigned i = 0; i < options.clients; i++)
+        sim_client_restart_as(client_of(s, i), &service.crypto);
+    return s;
+}
+
+static int flush_status(struct story *s, unsigned client)
+{
+    struct call_result call = {0};
+    assert_int_equal(submit_flush(&call, client_of(s, client), 60000), 0);
+    assert_true(call_result_wait(&call, client_of(s, client), 61 * SIM_S));
+    int status = call.status;
+    call_result_fini(&call);
+    return status;
+}
+
+static void expect_on_all_replicas(struct story *s, const char *key)
+{
+    struct version first = story_probe(s, 0, key).version;
+    assert_false(version_is_zero(first));
+    for (unsigned node = 1; node < 3; node++)
+        assert_int_equal(version_compare(story_probe(s, node, key).version, first), 0);
+}
+
+/* A put and a delete reach a replica with a higher promise, and the put keeps its version. */
+static void test_higher_promise(void **state)
+{
+    (void)state;
+    struct story *s = services_begin();
+    fence(s, 2, counter_in(s, 2000));
+    struct kho_result put = write_item(s, 0, item_of("v"));
+    assert_int_equal(flush_status(s, 0), 0);
+    expect_on_all_replicas(s, "k");
+    expect_version(expect_get(s, 1, ALL_NODES, "v"), put.version);
+    fence(s, 2, counter_in(s, 3600000));
+    expect_result(write_item(s, 0, item_of(NULL)), 0, KHO_APPLIED);
+    assert_int_equal(flush_status(s, 0), 0);
+    expect_on_all_replicas(s, "k");
+    expect_get(s, 1, ALL_NODES, NULL);
+    story_end(s);
+}
+
+/* A write that arrives after its successor is not missing, and needs no rewrite. */
+static void test_superseded_write(void **state)
+{
+    (void)state;
+    struct story *s = services_begin();
+    reach(s, 0, N0 | N1);
+    story_put(s, "k", "first");
+    expect_result(write_item(s, 1, item_of("second")), 0, KHO_APPLIED);
+    assert_int_equal(flush_status(s, 1), 0);
+    reach(s, 0, ALL_NODES);
+    assert_int_equal(flush_status(s, 0), 0);
+    assert_int_equal(observed(s, 0)->cas_rewrites, 0);
+    story_expect(s, "k", "second");
+    story_end(s);
+}
+
+/* The flush fails if the replica dies after its refusal. */
+static void test_replica_out_of_reach(void **state)
+{
+    (void)state;
+    struct story *s = services_begin();
+    fence(s, 2, counter_in(s, 2000));
+    story_put(s, "k", "v");
+    story_run_ms(s, 5);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(flush_status(s, 0), KHO_EUNAVAILABLE);
+    assert_int_equal(observed(s, 0)->abandoned.count, 1);
+    assert_int_equal(observed(s, 0)->cas_rewrites, 0);
+    story_end(s);
+}
+
+/* Two of the largest batches would overflow the table of promises. They lose few ballots. */
+static void test_largest_batches(void **state)
+{
+    static struct fake_crypto admin;
+    static char keys[2][KHO_BATCH_MAX][8];
+    static struct kho_item items[KHO_BATCH_MAX];
+    struct call_result calls[2] = {0};
+    (void)state;
+    struct story *s = services_begin();
+    for (unsigned c = 0; c < 2; c++) {
+        for (unsigned i = 0; i < KHO_BATCH_MAX; i++) {
+            snprintf(keys[c][i], sizeof keys[c][i], "%u-%05u", c, i);
+            items[i] = (struct kho_item){.key = keys[c][i], .key_len = 7};
+        }
+        assert_int_equal(submit_records(&calls[c], client_of(s, c), CLIENT_PUT, "records", items,
+                                        KHO_BATCH_MAX, 60000),
+                         0);
+    }
+    assert_true(call_results_wait_all(s->cluster, 61 * SIM_S));
+    for (unsigned c = 0; c < 2; c++) {
+        for (unsigned i = 0; i < KHO_BATCH_MAX; i++)
+            assert_int_equal(calls[c].results[i].status, 0);
+        call_result_fini(&calls[c]);
+        assert_int_equal(flush_status(s, c), 0);
+        assert_in_range(observed(s, c)->cas_retries, 0, KHO_BATCH_MAX / 100);
+    }
+    fake_crypto_init(&admin, KHO_ROLE_ADMIN, "admin", 0);
+    sim_client_restart_as(s->client, &admin.crypto);
+    story_expect_verified(s);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_higher_promise),
+        cmocka_unit_test(test_superseded_write),
+        cmocka_unit_test(test_replica_out_of_reach),
+        cmocka_unit_test(test_largest_batches),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
