@@ -31,7 +31,7 @@ STEP_SECONDS = 120
 SMALL_FILE_MAX = 64 * 1024
 MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
              "mentions", "status", "value", "holds", "version", "newer_than", "save", "if", "expires",
-             "group", "deleted", "with", "once"}
+             "group", "deleted", "with", "once", "as", "certs"}
 SETTINGS = [-1, 0, 0, 0, 0]  # for the arguments that `create` leaves out
 IN_DOUBT = ("EINDOUBT", "EUNDECIDABLE")
 VERSION = re.compile(r"[1-9]\d*\.\d+")
@@ -145,7 +145,8 @@ class Step:
 
     def command(self):
         if self.call == "open":
-            return ["open", self.step["cluster"],
+            certs = self.step["certs"].get(self.step.get("as", "service"))
+            return ["open", self.step["cluster"], *([f"certs={certs}"] if certs else []),
                     *(option.replace("{pki}", path("pki")) for option in self.argument)]
         if self.call in ("close", "flush", "collections", "counters"):
             return [self.call]
@@ -313,23 +314,26 @@ class Step:
 
 
 class Nodes:
-    """The cluster, with one method per fault."""
+    """The cluster, with one method per action of the suite."""
 
-    FAULTS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
-              "fail_audit_log"}
+    ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
+              "fail_audit_log", "grant"}
 
     def __init__(self, clusters):
-        # Most cases name no certificates.
-        self.nodes = {name: clusters.member(name, secure=False, options=("--config", self.configure(name, "")))
+        self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
                       for name in "abc"}
         self.cluster = clusters.of(list(self.nodes.values()), partitions=64)
         self.seeds = self.cluster.cluster
+        self.certs = {"service": self.cluster.service, "admin": os.environ["KHO_CERTS"]}
 
     @staticmethod
     def configure(name, text):
         file = pathlib.Path(path(name + ".conf"))
         file.write_text(text, encoding="utf-8")
         return str(file)
+
+    def grant(self, collection):
+        self.cluster.admit(collection)
 
     def kill(self, name):
         self.nodes[name].kill()
@@ -362,16 +366,16 @@ class Nodes:
         """Makes the writes to the log fail, but spares the manifest, which a promise may need."""
         resource.prlimit(self.nodes[name].process.pid, resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
 
-    def start_secured(self):
+    def start_restricted(self):
         """Starts a cluster of one node. The service `tax` may read the collection `people` for the
         purpose `assessment`, and may write `evidence`, which is under a legal hold. Returns the
         node's address."""
         ca = CA("pki")
         admin = ca.issue("admin", "lan")
         ca.issue("service", "tax")
-        self.secured = Node("secured", *secured(ca.issue("node", "a")))
-        self.secured.start()
-        address = f"127.0.0.1:{self.secured.port}"
+        self.restricted = Node("restricted", *secured(ca.issue("node", "a")))
+        self.restricted.start()
+        address = f"127.0.0.1:{self.restricted.port}"
         self.admin = (KHO, "--cluster", address, "--certs", admin)
         run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
         for command in ("collection create people", "put people an Hanoi",
@@ -382,8 +386,8 @@ class Nodes:
         return address
 
     def fail_audit_log(self, _name):
-        """Makes the secured node's next write to its audit log fail, and waits for that."""
-        resource.prlimit(self.secured.process.pid, resource.RLIMIT_FSIZE, (0, 0))
+        """Makes the restricted cluster's next write to its audit log fail, and waits for that."""
+        resource.prlimit(self.restricted.process.pid, resource.RLIMIT_FSIZE, (0, 0))
         wait_for("the node refuses audited requests",
                  lambda: "EAUDIT" in run(*self.admin, "stat", "people", "an", "--json", expect=None).text)
 
@@ -413,26 +417,32 @@ def run_together(steps):
     return errors.items()
 
 
+def for_all_drivers(names, drivers):
+    """Returns the distinct names that result if {me} stands for each driver in turn."""
+    return list(dict.fromkeys(name.format(me=each.name) for name in names for each in drivers))
+
+
 def run_suite(clusters, drivers, large=True):
     """Runs the suite on a new cluster, ends the drivers, and returns a list of Failure. A driver's
     peer is the next one in `drivers`. If `large` is false, the large cases are left out."""
     with pathlib.Path(__file__).with_suffix(".toml").open("rb") as file:
         suite = tomllib.load(file)
     data, nodes, failures = Data(suite), Nodes(clusters), []
-    for name in {name.format(me=each.name) for name in suite["collections"] for each in drivers}:
+    for name in for_all_drivers(suite["collections"], drivers):
         nodes.cluster.kho("collection", "create", name)
+        nodes.grant(name)
     for case in suite["case"]:
         if case.get("large") and not large:
             continue
         started = time.monotonic()
-        seeds = nodes.start_secured() if case.get("secured") else nodes.seeds
-        defaults = {"in": case.get("in", "records.{me}"), "cluster": seeds}
+        seeds, certs = (nodes.start_restricted(), {}) if case.get("restricted") else (nodes.seeds, nodes.certs)
+        defaults = {"in": case.get("in", "records.{me}"), "cluster": seeds, "certs": certs}
         distances = range(len(drivers)) if case.get("every_peer") else [1]
         for distance, step in itertools.product(distances, case["steps"]):
-            if step.keys() <= Nodes.FAULTS:
-                ((fault, names),) = step.items()
-                for name in names:
-                    getattr(nodes, fault)(name)
+            if step.keys() <= Nodes.ACTIONS:
+                ((action, names),) = step.items()
+                for name in for_all_drivers(names, drivers):
+                    getattr(nodes, action)(name)
                 continue
             steps = [Step(defaults | step, data, driver, drivers[(i + distance) % len(drivers)])
                      for i, driver in enumerate(drivers)
