@@ -42,7 +42,9 @@ struct mirror {
     struct mirror_claim claim;
     bool holding;                        /* this process has stored the state */
     struct kho_collection_info settings; /* of the source */
-    uint32_t named_id;           /* of the collection that has the name in the target, or 0 */
+    uint32_t named_id; /* of the collection that has the name in the target, or 0 */
+    uint32_t
+        empty_id; /* the staging collection, if this process created it and wrote nothing yet */
     uint64_t checked_epoch;      /* of the target's map when check_target() last passed */
     double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
     /* The side of the latest call, which a failure is blamed on. */
@@ -232,6 +234,7 @@ static int create_staging(struct mirror *mirror)
         rc = remote_create_copy(target, state->staging, &mirror->settings);
         if (rc == 0)
             rc = remote_find(target, state->staging, &found);
+        mirror->empty_id = rc == 0 ? found.id : 0;
     }
     if (rc != 0)
         return rc;
@@ -296,6 +299,7 @@ static int copy_page(struct mirror *mirror, const struct page *page)
                         .records = page->completion.records,
                         .count = page->completion.count,
                         .read_s = page->requested_s};
+    mirror->empty_id = 0;
     copy_start(&copy);
     rc = copy_wait(&copy);
     return rc == 0 ? check_target(mirror) : rc;
@@ -357,15 +361,17 @@ static int connect_side(struct mirror *mirror, struct side *side)
 }
 
 /* Returns true if the mirror can continue at its cursor, and false if it must start a new copy. An
- * existing staging collection with a zero cursor is not reused, because it could hold a page of a
- * source that has since been replaced.
+ * existing staging collection with a zero cursor is reused only if it is known to be empty, because
+ * it could hold a page of a source that has since been replaced.
  */
-static bool can_resume(const struct mirror_state *state)
+static bool can_resume(const struct mirror *mirror)
 {
+    const struct mirror_state *state = &mirror->claim.state;
     static const struct kho_feed_cursor start;
     if (state->staging[0] == '\0')
         return state->copied_until_ms != 0;
-    return state->staging_id == 0 || memcmp(&state->cursor, &start, sizeof start) != 0;
+    return state->staging_id == 0 || state->staging_id == mirror->empty_id ||
+           memcmp(&state->cursor, &start, sizeof start) != 0;
 }
 
 /* Connects, and becomes the holder of a state that names an existing collection to write to. */
@@ -383,7 +389,7 @@ static int prepare(struct mirror *mirror)
         rc = inspect_source(mirror);
     if (rc == 0)
         rc = inspect_target(mirror);
-    if (rc == 0 && !can_resume(state))
+    if (rc == 0 && !can_resume(mirror))
         rc = plan_staging(mirror);
     if (rc == 0)
         rc = save(mirror);

@@ -226,7 +226,9 @@ def test_denied_mirror_keeps_the_error_as_its_status(clusters, cluster):
     job = Instance("mirror", "cluster = %s\ncerts = %s\narguments = records\nto = %s\nto-certs = %s\n"
                    % (cluster.seeds(), cluster.issue("service", "mirror"), spare.seeds(), spare.admin))
     job.wait_for("the denial", lambda: "denied" in str(job.messages("mirror_waiting")))
+    epoch = spare.kho("cluster", "map", "--json").json()["epoch"]
     time.sleep(3)  # the mirror tries again several times
+    assert spare.kho("cluster", "map", "--json").json()["epoch"] == epoch, "its attempts change no map"
     assert "mirror_filling" not in job.log.read_text().split("mirror_waiting", 1)[1]
     cluster.grant("mirror", "records", "list")
     job.await_event("mirror_filled")
