@@ -173,8 +173,8 @@ enum kho_error_class {
       "the address cannot work from other machines: it is a wildcard, multicast or link-local "    \
       "address, or it mixes loopback with other addresses")                                        \
     X(EMAPLIMIT, -1068, MISCONFIGURED,                                                             \
-      "the node refused a cluster map that breaks a protocol limit; the node's log names the "     \
-      "field")                                                                                     \
+      "the cluster map breaks a protocol limit; check that the admin's certificate lasts beyond "  \
+      "the current map's date, and see the node's log")                                            \
     X(ENOTPURGEABLE, -1069, BLOCKED,                                                               \
       "a tombstone is too recent to be purged or may still shadow an older version; a later "      \
       "repair purges it")                                                                          \

@@ -167,26 +167,43 @@ static bool parts_have_collection(const struct map_parts *parts, uint32_t id)
     return false;
 }
 
-/* Removes the grants of dropped collections and the revocations of expired certificates. */
-static void signing_prune(struct map_parts *parts, const struct signing_entries *entries)
+/* Removes the grants of dropped collections. */
+static void signing_prune_grants(struct map_parts *parts, const struct signing_entries *entries)
 {
     struct map_security *s = &parts->security;
-    uint16_t grants = 0, revocations = 0;
+    uint16_t grants = 0;
     for (uint32_t i = 0; i < s->grant_count; i++) {
         struct kho_grant grant;
         map_grant(s, i, &grant);
         if (parts_have_collection(parts, grant.collection))
             map_grant_encode(&grant, entries->grants + (size_t)grants++ * MAP_GRANT);
     }
-    for (uint32_t i = 0; i < s->revocation_count; i++) {
-        struct kho_revocation revocation;
-        map_revocation(s, i, &revocation);
-        if (!map_time_outlives(parts->changed_ms, revocation.until_s))
-            map_revocation_encode(&revocation,
-                                  entries->revocations + (size_t)revocations++ * MAP_REVOCATION);
-    }
     s->grant_count = grants;
-    s->revocation_count = revocations;
+}
+
+/* Removes the revocations of expired certificates. All clocks may be ahead, so it removes only as
+ * many as the map has no room for, in the order of their expiry. */
+static void signing_prune_revocations(struct map_parts *parts, uint8_t *entries, uint64_t time_ms)
+{
+    struct map_security *s = &parts->security;
+    while (s->revocation_count > SIGNING_REVOCATIONS_KEPT ||
+           map_size(parts) > signing_size_max(parts)) {
+        uint64_t until_s = UINT64_MAX;
+        size_t oldest = 0;
+        for (uint32_t i = 0; i < s->revocation_count; i++) {
+            struct kho_revocation revocation;
+            map_revocation(s, i, &revocation);
+            if (revocation.until_s < until_s) {
+                until_s = revocation.until_s;
+                oldest = i;
+            }
+        }
+        if (!map_time_outlives(kho_min(parts->changed_ms, time_ms), until_s))
+            return;
+        s->revocation_count--;
+        uint8_t *entry = entries + oldest * MAP_REVOCATION;
+        memmove(entry, entry + MAP_REVOCATION, (s->revocation_count - oldest) * MAP_REVOCATION);
+    }
 }
 
 static bool parts_have_directory(const struct map_parts *parts, const uint8_t incarnation[16])
@@ -273,13 +290,15 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     if (date_ms > latest_ms && earliest_ms <= latest_ms)
         date_ms = now.wall_ms;
     parts->changed_ms = kho_max(date_ms, earliest_ms);
-    if (time_ms / 1000 < self->not_before_s ||
-        kho_max(time_ms, parts->changed_ms) / 1000 > self->not_after_s)
+    if (time_ms / 1000 < self->not_before_s || kho_max(time_ms, date_ms) / 1000 > self->not_after_s)
         return KHO_ECERTEXPIRED;
+    if (current->changed_ms / 1000 > self->not_after_s)
+        return KHO_EMAPLIMIT;
     if (map_is_revoked(&current->security, self))
         return KHO_ECERTREVOKED;
-    signing_prune(parts, entries);
+    signing_prune_grants(parts, entries);
     signing_list_lost(current, parts, entries->lost, erased);
+    signing_prune_revocations(parts, entries->revocations, time_ms);
     return signing_fits(current, parts) ? 0 : KHO_ETOOLARGE;
 }
 

@@ -6,8 +6,9 @@
 
 #include "client/lib/base/context.h"
 
-#define SIGNING_RULES_BYTES_MAX (64u << 10) /* all grants and limits of a map */
-#define SIGNING_RESERVE_BYTES   (4u << 10)  /* the end of a map, which is kept for revocations */
+#define SIGNING_RULES_BYTES_MAX  (64u << 10) /* all grants and limits of a map */
+#define SIGNING_RESERVE_BYTES    (4u << 10)  /* the end of a map, which is kept for revocations */
+#define SIGNING_REVOCATIONS_KEPT 256u        /* a list of this length keeps its expired entries */
 
 /* Editable copies of a map's entries, encoded as in map_security.h. Each array has capacity for one
  * more entry, and `lost` for one more per node. They are one allocation, which starts at `grants`.
@@ -46,7 +47,8 @@ int signing_unpack(struct client *client, struct map_parts *parts,
                    struct signing_entries *ret_entries);
 /* Dates an edited map, and removes the entries that it no longer needs. It lists each data
  * directory that leaves the map as lost, except `erased`, which may be zero. Returns 0,
- * KHO_ETOOLARGE, KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
+ * KHO_ETOOLARGE, KHO_ECERTEXPIRED, KHO_ECERTREVOKED, or KHO_EMAPLIMIT if the current map is dated
+ * after the end of this client's valid certificate. */
 int signing_complete(const struct client *client, struct map_parts *parts,
                      const struct signing_entries *entries, const struct kho_id *erased,
                      struct kho_now now);

@@ -4,6 +4,8 @@
 
 #include <internal/proto/map_signature.h>
 
+#include "client/lib/map/signing.h"
+
 #define DAY_S  UINT64_C(86400)
 #define DAY_MS INT64_C(86400000)
 
@@ -400,32 +402,58 @@ static void test_forged_map_from_etcd(void **state)
     }
 }
 
-/* Moves all clocks forward. */
-static void skip_days(struct story *s, unsigned days)
+/* Moves all clocks. */
+static void skip_days(struct story *s, int days)
 {
-    s->cluster->wall_ms += days * (uint64_t)DAY_MS;
+    s->cluster->wall_ms += (uint64_t)(days * DAY_MS);
     for (unsigned i = 0; i < s->cluster->client_count; i++)
         sim_client_restart_as(&s->cluster->clients[i], s->cluster->clients[i].crypto);
 }
 
-/* A revocation leaves the map a day after its certificate has expired. The key cannot come back
- * with a backdated rival of the current map. */
+/* The oldest revocation leaves a full list a day after its certificate has expired. The key cannot
+ * come back with a backdated rival of the current map. */
 static void test_revocation_expires(void **state)
 {
     (void)state;
     struct story *s = begin_in_etcd(40);
+    for (uint64_t key = 0; key < SIGNING_REVOCATIONS_KEPT; key++) {
+        fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", key);
+        fake_crypto_set_period(&service, 0, now_s(s) + 3 * DAY_S / 4);
+        assert_int_equal(revoke_key(s->client, &service), 0);
+    }
     fake_crypto_set_period(&other, 0, now_s(s) + DAY_S / 2);
     assert_int_equal(revoke_key(s->client, &other), 0);
     skip_days(s, 1);
     assert_int_equal(sign(s->client), 0);
-    assert_int_equal(node_map(s, 0)->security.revocation_count, 1);
+    assert_int_equal(node_map(s, 0)->security.revocation_count, SIGNING_REVOCATIONS_KEPT + 1);
     skip_days(s, 1);
     assert_int_equal(sign(s->client), 0);
-    assert_int_equal(node_map(s, 0)->security.revocation_count, 0);
+    assert_int_equal(node_map(s, 0)->security.revocation_count, SIGNING_REVOCATIONS_KEPT);
+    assert_false(map_is_revoked(&node_map(s, 0)->security, &other.crypto.self));
     const struct map *rival =
         forge(node_map(s, 0), (struct forgery){.signer = &other, .later_ms = -2 * DAY_MS});
     vetcd_overwrite(s->cluster->etcd, rival->bytes, rival->length);
     assert_int_equal(create(s->client, "new"), KHO_EETCDMAP);
+    story_end(s);
+}
+
+/* All clocks are three days ahead during one change. After their correction, the revocations of
+ * certificates that last a day still hold, and new ones take effect. */
+static void test_map_dated_ahead(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 41);
+    fake_crypto_set_period(&service, 0, now_s(s) + DAY_S);
+    fake_crypto_set_period(&other, 0, now_s(s) + DAY_S);
+    assert_int_equal(revoke_key(s->client, &service), 0);
+    skip_days(s, 3);
+    assert_int_equal(create(s->client, "ahead"), 0);
+    skip_days(s, -3);
+    assert_true(node_map(s, 0)->changed_ms / 1000 > now_s(s) + 2 * DAY_S);
+    assert_true(map_is_revoked(&node_map(s, 0)->security, &service.crypto.self));
+    assert_int_equal(create(second_client(s, &other), "new"), KHO_EMAPLIMIT);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    assert_true(map_is_revoked(&node_map(s, 0)->security, &other.crypto.self));
     story_end(s);
 }
 
@@ -815,6 +843,7 @@ int main(void)
         cmocka_unit_test(test_forged_map_in_forced_update),
         cmocka_unit_test(test_forged_map_from_etcd),
         cmocka_unit_test(test_revocation_expires),
+        cmocka_unit_test(test_map_dated_ahead),
         cmocka_unit_test(test_backdated_map_is_not_signed),
         cmocka_unit_test(test_outdated_epoch_report),
         cmocka_unit_test(test_signer_expires),
