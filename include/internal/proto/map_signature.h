@@ -81,7 +81,8 @@ static inline bool map_time_outlives(uint64_t changed_ms, uint64_t until_s)
     return time_s > MAP_TIME_AHEAD_S && until_s < time_s - MAP_TIME_AHEAD_S;
 }
 
-static inline bool map_keeps_revocations(const struct map *held, const struct map *next)
+static inline bool map_keeps_revocations(const struct map *held, const struct map *next,
+                                         uint64_t time_ms)
 {
     for (uint32_t i = 0; i < held->security.revocation_count; i++) {
         struct kho_revocation before, after = {0};
@@ -89,7 +90,7 @@ static inline bool map_keeps_revocations(const struct map *held, const struct ma
         int index = map_revocation_find(&next->security, before.fingerprint);
         if (index >= 0)
             map_revocation(&next->security, (uint32_t)index, &after);
-        if (after.until_s < before.until_s && !map_time_outlives(next->changed_ms, before.until_s))
+        if (after.until_s < before.until_s && !map_time_outlives(time_ms, before.until_s))
             return false;
     }
     return true;
@@ -141,7 +142,8 @@ static inline const char *map_succession_refusal(const struct map *held, const s
         return NULL;
     if (next->changed_ms < held->changed_ms && !KHO_MUTATION(map_time_decreases))
         return "its time is before that of the current map";
-    if (!map_keeps_revocations(held, next) && !KHO_MUTATION(map_revocation_dropped))
+    if (!map_keeps_revocations(held, next, next->changed_ms) &&
+        !KHO_MUTATION(map_revocation_dropped))
         return "it drops the revocation of a certificate that is still valid";
     return NULL;
 }

@@ -457,6 +457,29 @@ static void test_map_dated_ahead(void **state)
     story_end(s);
 }
 
+/* A node that has missed a map with a wrong date takes it from a service, unless that date would
+ * end a revocation early. */
+static void test_missed_map_dated_ahead(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 42);
+    fake_crypto_set_period(&other, 0, now_s(s) + DAY_S);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    story_run_ms(s, 1000);
+    node_kill(&s->nodes[2]);
+    skip_days(s, 3);
+    assert_int_equal(create(s->client, "ahead"), 0);
+    skip_days(s, -3);
+    story_start(s, 2);
+    s->cluster->raw_crypto = &service.crypto;
+    struct forgery how = {.signer = &s->cluster->admin, .drops_revocations = true};
+    assert_int_equal(push(&s->nodes[2], 0, KHO_PUSH_RELAY, forge(node_map(s, 0), how)),
+                     KHO_EMAPLIMIT);
+    node_kill(&s->nodes[1]);
+    expect_put(s, second_client(s, &service));
+    story_end(s);
+}
+
 /* --- Admins ----------------------------------------------------------------------------------- */
 
 /* The map authority serves a map that an expired admin has backdated. A client cannot tell, but an
@@ -844,6 +867,7 @@ int main(void)
         cmocka_unit_test(test_forged_map_from_etcd),
         cmocka_unit_test(test_revocation_expires),
         cmocka_unit_test(test_map_dated_ahead),
+        cmocka_unit_test(test_missed_map_dated_ahead),
         cmocka_unit_test(test_backdated_map_is_not_signed),
         cmocka_unit_test(test_outdated_epoch_report),
         cmocka_unit_test(test_signer_expires),
