@@ -42,9 +42,8 @@ struct mirror {
     struct mirror_claim claim;
     bool holding;                        /* this process has stored the state */
     struct kho_collection_info settings; /* of the source */
-    uint32_t named_id; /* of the collection that has the name in the target, or 0 */
-    uint32_t
-        empty_id; /* the staging collection, if this process created it and wrote nothing yet */
+    uint32_t named_id;           /* of the collection that has the name in the target, or 0 */
+    uint32_t empty_id;           /* of the staging collection while it is known to be empty */
     uint64_t checked_epoch;      /* of the target's map when check_target() last passed */
     double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
     /* The side of the latest call, which a failure is blamed on. */
@@ -162,6 +161,8 @@ static int inspect_source(struct mirror *mirror)
     int rc = remote_find(call(mirror, &mirror->source), mirror->name, &found);
     if (rc != 0 || found.id == 0)
         return rc != 0 ? rc : KHO_ENOCOLLECTION;
+    if (found.id != mirror->settings.id)
+        mirror->empty_id = 0; /* it has the settings of another collection */
     mirror->settings = mirror->claim.state.settings = found;
     return 0;
 }
