@@ -5,6 +5,7 @@ on a bridge. The calling process moves to its own mount and network namespaces, 
 bridge end with it, and the machines reach nothing but each other. All this needs root.
 """
 
+import atexit
 import ctypes
 import os
 import shutil
