@@ -62,7 +62,7 @@ static int retry_put(struct kho_blocking *client, const struct kho_item *item,
         if (in_doubt)
             token = put.records[0].token;
         kho_completions_release(&put, 1);
-        /* A token only tells the outcome, and the write may need repeating. */
+        /* If the token shows that the write was not applied, repeat it without the token. */
         retry.token = in_doubt ? &token : NULL;
         if (status == KHO_ENOTAPPLIED)
             continue;

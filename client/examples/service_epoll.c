@@ -12,7 +12,7 @@
 
 #include <kho/queue.h>
 
-/* Reading number N has the tag N. */
+/* A request's tag is the number of its reading, or TAG_CREATE for creating the collection. */
 enum { READINGS = 1000, TAG_CREATE = READINGS + 1, BATCH = 64 };
 
 struct service {
@@ -29,7 +29,7 @@ static void report_failure(struct service *service, int status, const char *deta
 
 static void submit(struct service *service, const struct kho_request *request)
 {
-    /* A completion follows both if the request is accepted and if it has to wait in line. */
+    /* The queue delivers a completion whether it accepts the request or makes it wait in line. */
     int status = kho_queue_submit(service->queue, request);
     if (status < 0)
         report_failure(service, status, NULL);
@@ -62,7 +62,7 @@ static void handle(struct service *service, const struct kho_completion *complet
     if (completion->tag == TAG_CREATE && (status == 0 || status == KHO_ECOLLECTIONEXISTS)) {
         for (uint64_t number = 1; number <= READINGS; number++)
             submit_reading(service, number);
-    } else if (status == KHO_EBUSY) { /* the reading's turn in line has come */
+    } else if (status == KHO_EBUSY) { /* the reading had to wait, and can be submitted now */
         submit_reading(service, completion->tag);
     } else if (status < 0) { /* the request failed as a whole */
         report_failure(service, status, completion->detail);

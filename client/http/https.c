@@ -40,9 +40,9 @@ struct buffer {
 struct relay {
     SSL *ssl;
     int client_fd, server_fd;
-    short client_events, server_events; /* what the relay waits for */
+    short client_events, server_events; /* the poll() events that the relay waits for */
     bool progressed;                    /* its last step moved bytes, so another may follow */
-    bool request_ended;                 /* the server reads no more */
+    bool request_ended;                 /* the HTTP server has stopped reading the request */
     struct buffer request, response;
 };
 
@@ -53,13 +53,13 @@ struct stamp {
 
 struct https {
     char *certificate_file, *key_file;
-    struct stamp stamps[2]; /* of both files, before they were last loaded */
+    struct stamp stamps[2]; /* the metadata of both files, taken before they were last loaded */
     pthread_mutex_t lock;   /* protects `context` */
     SSL_CTX *context;
     pthread_t thread;
     bool started;
     int listen_fd, stop_fd;
-    /* Only the thread uses the rest. */
+    /* Only `thread` uses the members below. */
     struct MHD_Daemon *daemon;
     struct relay *relays[RELAYS_MAX]; /* oldest first */
     size_t relay_count;
@@ -84,7 +84,7 @@ static bool stamps_update(struct https *https)
     return changed;
 }
 
-/* `chain` starts with the server's certificate. Returns NULL if OpenSSL refuses the pair. */
+/* Returns a TLS context, or NULL if OpenSSL refuses. `chain` starts with our own certificate. */
 static SSL_CTX *context_create(const STACK_OF(X509) * chain, EVP_PKEY *key)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_server_method());
@@ -99,7 +99,7 @@ static SSL_CTX *context_create(const STACK_OF(X509) * chain, EVP_PKEY *key)
     return NULL;
 }
 
-/* Returns NULL with a sentence in `ret_error` if the files are unusable. */
+/* Creates a TLS context from the files. On failure, returns NULL with a message in `ret_error`. */
 static SSL_CTX *context_load(const struct https *https, char ret_error[PEM_ERROR_SIZE])
 {
     STACK_OF(X509) *chain = NULL;
@@ -129,7 +129,7 @@ int https_reload(struct https *https, struct ops_error *error)
     if (context == NULL)
         return ops_fail(error, KHO_ECERTFILES, "the old HTTPS certificate stays in use: %s", cause);
     pthread_mutex_lock(&https->lock);
-    SSL_CTX_free(https->context); /* open connections hold references */
+    SSL_CTX_free(https->context); /* safe: open connections hold their own references to it */
     https->context = context;
     pthread_mutex_unlock(&https->lock);
     return 1;
@@ -137,7 +137,7 @@ int https_reload(struct https *https, struct ops_error *error)
 
 /* --- One connection --------------------------------------------------------------------------- */
 
-/* Takes the result of an SSL call that has moved no bytes. Returns true if it may be repeated. */
+/* Sets the poll() events after an SSL call moved no bytes. Returns true if it can be retried. */
 static bool wait_for_client(struct relay *relay, int result)
 {
     int error = SSL_get_error(relay->ssl, result);
@@ -145,7 +145,7 @@ static bool wait_for_client(struct relay *relay, int result)
     return error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE;
 }
 
-/* This step and the next return false if the relay has ended. */
+/* Forwards request bytes. Like forward_response(), it returns false if the relay has ended. */
 static bool forward_request(struct relay *relay)
 {
     struct buffer *buffer = &relay->request;
@@ -184,7 +184,7 @@ static bool forward_response(struct relay *relay)
         }
         buffer->end = (size_t)len;
     }
-    int written = SSL_write(relay->ssl, buffer->bytes, (int)buffer->end); /* all or nothing */
+    int written = SSL_write(relay->ssl, buffer->bytes, (int)buffer->end); /* no partial writes */
     if (written <= 0)
         return wait_for_client(relay, written);
     buffer->end = 0;
@@ -192,7 +192,7 @@ static bool forward_response(struct relay *relay)
     return true;
 }
 
-/* Moves at most one record in each direction, so that no client can keep the thread to itself. */
+/* Forwards at most one TLS record in each direction, so that no client can starve the others. */
 static bool relay_step(struct relay *relay)
 {
     relay->client_events = relay->server_events = 0;
@@ -213,7 +213,7 @@ static void relay_remove(struct https *https, size_t index)
         https->relays[i] = https->relays[i + 1];
 }
 
-/* Takes over `fd`. */
+/* Starts a relay for the accepted socket `fd`. Takes ownership of `fd`, even on failure. */
 static void relay_add(struct https *https, int fd, const struct sockaddr *address, socklen_t len)
 {
     int pair[2];
@@ -230,7 +230,7 @@ static void relay_add(struct https *https, int fd, const struct sockaddr *addres
     pthread_mutex_lock(&https->lock);
     relay->ssl = SSL_new(https->context);
     pthread_mutex_unlock(&https->lock);
-    /* The server takes over its end even if it refuses the connection. */
+    /* libmicrohttpd owns pair[1] even if it refuses the connection, so we must not close it. */
     bool good = MHD_add_connection(https->daemon, pair[1], address, len) == MHD_YES &&
                 relay->ssl != NULL && SSL_set_fd(relay->ssl, fd) == 1;
     if (https->relay_count == RELAYS_MAX)
@@ -256,8 +256,8 @@ static void accept_one(struct https *https)
         poll(NULL, 0, ACCEPT_PAUSE_MS); /* The process has run out of descriptors or memory. */
 }
 
-/* poll() would report a hangup even for a descriptor without events, so such a descriptor is
- * omitted. */
+/* Returns an entry for poll(). If `events` is 0, the entry is disabled, because poll() would
+ * otherwise still report a hangup of the descriptor. */
 static struct pollfd poll_entry(int fd, short events)
 {
     return (struct pollfd){.fd = events != 0 ? fd : -1, .events = events};

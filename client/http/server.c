@@ -17,7 +17,7 @@
 #include <microhttpd.h>
 
 enum {
-    CONNECTIONS_PER_HOST_MAX = 32, /* not on loopback, where all clients have one address */
+    CONNECTIONS_PER_HOST_MAX = 32, /* not applied on loopback, where clients share one address */
     CONNECTION_BYTES_MAX = 32 << 10,
     IDLE_TIMEOUT_S = 5
 };
@@ -34,10 +34,10 @@ static const char *const headers[][2] = {
     {"Connection", "close"},
 };
 
-/* A web site can make its own name resolve to 127.0.0.1, and its scripts could then read the
- * server's responses (DNS rebinding). Such a request has the site's name as its Host. Browsers
- * always send that header, so a request without it is allowed. With HTTPS, the browser
- * refuses the certificate for that name. */
+/* Returns false if the Host header suggests DNS rebinding: a web site makes its name resolve to
+ * 127.0.0.1, so that its scripts can read the server's responses. Such a request has the site's
+ * name as its Host. Browsers always send that header, so a request without it is allowed. HTTPS
+ * needs no check, because the browser refuses the certificate for that name. */
 static bool host_is_allowed(const struct http *http, struct MHD_Connection *connection)
 {
     const char *host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host");
@@ -65,7 +65,7 @@ static unsigned write_response(struct http *http, struct MHD_Connection *connect
     return http->respond(path, out, ret_type, http->arg);
 }
 
-/* If memory runs out, this returns MHD_NO, which closes the connection. */
+/* Responds to one request. If memory runs out, it returns MHD_NO, which closes the connection. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
                                   /* NOLINTNEXTLINE(readability-non-const-parameter) */
@@ -108,7 +108,7 @@ static void forget_connection(struct http *http, const struct MHD_Connection *co
     http->connection_count = kept;
 }
 
-/* Keeps one place free for the next client. The library closes a socket that has been shut down. */
+/* Tracks connections. At the limit it shuts down the oldest, which libmicrohttpd then closes. */
 static void on_connection(void *arg, struct MHD_Connection *connection, void **state,
                           enum MHD_ConnectionNotificationCode event)
 {
@@ -186,7 +186,7 @@ static int listen_at(struct http *http, const struct http_options *options, stru
     return fd;
 }
 
-/* Takes over the listening socket. Returns false if a thread cannot be started. */
+/* Starts the server's threads, or returns false. Takes ownership of the listening socket `fd`. */
 static bool start_threads(struct http *http, int fd)
 {
     unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC;
@@ -221,7 +221,7 @@ int http_start(struct http *http, const struct http_options *options, http_respo
         https_create(options->https_cert, options->https_key, &http->https, error) != 0)
         return KHO_ECERTFILES;
     int fd = listen_at(http, options, error), rc = fd < 0 ? fd : 0;
-    /* The threads inherit the mask, so that only the main thread handles asynchronous signals. */
+    /* Block asynchronous signals. New threads inherit the mask, so only the main one gets them. */
     sigset_t blocked, before;
     sigfillset(&blocked);
     sigdelset(&blocked, SIGSEGV);

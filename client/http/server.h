@@ -15,21 +15,21 @@ enum { HTTP_CONNECTIONS_MAX = 128 };
  * HTTP status. It runs on the server's thread. */
 typedef unsigned (*http_respond_cb)(const char *path, FILE *out, const char **ret_type, void *arg);
 
-/* The values of the options with these names. */
+/* The values of --listen, --https-cert, --https-key and --insecure. */
 struct http_options {
     const char *listen;
-    uint16_t default_port;              /* if `listen` has none */
-    const char *https_cert, *https_key; /* both NULL for plain HTTP */
+    uint16_t default_port;              /* the port to use if `listen` has none */
+    const char *https_cert, *https_key; /* paths of PEM files; both NULL for plain HTTP */
     bool insecure;
 };
 
 struct http {
     struct MHD_Daemon *daemon;
-    struct https *https; /* NULL for plain HTTP */
+    struct https *https; /* the TLS relay in front of `daemon`; NULL for plain HTTP */
     http_respond_cb respond;
     void *arg;
     bool on_loopback;
-    char url[sizeof(struct address_text) + sizeof "https:///"]; /* with the bound port */
+    char url[sizeof(struct address_text) + sizeof "https:///"]; /* its URL, with the bound port */
     /* The open connections, oldest first. Only the server's thread uses them. */
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;

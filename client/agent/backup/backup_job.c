@@ -20,8 +20,8 @@ enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100,
 
 struct schedule {
     uint64_t every_ms, full_every_ms;
-    uint64_t retry_ms; /* the pause after the previous round if that has failed, or else 0 */
-    unsigned failures; /* in the current round */
+    uint64_t retry_ms; /* the pause after the previous round if it failed, else 0 */
+    unsigned failures; /* the number of failures in the current round */
 };
 
 json_t *backup_point_json(const struct point *point)
@@ -64,7 +64,7 @@ static bool proceed_cb(void *job)
     return job_supervise(job);
 }
 
-/* Each round reads the master keys again, so that a rotation needs no restart. */
+/* Backs up the collections that are due. It rereads the keys, so a rotation needs no restart. */
 static void run_round(struct job *job, const struct target *target)
 {
     const struct args *args = &job->started;
@@ -114,7 +114,7 @@ static int check_keys_and_directory(const struct args *args, struct ops_error *e
         return rc;
     rc = catalog_init_locked(&catalog, args->words[0], &keyring, error);
     catalog_fini(&catalog);
-    return rc == -EBUSY ? 0 : rc; /* the other backup will end */
+    return rc == -EBUSY ? 0 : rc; /* another backup is using the directory, but only for now */
 }
 
 static uint64_t next_pause_ms(struct schedule *schedule)

@@ -85,12 +85,12 @@ static bool same_words(const struct args *a, const struct args *b)
     return same;
 }
 
-/* Lists the changes that a reload applies, or else those that it does not, as "--name from OLD to
- * NEW, ...". The caller frees the result. */
+/* Lists the changed options as "--name from OLD to NEW, ...". `applied` selects those that a reload
+ * applies; otherwise it lists those that need a restart. The caller frees the result. */
 static char *list_changes(const struct job *job, const struct args *after, bool applied)
 {
     static const char *const of_log[] = {"log-level", "json", NULL};
-    /* A URL may contain a password, and a command any secret. */
+    /* These options' values are not logged: a URL or a command may contain a secret. */
     static const char *const secret[] = {"etcd", "to-etcd", "key-command", NULL};
     const struct args *before = applied ? job->args : &job->started;
     const struct option_spec *spec;
@@ -121,7 +121,7 @@ static struct connection *connection_at(const struct job *job, size_t index)
 
 static void reload(struct job *job)
 {
-    /* Use the slot that job->args does not, because the job may hold pointers into that one. */
+    /* Read into the slot that is not job->args, because the job may still point into job->args. */
     struct args *args = &job->reloaded[job->args == &job->reloaded[0]];
     struct ops_error error;
     job->reloads++;
@@ -212,7 +212,7 @@ void job_report(struct job *job, enum log_level level, const char *event, int st
     va_start(list, format);
     vsnprintf(message, sizeof state - (size_t)(message - state), format, list);
     va_end(list);
-    /* A line break would start another notification. */
+    /* Replace line breaks, because systemd would take each line for a separate notification. */
     for (char *at = message; (at = strchr(at, '\n')) != NULL;)
         *at = '?';
     notify_send(state);
@@ -252,7 +252,7 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
             rc = ops_fail(error, KHO_ECANCELED, "stopped before a node returned the cluster map");
             break;
         }
-        /* Each attempt reads the certificate files again. */
+        /* Check the role again, because each attempt rereads the certificate files. */
         if (job->type->roles != 0 &&
             (rc = role_check(&job->started, "certs", job->type->roles, error)) != 0)
             break;

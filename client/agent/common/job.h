@@ -23,8 +23,8 @@
 struct job;
 
 struct job_type {
-    /* The name, help and options of `kho-agent NAME`; `run` is not used. The number of arguments is
-     * checked against it after the file of --config has been read. */
+    /* The name, help and options of `kho-agent NAME`; command.run is not used. The number of
+     * arguments is checked against `command` after the file of --config has been read. */
     struct command command;
     unsigned roles;    /* the roles that --certs may have, such as ROLES_ADMIN; 0 allows all */
     size_t state_size; /* the size of job.state */
@@ -44,7 +44,7 @@ struct job_type {
 enum { JOB_CONNECTIONS_MAX = 2 };
 
 struct job {
-    void *state;             /* belongs to the job's type */
+    void *state;             /* the job's own data, whose layout the job type defines */
     struct args started;     /* the options at the start, valid until run() has returned */
     const struct args *args; /* the options of the last successful reload, or `started` */
     unsigned reloads;        /* counts each SIGHUP, before configure() is called */
@@ -54,10 +54,10 @@ struct job {
     /* The rest is private. */
     const struct job_type *type;
     const struct args *command_line;
-    struct args reloaded[2]; /* reloads use them in turn */
+    struct args reloaded[2]; /* storage for `args`; reloads alternate between the two */
     bool ready; /* systemd has been told that the job is ready, and not yet that it stops */
     uint64_t watchdog_ms, next_watchdog_ms;
-    int failure; /* the status of the last report */
+    int failure; /* the status of the last job_report() */
     char problem[ARGS_ERROR_MAX];
 };
 

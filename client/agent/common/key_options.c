@@ -13,7 +13,7 @@ int key_options_load(const struct args *args, struct keyring *ret_keyring, struc
         return ops_fail(error, OPS_EUSAGE,
                         "give only one of --key-file, --key-credential and --key-command");
     int rc = key_source_load(&source, ret_keyring, problem);
-    /* A core dump would put the keys on a disk. */
+    /* Disable core dumps, which would write the keys to a disk. */
     if (rc == 0 && ret_keyring->count > 0)
         prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
     return rc == 0 ? 0 : ops_fail(error, rc, "%s", problem);

@@ -45,7 +45,7 @@ static const char *const cluster_choices[] = {"dir", "cluster", "node-config", N
 struct settings {
     struct args values;
     const struct args_default *choice; /* the setting that chooses the cluster, or NULL */
-    char choice_path[PATH_MAX];        /* its file, which is the last that has such a setting */
+    char choice_path[PATH_MAX];        /* the file that sets `choice`: the last that chooses one */
 };
 
 static bool read_file(struct settings *settings, const char *path, bool required)
@@ -54,14 +54,14 @@ static bool read_file(struct settings *settings, const char *path, bool required
     static const struct command topic = {.words = "options", .options = extra};
     const struct config_format format = {
         .section = "kho",
-        /* These would change the output that scripts read. */
+        /* A file may not set these, because they would change the output that scripts read. */
         .command_line_only = (const char *const[]){"json", "help", NULL},
         .paths_start_at_file = true,
         .remedy = required ? "correct KHO_CONFIG, or unset it" : UNREADABLE_REMEDY,
     };
     struct args *values = &settings->values;
     struct args file = {.program = values->program, .command = &topic, .error = values->error};
-    /* A service's user often cannot enter the home directory that it inherits. */
+    /* Skip an optional file on any error: a service often cannot enter its inherited $HOME. */
     if (!required && access(path, F_OK) != 0)
         return true;
     bool good = config_read(&file, path, &format);
@@ -108,7 +108,7 @@ static bool read_node_file(struct args *node, const char *path)
     return config_read(node, path, &format);
 }
 
-/* Makes the address on which a node listens the seed. */
+/* Uses the node's "listen" address as the seed, which is the default value of "cluster". */
 static bool add_seed(struct args *args, const struct args *node, const char *source)
 {
     const char *listen = args_flag(node, "listen") ? args_text(node, "listen") : "127.0.0.1";
@@ -124,7 +124,7 @@ static bool add_seed(struct args *args, const struct args *node, const char *sou
     return args_add_default(args, "cluster", address_format(host, address.port, &text), source);
 }
 
-/* Makes the node on this machine the seed, if there is one. */
+/* Uses the node on this machine as the seed, if the node's file that `setting` names exists. */
 static bool add_own_node(struct args *args, const struct args_default *setting)
 {
     struct args node = {.program = args->program, .error = args->error};
@@ -156,8 +156,8 @@ static bool choose_cluster(struct args *args, const struct args_default *choice,
         return true;
     if (seeds != NULL && !is_local_command)
         return args_add_default(args, "cluster", seeds, "KHO_CLUSTER");
-    /* The directory counts even if its cluster is damaged or half created. The command must then
-     * fail, and not continue on the cluster that the files name. */
+    /* ./kho-local overrides the files even if its cluster is damaged or half created. The command
+     * must then fail, and not continue on the cluster that the files name. */
     if (choice == NULL || access(LOCAL_DIR, F_OK) == 0)
         return true;
     if (is_local_command && strcmp(choice->name, "dir") != 0)

@@ -36,7 +36,7 @@ static int check_seeds(const struct args *args, const char *seeds, struct ops_er
             return ops_fail(error, OPS_EUSAGE, "%s: %s (the list is '%s')", source, message, seeds);
         return ops_fail(error, OPS_EUSAGE, "%s: %s", source, message);
     }
-    /* A login script may have set the variable, so the user may well mean the local cluster. */
+    /* Do not guess: a login script may set KHO_CLUSTER while the user means the local cluster. */
     if (!args_given(args, "cluster") && differs_from_local(seeds))
         return ops_fail(error, OPS_EUSAGE,
                         "%s and ./" LOCAL_DIR
@@ -105,8 +105,8 @@ static int find_etcd(const struct args *args, struct target *target, struct ops_
     return 0;
 }
 
-/* The password is the first line of a file, because every user of the machine can read a command
- * line. */
+/* Reads etcd's password from the first line of --etcd-password-file. The password is not an option
+ * itself, because every user of the machine can read a command line. */
 static int read_etcd_password(const struct args *args, struct target *target,
                               struct ops_error *error)
 {

@@ -19,8 +19,8 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
 /* The roles that may read the nodes' statistics, and the one that may change the map. */
 #define ROLES_OBSERVING (1u << KHO_ROLE_MONITOR | 1u << KHO_ROLE_AUDITOR | 1u << KHO_ROLE_ADMIN)
 #define ROLES_ADMIN     (1u << KHO_ROLE_ADMIN)
-/* Fails with KHO_EDENIED if `option` names a certificate whose role is not among `roles`. It only
- * explains early what the nodes would deny, so it accepts unreadable files. */
+/* Fails with KHO_EDENIED if `option` names a certificate whose role is not among `roles`. The nodes
+ * enforce roles, and this check only gives an early error, so unreadable files pass it. */
 int role_check(const struct args *args, const char *option, unsigned roles,
                struct ops_error *error);
 /* Returns true if --certs names the certificate of an auditor. */

@@ -62,8 +62,8 @@ static bool configure(struct job *job, const struct args *args)
     return true;
 }
 
-/* The target has its own etcd, if any, but gets the same credentials as the source. It also gets
- * the source's certificate unless --to-certs names another one. */
+/* Fills in the settings for the target cluster. It has its own etcd, if any, but uses the source's
+ * etcd credentials. It also uses the source's certificate, unless --to-certs names another one. */
 static int derive_target(const struct args *args, const struct target *source,
                          struct target *ret_target, struct ops_error *error)
 {
@@ -76,14 +76,14 @@ static int derive_target(const struct args *args, const struct target *source,
     ret_target->etcd.endpoints = args_text(args, "to-etcd");
     if (ret_target->etcd.endpoints == NULL)
         ret_target->etcd = (struct target_etcd){.user = NULL};
-    /* The mirror would wait forever for a target whose options are invalid. */
+    /* Check the target's options now: with invalid ones, the mirror would wait for it forever. */
     int rc = target_options(ret_target, &checked, error);
     const char *problem = rc != 0 ? error->message : kho_options_error(checked);
     if (problem != NULL)
         rc = ops_fail(error, rc == 0 || rc == KHO_ECERTFILES ? OPS_EUSAGE : rc,
                       "the target cluster: %s", problem);
     kho_options_destroy(checked);
-    /* The mirror creates and renames collections in the target. */
+    /* The mirror must be an admin of the target, where it creates and renames collections. */
     return rc == 0 ? role_check(args, certs_option, ROLES_ADMIN, error) : rc;
 }
 

@@ -11,7 +11,7 @@
         {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},     \
         JOB_OPTIONS
 
-/* Its state is the struct ops_observer that receives the progress. */
+/* The mirror job. Its job.state is the struct ops_observer that receives the progress. */
 extern const struct job_type mirror_job;
 
 #endif

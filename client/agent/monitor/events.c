@@ -18,7 +18,7 @@ struct change {
     const struct snapshot *before, *after;
 };
 
-/* `node` and `detail` may be NULL. */
+/* Logs an event and adds it to the list of recent events. `node` and `detail` may be NULL. */
 __attribute__((format(printf, 6, 7))) static void add(const struct change *change,
                                                       enum log_level level, const char *code,
                                                       const char *node, const char *detail,
@@ -60,7 +60,7 @@ static void compare_conditions(const struct change *change, const struct snapsho
     }
 }
 
-/* `before` is NULL if the node was not known. */
+/* Adds an event for each change of one node. `before` is NULL if the node was not known. */
 static void compare_node(const struct change *change, const struct snapshot_node *before,
                          const struct snapshot_node *after)
 {
@@ -100,8 +100,8 @@ static void compare_map(const struct change *change)
     char epoch[24];
     uint64_t from = change->before->epoch;
     uint64_t to = change->after->epoch;
-    /* This count comes from the same map as the epoch. The progress is measured later,
-     * so it may belong to a newer map, or be missing. */
+    /* Use partitions_rebalancing, which comes from the same map as the epoch. The rebalance's
+     * progress is measured later, so it may belong to a newer map, or be missing. */
     bool was_rebalancing = change->before->partitions_rebalancing > 0;
     bool is_rebalancing = change->after->partitions_rebalancing > 0;
     if (from == 0 || to == 0 || from == to)

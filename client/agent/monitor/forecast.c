@@ -19,8 +19,8 @@ struct forecast_sample {
 struct forecast_node {
     struct forecast_node *next;
     char *name;
-    uint64_t count;                                       /* the samples that were ever taken */
-    struct forecast_sample samples[FORECAST_SAMPLES_MAX]; /* a ring */
+    uint64_t count;                                       /* the number of samples ever taken */
+    struct forecast_sample samples[FORECAST_SAMPLES_MAX]; /* a ring buffer of the latest samples */
 };
 
 static void remove_node(struct forecast_node **link)

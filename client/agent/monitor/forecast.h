@@ -12,9 +12,9 @@
 /* A node is sampled every 5 minutes. A forecast needs the samples of an hour. */
 enum { FORECAST_SAMPLE_MS = 300000, FORECAST_SAMPLES_MIN = 13, FORECAST_SAMPLES_MAX = 288 };
 
-/* Zero it before use. */
+/* The samples of disk and memory use from which growth is computed. Zero it before use. */
 struct forecast {
-    struct forecast_node *nodes; /* a list */
+    struct forecast_node *nodes; /* a linked list with the samples of each node */
 };
 void forecast_fini(struct forecast *forecast);
 

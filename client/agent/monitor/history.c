@@ -20,7 +20,7 @@ static void add_latency(uint64_t *buckets, const struct kho_latency *before,
         buckets[i] += increase(before->buckets[i], after->buckets[i]);
 }
 
-/* Adds the durations of a node's requests of one kind to `buckets`. Returns their records. */
+/* Adds the durations of a node's requests of one kind to `buckets`. Returns their record count. */
 static double add_operation(uint64_t *buckets, enum wire_operation kind,
                             const struct wire_metrics *before, const struct wire_metrics *after)
 {
@@ -83,7 +83,7 @@ static json_t *rate_json(double all_records, uint64_t own_records, uint64_t dura
                                                             : records * 1000 / (double)duration_ms);
 }
 
-/* Interpolates within the bucket, as Prometheus's histogram_quantile() does. */
+/* Returns the 99th percentile, interpolated in its bucket as by PromQL's histogram_quantile(). */
 static json_t *p99_ms_json(const uint64_t *buckets)
 {
     double rank = 0;

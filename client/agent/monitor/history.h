@@ -12,20 +12,20 @@ enum { HISTORY_POINTS = 360, HISTORY_POINT_MS = 10000 };
 enum { HISTORY_WRITE, HISTORY_READ, HISTORY_COMMIT, HISTORY_LATENCIES };
 
 struct history_point {
-    json_int_t at_ms;     /* the wall clock at its end */
-    uint64_t end_ms;      /* history.elapsed_ms at its end */
-    uint64_t duration_ms; /* the time that it covers */
+    json_int_t at_ms;     /* the wall-clock time at the end of the point */
+    uint64_t end_ms;      /* history.elapsed_ms at the end of the point */
+    uint64_t duration_ms; /* the length of time that the point covers */
     uint64_t measured_ms; /* the part of that time for which a node's counters are known */
-    double writes, reads; /* including the monitor's own */
+    double writes, reads; /* records written and read, including the monitor's own */
     uint64_t own_writes, own_reads;
     uint64_t buckets[HISTORY_LATENCIES][KHO_LATENCY_BUCKETS];
     enum kho_verdict worst;
 };
 
-/* Zero it before use. It owns no memory. */
+/* The points of the last hour. Zero the struct before use. It owns no memory. */
 struct history {
-    struct history_point points[HISTORY_POINTS]; /* a ring */
-    uint64_t count;                              /* the points that were ever begun */
+    struct history_point points[HISTORY_POINTS]; /* a ring buffer of the latest points */
+    uint64_t count;                              /* the number of points ever begun */
     uint64_t elapsed_ms;                         /* the sum of all intervals */
 };
 

@@ -149,7 +149,7 @@ static void add(struct scope scope, const char *name, uint64_t value, const char
     add_real(scope, name, (double)value, help);
 }
 
-/* A time of 0 is unknown, and has no sample. */
+/* Adds a timestamp as a sample in seconds. If `at_ms` is 0, which means unknown, it adds none. */
 static void add_time(struct scope scope, const char *name, uint64_t at_ms, const char *help)
 {
     if (at_ms != 0)
@@ -172,7 +172,7 @@ static void add_histogram(struct scope scope, const char *name, const struct kho
     add_line(family, "_count", scope, count);
 }
 
-/* Counts the findings of each code. Those with one code are adjacent. */
+/* Adds one sample per code, which counts its findings. Findings with one code must be adjacent. */
 static void add_findings(struct scope scope, const char *name, const struct finding *findings,
                          size_t count, const char *help)
 {
@@ -358,8 +358,8 @@ static void add_collection(struct scope scope, const struct snapshot *snapshot,
         "Partitions whose replicas differed at the last comparison.");
 }
 
-/* The map's signer has the role "signer", because that admin may also be connected. Nodes forget a
- * principal some time after it has left, so its sums are gauges. */
+/* Adds a principal's metrics. The map's signer gets the role "signer", since that admin may also be
+ * connected. Nodes forget a principal some time after it has left, so its sums are gauges. */
 static void add_principal(struct scope scope, const struct snapshot_principal *principal)
 {
     const struct kho_principal *who = &principal->who;

@@ -35,9 +35,9 @@ struct monitor {
     struct snapshot_options options;
     struct target target;
     struct connection *connection; /* NULL until a seed has returned the map */
-    bool reconnected;              /* the latest snapshot may be of another cluster */
+    bool reconnected;              /* reconnected since `snapshot`, perhaps to another cluster */
     struct snapshot *snapshot;     /* the latest one, or NULL */
-    uint64_t snapshot_ms;          /* when it was begun */
+    uint64_t snapshot_ms;          /* when the monitor began to take `snapshot` */
     struct history history;
     struct forecast forecast;
     json_t *events;

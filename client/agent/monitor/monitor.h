@@ -7,7 +7,7 @@
 /* Takes snapshots of the cluster and serves them over HTTP. Only invalid options and an unusable
  * --listen address are errors. */
 extern const struct job_type monitor_job;
-/* Its options and its help. */
+/* The options and the help texts of the monitor job. */
 extern const struct option_spec monitor_options[];
 extern const char monitor_summary[], monitor_details[];
 

@@ -3,10 +3,10 @@
 #define KHO_CLIENT_AGENT_MONITOR_PAGE_FILES_H
 
 struct page_file {
-    const char *path, *type; /* its place on the site, and its media type */
+    const char *path, *type; /* the file's URL path and its media type */
     const unsigned char *text;
 };
-/* A NULL path ends the list. */
+/* All files of the status page. An entry with a NULL path ends the array. */
 extern const struct page_file page_files[];
 
 #endif

@@ -18,7 +18,7 @@ struct site {
     uint64_t stale_after_ms;
     uint64_t published_ms;
     char *status;  /* the part of /status.json that changes only with the snapshot */
-    char *metrics; /* NULL before the first snapshot */
+    char *metrics; /* the snapshot's part of /metrics; NULL before the first snapshot */
     enum kho_verdict verdict;
 };
 

@@ -6,16 +6,16 @@
 #include "client/agent/repair/node_watch.h"
 #include "client/ops/cluster/connection.h"
 
-/* The owner zeroes it, sets `connection`, and finally frees `map_bytes`. */
+/* The state kept between checks. The owner zeroes it, sets `connection`, and frees `map_bytes`. */
 struct cluster_log {
     struct connection *connection;
     uint64_t unavailable_since_ms; /* when unavailable partitions were logged, or 0 */
     void *map_bytes;               /* a copy of the map, or NULL */
     size_t map_len;
-    uint64_t epoch; /* of that map */
+    uint64_t epoch; /* the epoch of the map in `map_bytes` */
 };
 
-/* Logs the changes of the map, the nodes and the availability. `watch` has seen the report. */
+/* Logs changes of the map, nodes and availability. Update `watch` with `report` before the call. */
 void cluster_log_check(struct cluster_log *log, const struct node_watch *watch,
                        const struct kho_health_report *report, bool active);
 /* Logs how the client's map differs from the one at the previous call, and keeps a copy of it. */

@@ -30,14 +30,14 @@ struct watched_node {
     bool changed;                /* the status changed at the last check */
     uint64_t previous_status_ms; /* if `changed`: how long the previous status lasted */
     bool unhealthy; /* the node has had an error or a condition, and has not yet recovered */
-    bool recovered; /* the last check was the first to find it free of both again */
+    bool recovered; /* the last check was the first to find no error and no condition again */
     /* The result and the time of the last attempt to replace the node during its current outage.
      * Both are 0 if there was none. */
     int replace_status;
     uint64_t replace_attempt_ms;
 };
 
-/* The caller initialises this to zero. */
+/* The state of all nodes at the last check. The caller initialises it to zero. */
 struct node_watch {
     struct watched_node *nodes;
     size_t count;

@@ -1,8 +1,8 @@
 /* repair.c: the main loop of the repair daemon.
  *
  * Every TICK_MS, the daemon renews its lease (kho_lease()) and checks the cluster (kho_health(),
- * node_watch.h). It logs what has changed, and publishes its job record (record.h). A repair starts
- * when the pause after the previous one is over (schedule.h), or immediately if a node's status has
+ * node_watch.h). It logs what has changed, and publishes its job record (status_record.h). A repair
+ * starts when the pause after the previous one ends (schedule.h), or at once if a node's status has
  * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
  *
  * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h). In a
@@ -43,7 +43,7 @@
 enum {
     TICK_MS = 2000,
     REQUEST_TIMEOUT_MS = 3000,
-    LEASE_MS = 15000, /* several ticks, including their request timeouts */
+    LEASE_MS = 15000, /* the lease lasts several ticks, including their request timeouts */
     RELEASE_TIMEOUT_MS = 1000,
     DEFAULT_INTERVAL_MS = 5000,
     EXPIRY_INTERVAL_MS = 3600000,
@@ -198,7 +198,7 @@ static void start_expiry(struct repaird *repaird)
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
 }
 
-/* The daemon is an admin, so only etcd can deny it a change of the map. */
+/* Describes why a map change failed. The daemon is an admin, so a denial must come from etcd. */
 static const char *map_change_error(int status)
 {
     return status == KHO_EDENIED ? ETCD_DENIED : kho_strerror(status);
@@ -220,7 +220,7 @@ static void on_renewal(struct kho *client, int status, void *arg)
     repaird->renewing = false;
 }
 
-/* The library decides whether a renewal is due, and sends nothing if it is not. */
+/* Starts to renew the map's signature. The library sends nothing if no renewal is due. */
 static void renew_signature(struct repaird *repaird)
 {
     const struct kho_security_change renewal = {.struct_size = sizeof renewal,
@@ -304,7 +304,7 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
     if (role == before)
         return;
     if (role == ROLE_PASSIVE) {
-        struct key_text escaped; /* the name comes from a node */
+        struct key_text escaped; /* the holder's name comes from a node, so it is escaped */
         holder = bytes_escape(holder, strlen(holder), &escaped);
         job_report(repaird->job, LEVEL_INFO, "standing_by", 0, json_pack("{s:s}", "holder", holder),
                    "standing by: %s holds the repair lease", holder);
@@ -479,7 +479,7 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
 {
     struct small_text time;
     char name[33], new_name[33] = "";
-    snprintf(name, sizeof name, "%s", node->name); /* the next status update frees `node` */
+    snprintf(name, sizeof name, "%s", node->name); /* copied: a status update frees `node` */
     int before = node->replace_status;
     if (before == 0)
         logger_event(

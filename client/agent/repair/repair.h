@@ -17,7 +17,7 @@ bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
             "rate is lowered while the nodes respond slowly."                                      \
     }
 
-/* The options that only a repair which keeps running has. */
+/* The options of the repair daemon, which a single run of `kho repair` does not accept. */
 #define REPAIR_JOB_OPTIONS                                                                         \
     {"interval", "TIME", "Time between checks (default: 5s)."},                                    \
         {"auto-replace", "TIME",                                                                   \

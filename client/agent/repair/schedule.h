@@ -17,7 +17,7 @@
 #define SCHEDULE_PAUSE_MAX_MS 300000u
 
 struct schedule {
-    uint32_t interval_ms; /* set by the owner, which zeroes the other fields */
+    uint32_t interval_ms; /* the shortest pause; the owner sets it and zeroes the other fields */
     uint32_t pause_ms;    /* pause before the next repair */
     bool logged;          /* the start of the current repair has been logged */
     bool stuck;           /* the last repair made no progress on the problems that it found */

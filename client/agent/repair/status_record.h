@@ -14,11 +14,11 @@
 
 enum { RECORD_PROGRESS_MS = 10000 };
 
-/* The caller initialises this to zero. */
+/* The state from which the job record is built. The caller initialises it to zero. */
 struct record {
     bool running;
-    int status;                  /* of the last repair, whether or not it found work */
-    struct repair_record counts; /* its counters and their times; record_get() adds the rest */
+    int status;                  /* the status of the last repair, whether or not it found work */
+    struct repair_record counts; /* the record's counters and times; record_get() adds the rest */
     /* The two members below are for the caller to set. It sets `written` and `written_ms` after it
      * has written the record, and clears `written` to have it written again. */
     bool written;

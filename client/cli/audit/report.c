@@ -78,7 +78,7 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
         print_wrapped(stdout, 0, 2,
                       "The chain of node %s, shard %u has been broken %" PRIu32 " time%s.",
                       chain->node, chain->shard, chain->breaks, plural(chain->breaks));
-    /* An uncollected chain is listed as a gap. */
+    /* Print nothing more for an uncollected chain, because it is already listed as a gap. */
     if (!chain->departed || chain_is_uncollected(chain) ||
         (chain->collected_ms != 0 && chain->collected_ms < head->expired_ms))
         return;

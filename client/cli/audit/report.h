@@ -6,10 +6,10 @@
 
 #include "client/ops/audit/archive/chain.h"
 
-/* Adds to a JSON object which period the archive covers, and these gaps. */
+/* Adds the period that the archive covers, and the list `gaps`, to the object `json`. */
 void coverage_json(json_t *json, const struct checkpoint *head, const struct gap *gaps,
                    size_t gap_count);
-/* Prints the same as text, with at most `shown_max` gaps. */
+/* Prints the period that the archive covers, and at most `shown_max` of the gaps. */
 void coverage_print(const struct checkpoint *head, const struct gap *gaps, size_t gap_count,
                     size_t shown_max);
 /* Prints why the head or the maps cannot be read, and returns the exit code. */

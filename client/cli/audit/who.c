@@ -122,8 +122,8 @@ static void access_print(const struct access *access, const int widths[2], bool 
     sender_fini(&sender);
 }
 
-/* This uses no `struct table`, because a wide one is printed in several parts, and each access must
- * stay on one line. */
+/* Prints the accesses in columns. It does not use `struct table`, because a wide table is printed
+ * in several parts, and each access must stay on one line. */
 static void accesses_print(const struct search *search, bool group)
 {
     int widths[2] = {sizeof "SERVICE" - 1, sizeof "PURPOSE" - 1};
@@ -210,7 +210,7 @@ static bool time_option(const struct args *args, const char *name, bool last, ui
     for (size_t i = 0; i < KHO_COUNT_OF(forms); i++) {
         struct tm fields = {0};
         const char *end = strptime(text, forms[i].format, &fields);
-        int day = fields.tm_mday; /* timegm() moves a day that the month lacks into the next one */
+        int day = fields.tm_mday; /* kept to detect February 30, which timegm() turns into March */
         time_t seconds = end != NULL && *end == '\0' ? timegm(&fields) : -1;
         if (seconds >= 0 && fields.tm_mday == day) {
             *ret_ms = (uint64_t)seconds * 1000 + (last ? forms[i].length_ms - 1 : 0);
@@ -236,7 +236,7 @@ static int targets_add(struct search *search, const struct args *args)
     int status =
         search_add(search, collection, (struct crypto_bytes){key.bytes, key.len}, group != NULL);
     input_fini(&key);
-    /* Without the cluster, it is unknown whether a UUID was stored as bytes or as text. */
+    /* Also search for a UUID's text: only the cluster knows if the key is bytes or text. */
     if (status == 0 && !args_flag(args, "literal") && !args_flag(args, "escaped") &&
         uuid_parse(argument, uuid))
         status = search_add(search, collection,

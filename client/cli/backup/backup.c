@@ -9,7 +9,7 @@
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
 
-/* The points that were written or checked, in both forms of the output. */
+/* The points that were written or checked, both as JSON and as a table. */
 struct output {
     json_t *points;
     struct table table;
@@ -46,7 +46,7 @@ static int back_up(const struct args *args, const struct backup_options *options
     struct target target;
     if (target_from_args(args, &target, error) != 0)
         return error->status = OPS_EUSAGE;
-    signal(SIGXFSZ, SIG_IGN); /* the write that raises it also returns an error */
+    signal(SIGXFSZ, SIG_IGN); /* a write beyond the file size limit then just returns an error */
     int rc = backup_run(&target, options, error);
     target_fini(&target);
     return rc;

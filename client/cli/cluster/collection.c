@@ -21,7 +21,7 @@
 static const char *const compression_names[] = {
     [KHO_COMPRESSION_LZ4] = "lz4", [KHO_COMPRESSION_ZSTD] = "zstd", NULL};
 
-/* Each of the parsers returns false after printing an error. */
+/* Parses --quota. Like the parsers below, it returns false after printing an error. */
 static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
 {
     const char *quota = args_text(args, "quota");
@@ -36,7 +36,7 @@ static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
     return true;
 }
 
-/* Stores 1 if the option has the value `set_by`, and 0 if it has the other one or is absent. */
+/* Parses an on|off option. Stores 1 if its value is `set_by`, and 0 if it differs or is absent. */
 static bool parse_switch(const struct args *args, const char *name, const char *set_by,
                          int *ret_set)
 {
@@ -364,7 +364,7 @@ static int collection_ls_run(const struct args *args)
     return exit_code_for_status(rc);
 }
 
-/* `collection set` has the same options, apart from the first ones. */
+/* The number of entries at the start of create_options that `collection set` does not accept. */
 enum { CREATE_ONLY_OPTIONS = 3 };
 static const struct option_spec create_options[] = {
     {"if-missing", NULL, "Succeed if the collection already exists."},

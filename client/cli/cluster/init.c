@@ -156,7 +156,7 @@ static int init_run(const struct args *args)
     if (!args_number(args, "partitions", 1, 8192, &partitions) ||
         !args_number(args, "replicas", 1, 7, &replicas))
         return EXIT_USAGE;
-    /* This checks the etcd options too, so that a mistake in them creates no cluster. */
+    /* This also checks the etcd options, so that a mistake is found before the cluster exists. */
     if (target_from_args_at(args, NULL, NULL, &target, &error) != 0) {
         report_failure(&error);
         return EXIT_USAGE;

@@ -11,8 +11,8 @@
 
 struct check {
     const struct args *args;
-    bool online;                   /* false again if the cluster cannot be opened */
-    struct connection *connection; /* opened for the first open receipt */
+    bool online;                   /* --online or --now is given, and connecting has not failed */
+    struct connection *connection; /* NULL until an open receipt needs the cluster */
     bool denied_by_drop;           /* the latest denial was for a dropped collection */
     struct receipt_report report;
 };
@@ -61,7 +61,7 @@ static int check_files(const struct args *args, const struct receipt_files *file
         code = more_serious_exit_code(code, check_file(&check, &files->files[i]));
     connection_close(check.connection);
     if (check.denied_by_drop)
-        print_set_denial(""); /* the library's text suggests a grant, which nobody can add */
+        print_set_denial(""); /* omit the advice to add a grant: the collection is dropped */
     receipt_report_fini(&check.report);
     if (code != EXIT_OK || check.report.open == 0)
         return code;

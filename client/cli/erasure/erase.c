@@ -11,7 +11,7 @@
 #include "client/cli/output/progress.h"
 #include "client/ops/erasure/erase.h"
 
-/* A UUID is added as text here. erase_keys() also adds its 16 bytes as a key. */
+/* Adds one key to the erasure. A UUID is added as text; erase_keys() also adds its 16 bytes. */
 static int add_key(const struct args *args, struct erase *erase, const char *text)
 {
     struct input key;
@@ -76,7 +76,7 @@ static int load_receipts(const struct args *args, struct erase_source *source)
     return erase_source_load(source, ca, &error) != 0 ? report_failure(&error) : EXIT_OK;
 }
 
-/* The printed command repeats the options that select the cluster, which may not be the default. */
+/* Prints the command that tracks the erasure, with the user's options that select the cluster. */
 static void print_next_command(const struct args *args)
 {
     static const char *const options[] = {"cluster", "dir", "certs"};

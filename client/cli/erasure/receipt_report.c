@@ -8,7 +8,7 @@
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/local_dir.h"
 
-/* A receipt may be read in another time zone, so its times state their time zone. */
+/* Formats a time with the suffix "UTC", because a receipt may be read in another time zone. */
 static const char *receipt_time(uint64_t time_ms, struct small_text *text)
 {
     time_t seconds = (time_t)(time_ms / 1000);

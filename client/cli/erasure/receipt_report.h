@@ -13,7 +13,7 @@
     }
 
 struct receipt_report {
-    json_t *receipts; /* NULL without --json */
+    json_t *receipts; /* the array of receipts for the JSON result; NULL without --json */
     bool show_keys;
     size_t complete, open, invalid;
 };

@@ -8,11 +8,11 @@
 
 /* Returns the colour of the node's state. */
 enum table_mark node_mark(const struct snapshot_node *node);
-/* The identity and the state of each node. */
+/* Builds a table with the identity and the state of each node. */
 void node_table_states(const struct snapshot *snapshot, struct table *ret_table);
-/* The use of disk and memory of each node that responded. */
+/* Builds a table with the disk and memory use of each node that responded. */
 void node_table_usage(const struct snapshot *snapshot, struct table *ret_table);
-/* Their master keys, audit logs and erasures. It has no rows in an insecure cluster. */
+/* Builds a table of the nodes' master keys, audit logs and erasures; empty if security is off. */
 void node_table_privacy(const struct snapshot *snapshot, struct table *ret_table);
 
 #endif

@@ -14,7 +14,7 @@
 #include <string.h>
 
 enum {
-    PROBLEMS_SHOWN = 5, /* without --details */
+    PROBLEMS_SHOWN = 5, /* the most problems that are printed without --details */
     ZONES_SHOWN = 4,
     LABEL_WIDTH = 10,
     /* The characters that remain for a row's zone, name and state in the table of nodes. */
@@ -28,8 +28,8 @@ enum {
 
 /* --- The verdict ------------------------------------------------------------------------------ */
 
-/* Keys are spread evenly over the partitions, so a share of the partitions is also a share of the
- * records. A share between the extremes is never rounded to 0 % or 100 %. */
+/* Describes `part` partitions as a percentage of the records, which are spread evenly over the
+ * partitions. A share between the extremes is never rounded to 0 % or 100 %. */
 static const char *share_text(const struct snapshot *snapshot, uint64_t part,
                               struct small_text *text)
 {
@@ -245,7 +245,7 @@ static bool table_fits(const struct snapshot *snapshot)
     return zone + name + state <= NAMES_WIDTH;
 }
 
-/* The zones are in the order of their first nodes in the map. */
+/* Prints the table of nodes by zone. The zones are in the order of their first nodes in the map. */
 static void print_nodes(const struct snapshot *snapshot)
 {
     bool fits = table_fits(snapshot);
@@ -319,7 +319,7 @@ static void print_rebalance(const struct snapshot *snapshot, bool why)
         print_why(snapshot, rebalance);
 }
 
-/* Prints nothing for a daemon that is idle or has never reported. */
+/* Prints the state of the repair daemon, unless it is idle or has never reported. */
 static void print_repair_job(const struct snapshot *snapshot)
 {
     const struct repair_record *job = &snapshot->repair;
@@ -436,8 +436,8 @@ static void print_live(const struct probe_result *probe)
 
 /* --- Security --------------------------------------------------------------------------------- */
 
-/* Without `details`, it prints only if entries are missing, because a backlog and the lack of an
- * auditor have their own warnings. */
+/* Prints the state of the audit logs. Without `details`, it does so only if entries are missing,
+ * because a backlog and the lack of an auditor have their own warnings. */
 static void print_audit(const struct snapshot *snapshot, bool details)
 {
     size_t auditors = snapshot->security.auditors.count, unaudited = 0;
@@ -493,7 +493,7 @@ static void print_erasure(const struct snapshot *snapshot, bool all)
                       others.text);
 }
 
-/* Prints the services that have a limit, and that the nodes remember having paused. */
+/* Prints each service that has a rate limit and that the nodes report as throttled. */
 static void print_throttled(const struct snapshot_security *security)
 {
     struct small_text time;

@@ -18,7 +18,7 @@ struct observer {
     const struct args *args;
     struct target target;
     struct connection *connection; /* NULL until a seed has responded */
-    struct ops_error error;        /* why none has */
+    struct ops_error error;        /* why no seed has responded */
     struct snapshot_options options;
     struct snapshot *snapshot; /* the latest one */
 };
@@ -68,7 +68,7 @@ static int show_once(struct observer *observer)
     return exit_code_for_status(status);
 }
 
-/* On a terminal, the last line has no newline, which would scroll the verdict off the screen. */
+/* Prints one update. On a terminal it omits the last newline, so the verdict stays on screen. */
 static void print_refresh(const struct args *args, const struct snapshot *snapshot)
 {
     struct small_text time;
@@ -81,7 +81,7 @@ static void print_refresh(const struct args *args, const struct snapshot *snapsh
            clock_time(snapshot->taken_at_ms, true, &time), terminal ? "" : "\n\n");
 }
 
-/* Runs until a signal ends the process, or until the output cannot be written. */
+/* Prints snapshots until a signal ends the process, or until the output cannot be written. */
 static int watch(struct observer *observer)
 {
     for (;;) {

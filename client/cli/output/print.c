@@ -19,11 +19,11 @@ enum { MESSAGE_MAX = 4096 };
 
 /* What print_finish() reports. */
 static struct {
-    FILE *stream;   /* NULL without --json */
-    json_t *result; /* NULL if the command has set none */
+    FILE *stream;   /* where the JSON is printed; NULL without --json */
+    json_t *result; /* the command's JSON result, or NULL if it has set none */
     bool pretty;
     bool record_failed;        /* a line with a record's own error code was printed */
-    int status;                /* of the most serious report_error(), or 0 */
+    int status;                /* the status of the most serious report_error(), or 0 */
     char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last
                                   report_message() */
     char denial[MESSAGE_MAX];  /* see print_set_denial() */

@@ -14,7 +14,7 @@ enum { PAGE_RECORDS = 1000 };
 
 struct listing {
     const struct args *args;
-    struct input group; /* `bytes` is NULL for the whole collection */
+    struct input group; /* the value of --group; `bytes` is NULL to list the whole collection */
     uint64_t records_left;
     struct kho_cursor cursor;
     int exit;

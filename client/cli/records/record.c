@@ -80,7 +80,7 @@ static void explain_failure(struct request *request, const struct kho_result *re
     const char *key = key_escape(result->key, result->key_len, &text);
     if (request->writes && ++request->failed > REPORTED_MAX)
         return;
-    /* If no retry can ever tell the outcome, none is suggested. */
+    /* Suggest no retry for KHO_EUNDECIDABLE, because no retry can find out the write's outcome. */
     bool final = result->status == KHO_EUNDECIDABLE;
     if (result->status == KHO_ECHANGED)
         report_changed(request, key, result->version);
@@ -242,7 +242,7 @@ static int send_request(struct request *request, records_call call, const char *
     return request->exit;
 }
 
-/* Each of the parsers fills in its part of the item, and returns false after printing an error. */
+/* Parses --token into `item`. Like the parsers below, it returns false after printing an error. */
 static bool parse_token(const struct args *args, struct kho_token *token, struct kho_item *item)
 {
     const char *text = args_text(args, "token");

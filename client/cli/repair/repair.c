@@ -119,7 +119,7 @@ static int expire_wait(struct connection *connection, struct expiry *expiry)
         return KHO_ENOCOLLECTION;
     if (expiry->only != NULL && connection_collection_held(connection, expiry->only))
         return KHO_EHELD;
-    /* The responses carry the nodes' time. */
+    /* Query the nodes first, because expiry needs the nodes' time, which their responses carry. */
     int rc = kho_status(connection->client, connection->deadline_ms, nodes_responded, &waited);
     if (rc != 0)
         return rc;

@@ -88,7 +88,7 @@ static void report_corruption(struct kho *client, const struct kho_replica_check
 /* Prints each problem and its remedy, and returns an exit code. */
 static int deep_report(const struct verify_run *run)
 {
-    const char *last_failed = ""; /* each node is named only once */
+    const char *last_failed = ""; /* the last node reported, so that each is named only once */
     int code = EXIT_OK;
     for (size_t i = 0; i < run->check_count; i++) {
         const struct kho_replica_check *check = &run->checks[i];
@@ -108,7 +108,7 @@ static int deep_report(const struct verify_run *run)
 
 /* --- The results of --values ------------------------------------------------------------------ */
 
-/* The keys may come from an attacker, so they are escaped. */
+/* Returns the results of --values as JSON. Keys may come from an attacker, so they are escaped. */
 static json_t *values_json(const struct verify_run *run)
 {
     const struct kho_verify_values_result *result = &run->values;
@@ -178,8 +178,8 @@ static int values_report(const struct verify_run *run)
 
 struct verifying {
     const struct args *args;
-    const struct verify_run *deep;   /* NULL without --deep */
-    const struct verify_run *values; /* NULL without --values */
+    const struct verify_run *deep;   /* the results of --deep, or NULL without it */
+    const struct verify_run *values; /* the results of --values, or NULL without it */
     bool done;
     int exit;
 };
@@ -304,8 +304,8 @@ static void end_interrupted(const struct verifying *verifying)
     raise(SIGINT);
 }
 
-/* Reserved collections are reported only if they are named. Probes and daemons write to them at any
- * time, so an otherwise idle cluster would show differences. */
+/* Reports the results, but omits reserved collections unless the user has named them. Probes and
+ * daemons write to them at any time, so an otherwise idle cluster would show differences. */
 static void verify_cb(struct kho *client, int status, const struct kho_verify_result *results,
                       size_t count, void *arg)
 {

@@ -10,8 +10,8 @@
 
 #include <string.h>
 
-/* Prints any failure. These commands contact no node, so an expired CA is a failure and not a
- * denial. */
+/* Prints the error, if any, and returns the exit code. These commands contact no node, so an
+ * expired CA gives EXIT_OTHER instead of EXIT_DENIED. */
 static int cert_exit_code(int status, const struct ops_error *error)
 {
     int code = status != 0 ? report_failure(error) : EXIT_OK;
@@ -20,7 +20,7 @@ static int cert_exit_code(int status, const struct ops_error *error)
 
 /* The certificates that one command issues. */
 struct batch {
-    struct ca_request *requests; /* each owns its name */
+    struct ca_request *requests; /* one request per certificate; each owns its `name` string */
     size_t count;
 };
 

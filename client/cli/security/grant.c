@@ -12,7 +12,7 @@
 
 /* --- Arguments -------------------------------------------------------------------------------- */
 
-/* Each of these returns false after printing an error. */
+/* Checks and copies a service name. Each parser here returns false after printing an error. */
 
 static bool parse_service(const char *text, char ret_name[KHO_PRINCIPAL_NAME_MAX + 1])
 {
@@ -24,7 +24,7 @@ static bool parse_service(const char *text, char ret_name[KHO_PRINCIPAL_NAME_MAX
     return true;
 }
 
-/* A default from the environment or a file is this client's own purpose, so it is ignored. */
+/* Parses the grant's --purpose. A configured default is this client's purpose, so it is ignored. */
 static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_MAX + 1])
 {
     if (!args_given(args, "purpose"))
@@ -40,7 +40,7 @@ static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_
     return true;
 }
 
-/* Returns true if the text has the form, in which a 9 stands for any digit. */
+/* Returns true if `text` matches the pattern `form`, in which a 9 stands for any digit. */
 static bool has_form(const char *text, const char *form)
 {
     for (; *form != '\0'; text++, form++) {
@@ -50,14 +50,14 @@ static bool has_form(const char *text, const char *form)
     return *text == '\0';
 }
 
-/* Converts a local time, or a date, which stands for the end of that day. Returns false if the
- * calendar has no such date or time. */
+/* Converts a local time or a date to Unix seconds. A date stands for the end of that day. Returns
+ * false if the calendar has no such date or time. */
 static bool local_time_s(const char *text, bool is_date, int64_t *ret_time_s)
 {
     struct tm given = {.tm_isdst = -1};
     const char *end = strptime(text, is_date ? "%Y-%m-%d" : "%Y-%m-%d %H:%M:%S", &given);
     struct tm normal = given;
-    /* timegm() turns a day that the month lacks into one of the next month. */
+    /* Detect a date such as February 30, which timegm() moves into the next month. */
     (void)timegm(&normal);
     if (end == NULL || *end != '\0' || normal.tm_mday != given.tm_mday)
         return false;
@@ -91,7 +91,7 @@ static bool parse_until(const char *text, uint64_t *ret_until_s)
     return problem == NULL;
 }
 
-/* Spells out the rounded time that is left, so that "3m" is not taken for three months. */
+/* Formats the rounded time left with its unit in full, since "3m" could be read as three months. */
 static const char *time_left_text(uint64_t until_s, struct small_text *text)
 {
     static const struct {

@@ -113,7 +113,7 @@ static int remove_key(const struct args *args, const struct keyring *keyring)
     for (uint32_t i = 0; i < keyring->count; i++) {
         if (strcasecmp(id_text(&keyring->keys[i], &id), args->words[1]) != 0)
             continue;
-        /* The first key needs no question, because its removal is refused. */
+        /* Do not ask for confirmation for the first key: key_file_remove() refuses to remove it. */
         if (i > 0 && !confirm_removal(args, id.text))
             return EXIT_USAGE;
         return key_file_remove(path, &keyring->keys[i].key, &error) == 0 ? EXIT_OK

@@ -47,7 +47,7 @@ static bool grant_expired(const struct kho_grant *grant)
     return grant->until_s <= (uint64_t)time(NULL);
 }
 
-/* Another program may have stored any 64-bit number, which JSON's integers cannot hold. */
+/* Caps a number at the largest JSON integer. Another program may have stored any 64-bit value. */
 static json_int_t json_number_of(uint64_t number)
 {
     return (json_int_t)kho_min(number, INT64_MAX);

@@ -1,4 +1,4 @@
-/* policy.h: what the commands share that change the security section of the cluster map. */
+/* policy.h: shared code of the commands that change the security section of the cluster map. */
 #ifndef KHO_CLIENT_CLI_SECURITY_POLICY_H
 #define KHO_CLIENT_CLI_SECURITY_POLICY_H
 
@@ -13,7 +13,7 @@ typedef int policy_step(const struct args *args, struct connection *connection,
                         struct kho_security_change *change);
 /* Connects, and runs the step. `change` is what the command has parsed so far. */
 int policy_run(const struct args *args, policy_step *step, struct kho_security_change *change);
-/* Sets the command's JSON result to `members`, which it takes over, with "changed" and "epoch". */
+/* Takes ownership of `members`, adds "changed" and "epoch", and makes it the JSON result. */
 void policy_json_result(const struct connection *connection, json_t *members, bool changed);
 
 json_t *policy_grant_json(const struct kho_map *map, const struct kho_grant *grant);
@@ -28,7 +28,7 @@ json_t *policy_limits_json(const struct kho_map *map, const char *service);
 
 void policy_print_auditors(const struct kho_map *map, bool separate);
 
-/* These show the whole section. policy_print() prints nothing for an unsigned map. */
+/* These show the map's security section. policy_print() prints nothing for an unsigned map. */
 void policy_print(const struct kho_map *map);
 json_t *policy_json(const struct kho_map *map);
 /* Returns the names of the auditors as a list. */

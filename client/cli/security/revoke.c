@@ -81,7 +81,7 @@ static int revoke_all(const struct args *args, struct connection *connection,
             json_array_append_new(revoked, report_revoked(args, &revocation));
         }
     }
-    /* After an error, the suggested command would fail in the same way. */
+    /* After an error, suggest no further revocations, because they would fail in the same way. */
     json_t *remaining = code == EXIT_OK ? report_remaining(args, &revoker) : NULL;
     policy_json_result(connection,
                        json_pack("{s:o, s:o, s:o*}", "revoked", revoked, "skipped", skipped,

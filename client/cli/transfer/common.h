@@ -15,7 +15,7 @@ bool transfer_has_gzip_suffix(const char *file);
 /* The records that have failed so far. Zero it first. */
 struct record_failures {
     uint64_t count;
-    int exit_code; /* the most serious one */
+    int exit_code; /* the most serious exit code among the failures */
 };
 /* Counts a failure in `arg`, which is a struct record_failures, and prints the first few. */
 void record_failed_cb(void *arg, const struct ops_error *failure);

@@ -30,20 +30,20 @@ enum {
     RETRY_MS = 500
 };
 
-/* Storing the cursor takes two syncs, so it is not done after every page. These are the intervals
- * if changes have been printed, and if none have. */
+/* The seconds between two stores of the cursor, if changes have been printed and if none have. A
+ * store takes two syncs, so it is not done after every page. */
 static const double STORE_CHANGED_S = 0.25, STORE_IDLE_S = 10;
 
 struct following {
     const char *collection;
-    const char *file; /* NULL if the cursor is not kept */
+    const char *file; /* the path of the cursor's file, or NULL if the cursor is not kept */
     char part[PART_TEXT_SIZE];
-    struct kho_feed_cursor cursor; /* of the latest page */
+    struct kho_feed_cursor cursor; /* the position after the latest page */
     bool unstored;                 /* `cursor` is newer than the file */
     double store_at;               /* when to store it, by seconds_now() */
     double stored_at;
     struct ops_progress progress;
-    int status; /* of the latest page */
+    int status; /* the result of the latest request for a page */
     struct waited_status page;
     bool caught_up, interrupted;
 };
@@ -124,15 +124,15 @@ static int cursor_store(struct following *f)
 
 /* --- Pages ------------------------------------------------------------------------------------ */
 
-/* A run that was killed may have left half a line in the file that this run appends to. The first
- * change must not become part of that line, or its reader would miss it. */
+/* Prints a newline if stdout is a file that ends in half a line, as a killed run may leave it.
+ * Otherwise the first change would become part of that line, and the reader would miss it. */
 static void end_incomplete_line(void)
 {
     struct stat output;
     char last;
     if (fstat(STDOUT_FILENO, &output) != 0 || !S_ISREG(output.st_mode) || output.st_size == 0)
         return;
-    int fd = open("/proc/self/fd/1", O_RDONLY | O_CLOEXEC); /* the output itself is write-only */
+    int fd = open("/proc/self/fd/1", O_RDONLY | O_CLOEXEC); /* stdout itself is write-only */
     if (fd >= 0 && pread(fd, &last, 1, output.st_size - 1) == 1 && last != '\n')
         putchar('\n');
     if (fd >= 0)
