@@ -44,7 +44,7 @@ static void print_restored(const struct restore_options *options,
                           false);
         return;
     }
-    printf("restored %s to point %u of %s; %s record%s applied\n", options->name, point->number,
+    printf("restored %s to point %u of %s; %s change%s applied\n", options->name, point->number,
            clock_time(point->started_ms, true, &time), human_count(result->records, &records),
            plural(result->records));
     if (result->erased > 0)

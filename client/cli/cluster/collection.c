@@ -174,15 +174,15 @@ static bool confirm_drop(const struct args *args, const char *name,
     human_count(size->records, &records);
     human_bytes(size->bytes, &bytes);
     if (!isatty(STDIN_FILENO)) {
-        report_message("%s has %s records (including tombstones) and a total size of %s, which "
+        report_message("%s has %s record%s (including tombstones) and a total size of %s, which "
                        "would be permanently deleted; add --yes to drop it",
-                       name, records.text, bytes.text);
+                       name, records.text, plural(size->records), bytes.text);
         return false;
     }
     fprintf(stderr,
-            "%s has %s records (including tombstones) and a total size of %s.\nDrop it "
+            "%s has %s record%s (including tombstones) and a total size of %s.\nDrop it "
             "permanently? [y/N] ",
-            name, records.text, bytes.text);
+            name, records.text, plural(size->records), bytes.text);
     if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
         return true;
     report_message("nothing was dropped");
@@ -200,9 +200,9 @@ static void print_dropped(const struct args *args, const char *name,
                                     (json_int_t)size->bytes),
                           false);
     else
-        printf("%s: %s records (including tombstones), %s in total\n",
+        printf("%s: %s record%s (including tombstones), %s in total\n",
                plan ? "would drop" : "dropped", human_count(size->records, &records),
-               human_bytes(size->bytes, &bytes));
+               plural(size->records), human_bytes(size->bytes, &bytes));
 }
 
 static int drop_run(const struct args *args)

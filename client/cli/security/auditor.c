@@ -8,7 +8,7 @@ static void print_changed(const struct connection *connection, const char *name,
     struct kho_map map = policy_map(connection);
     if (added)
         print_wrapped(stdout, 0, 0,
-                      "auditor %s is listed; keep 'kho audit collect' running with its "
+                      "auditor %s is listed; keep 'kho-agent audit' running with its "
                       "certificate, because a node refuses audited requests once its log is full",
                       name);
     else

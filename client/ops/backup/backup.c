@@ -132,7 +132,9 @@ static int write_point(struct backup *backup, struct point *point, struct ops_er
         ops_fail(error, rc, "cannot write %s: %s; the earlier points are intact", path,
                  kho_strerror(rc));
     else if (rc != 0)
-        ops_fail(error, rc, "%s was not backed up: %s", point->collection, ops_strerror(rc));
+        ops_fail(error, rc, "%s was not backed up: %s", point->collection,
+                 rc == KHO_EDENIED ? "access denied; ask an admin to grant list on it"
+                                   : ops_strerror(rc));
     free(path);
     return rc == 0 ? catalog_sync(&backup->catalog, error) : rc;
 }

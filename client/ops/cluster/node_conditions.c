@@ -31,7 +31,7 @@ const struct node_condition node_conditions[] = {
      "check the disk, and then restart or replace the node"},
     {"audit_full", STAT_audit_full, false, "audit full",
      "it cannot write its audit log, so it refuses audited requests",
-     "check the disk, and run 'kho audit collect' for each listed auditor, or raise --audit-max"},
+     "check the disk, and run 'kho-agent audit' for each listed auditor, or raise --audit-max"},
     {"damaged", STAT_damage_markers, true, "damaged", "run 'kho repair'", NULL},
     {"disk_full", STAT_disk_full, false, "disk full", "no space is left on its disk",
      "enlarge the file system, or remove files that are not kho's"},

@@ -304,7 +304,7 @@ static void warn_privacy(struct snapshot *snapshot)
         "has a large backlog of audit entries, and will refuse requests if its log fills up");
     if (warning != NULL) {
         finding_advise(warning, "check_collector",
-                       "Check that 'kho audit collect' runs for each listed auditor.");
+                       "Check that 'kho-agent audit' runs for each listed auditor.");
         finding_command(warning, "kho auditor ls");
     }
     warning = warn_nodes(snapshot, "erasure_overdue", STAT_erasure_overdue, NULL,
@@ -325,7 +325,7 @@ static void warn_privacy(struct snapshot *snapshot)
                  ops_format("No auditor is listed, so the nodes drop their oldest audit entries."));
         finding_advise(
             warning, "add_auditor",
-            "Run 'kho audit collect' with an auditor's certificate, and list that auditor.");
+            "Run 'kho-agent audit' with an auditor's certificate, and list that auditor.");
         finding_command(warning, "kho auditor add NAME");
     }
 }

@@ -2,6 +2,7 @@
 #include "client/ops/policy/policy.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include <internal/base/base.h>
 
@@ -139,6 +140,8 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
     grant->collection = connection_collection_id(connection, collection);
     if (grant->collection == 0) {
         int status = connection_final_status(connection, KHO_ENOCOLLECTION);
+        if (status == KHO_ENOCOLLECTION && strcmp(collection, HEALTH_COLLECTION) == 0)
+            return ops_fail(error, status, "%s is missing; 'kho status' creates it", collection);
         return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
     }
     struct kho_map map = policy_map(connection);

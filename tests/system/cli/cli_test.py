@@ -398,7 +398,7 @@ def test_dropping_a_collection_needs_confirmation_and_is_permanent(cluster):
     cluster.kho("collection", "create", "old")
     cluster.kho("put", "old", "k", "v")
     result = cluster.kho("collection", "drop", "old", expect=2)
-    assert "1 records (including tombstones)" in result.text and "--yes" in result.text, \
+    assert "1 record (including tombstones)" in result.text and "--yes" in result.text, \
         "without a terminal, --yes is required: %s" % result
     assert cluster.kho("get", "old", "k").out == b"v", "the unconfirmed drop deleted nothing"
     planned = cluster.kho("collection", "drop", "old", "--plan", "--json").json()

@@ -290,11 +290,11 @@ const TEXT = {
     "Nếu dịch vụ vẫn cần quyền này, hãy cấp lại với thời hạn dài hơn."],
   "next.raise_quota": ["Raise the quota, or delete records.", "Tăng hạn mức hoặc xóa bớt bản ghi."],
   "next.check_collector": [
-    "Check that 'kho audit collect' runs for each listed auditor.",
-    "Kiểm tra rằng 'kho audit collect' đang chạy cho từng kiểm toán viên đã đăng ký."],
+    "Check that 'kho-agent audit' runs for each listed auditor.",
+    "Kiểm tra rằng 'kho-agent audit' đang chạy cho từng kiểm toán viên đã đăng ký."],
   "next.add_auditor": [
-    "Run 'kho audit collect' with an auditor's certificate, and list that auditor.",
-    "Chạy 'kho audit collect' bằng chứng thư số của kiểm toán viên, rồi đăng ký kiểm toán viên đó."],
+    "Run 'kho-agent audit' with an auditor's certificate, and list that auditor.",
+    "Chạy 'kho-agent audit' bằng chứng thư số của kiểm toán viên, rồi đăng ký kiểm toán viên đó."],
   "next.check_erasure": [
     "Check the free disk space, the option --compact-rate and the log of node {node}.",
     "Kiểm tra dung lượng đĩa trống, tùy chọn --compact-rate và nhật ký của nút {node}."],
@@ -312,9 +312,9 @@ const TEXT = {
   "next.read_only": ["Check the disk of {node}, then restart or replace the node.",
     "Kiểm tra ổ đĩa của nút {node}, rồi khởi động lại hoặc thay nút."],
   "next.audit_full": [
-    "Check the disk of {node}, and run 'kho audit collect' for each listed auditor, or raise" +
+    "Check the disk of {node}, and run 'kho-agent audit' for each listed auditor, or raise" +
       " --audit-max.",
-    "Kiểm tra ổ đĩa của nút {node}, chạy 'kho audit collect' cho từng kiểm toán viên đã đăng ký," +
+    "Kiểm tra ổ đĩa của nút {node}, chạy 'kho-agent audit' cho từng kiểm toán viên đã đăng ký," +
       " hoặc tăng --audit-max."],
   "next.disk_full": ["Enlarge the file system of {node}, or remove files that are not kho's.",
     "Mở rộng ổ đĩa của nút {node}, hoặc xóa các tệp không thuộc kho."],
