@@ -230,7 +230,7 @@ static void test_other_collection_takes_name(void **state)
     assert_true(call_result_wait(&rename, s->client, 60 * SIM_S));
     assert_int_equal(rename.status, 0);
     call_result_fini(&rename);
-    expect_result(present(s, 0, "new", &lost), KHO_ENOTAPPLIED, KHO_NOT_APPLIED);
+    expect_result(present(s, 0, "new", &lost), KHO_EUNDECIDABLE, KHO_IN_DOUBT);
     expect_get(s, 2, ALL_NODES, NULL);
     story_end(s);
 }
