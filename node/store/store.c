@@ -393,7 +393,7 @@ static void checkpoint_write(struct store *store, struct kho_now now)
     if (now.mono_ns < store->checkpoint_due_ns || atomic_file_busy(&store->manifest_file) ||
         shared->metadata_failed)
         return;
-    /* The retry time, if the write cannot start now. */
+    /* Schedule a retry, in case the write cannot start now. */
     store->checkpoint_due_ns = now.mono_ns + CHECKPOINT_DELAY_NS;
     if (shared->manifest.checkpoint_offset == 0) {
         shared->manifest_dirty = true;
@@ -407,7 +407,7 @@ static void checkpoint_write(struct store *store, struct kho_now now)
                           MANIFEST_CHECKPOINT);
 }
 
-/* Handles the result of an in-place update. */
+/* Handles the result of overwriting the checkpoint in place. */
 static void checkpoint_written(struct store *store, int status, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -512,7 +512,7 @@ static void manifest_no_space(struct store *store)
     shared->no_space_logged = true;
 }
 
-/* Handles the result of writing generation `writing_generation`. */
+/* Handles the result of writing the manifest of generation `writing_generation`. */
 static void manifest_written(struct store *store, int status, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -684,7 +684,7 @@ static void continue_shutdown(struct store *store, struct kho_now now)
             log_write_empty_commit(&store->log, now);
         if (log_idle(&store->log)) {
             checkpoint_finish(store);
-            /* A stopping store has no timers, so a map gets its one attempt immediately. */
+            /* A stopping store has no retry timer, so write the manifest that a map awaits now. */
             if (store->map_install.awaiting_manifest)
                 store->manifest_retry_ns = 0;
             manifest_write(store, now);

@@ -42,7 +42,7 @@ void store_tick(struct store *store, struct kho_now now);
 void store_tune(struct store *store, const struct shard_tuning *tuning);
 /* Replaces the master keys; see shard_set_keyring(). */
 void store_set_keyring(struct store *store, const struct keyring *keyring);
-/* See shard_manifest_key_id(). */
+/* Finds out which master key a manifest file needs; see shard_manifest_key_id(). */
 int store_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Ends a step: starts writing the filling commit if possible, submits reads, and runs background
  * work. */
@@ -210,8 +210,8 @@ bool store_counter_allowed(const struct store *store, const struct store_entry *
  * or KHO_ETOOFAR. The counter may be more than a day ahead only if the shard has a damage marker or
  * the cluster is rebalancing. */
 int store_fence(struct store *store, uint64_t below, struct kho_now now);
-/* Does the same in one collection (R9). Returns 0, KHO_ESTOPPING, or KHO_ETOOFAR if the counter
- * is more than a day ahead of both the wall clock and the limit clock. */
+/* Like store_fence(), for one collection (R9). Returns 0, KHO_ESTOPPING, or KHO_ETOOFAR if the
+ * counter is more than a day ahead of both the wall clock and the limit clock. */
 int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
                            struct kho_now now);
 /* Returns a counter that covers all promises and fences of this shard, or 0 if there are none. A
@@ -321,19 +321,19 @@ bool store_is_deleted(struct store *store, uint32_t collection, const struct era
 
 struct store_boundary {
     uint64_t generation;
-    uint64_t segment; /* 0 until it is known */
-    /* Private to the store: the commit and the generation of the manifest that are awaited. */
+    uint64_t segment; /* the boundary's segment id; 0 until it is known */
+    /* Private to the store: the commit and the manifest generation that must become durable. */
     uint64_t sequence, manifest;
 };
-/* Begins a boundary for all keys that are deleted at this moment. The store must have a map.
- * Returns 0, KHO_ESTOPPING, KHO_EREADONLY, or KHO_EBUSY while a map is being installed. The caller
- * may abandon a boundary at any time. */
+/* Begins an erasure boundary for all keys that are deleted at this moment. The store must have a
+ * map. Returns 0, KHO_ESTOPPING, KHO_EREADONLY, or KHO_EBUSY while a map is being installed. The
+ * caller may abandon a boundary at any time. */
 int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary);
 /* Returns 0 once the boundary is durable and its rewrite is scheduled, or -EAGAIN; ask again in the
  * next step. The errors are KHO_ESTOPPING, KHO_EREADONLY, KHO_ENOSPACE and -ENOMEM. */
 int store_boundary_advance(struct store *store, struct store_boundary *boundary,
                            struct kho_now now);
-/* Starts the rewrite for all boundaries that wait for one, without regard to the period. */
+/* Starts the rewrite for all waiting erasure boundaries now, ignoring options.erasure_period_ms. */
 void store_erasure_start(struct store *store, struct kho_now now);
 
 /* The fields of a PROGRESS statement (proto/erasure.h). */

@@ -5,8 +5,8 @@
 #include "node/store/format/manifest_keys.h"
 #include "node/store/store_internal.h"
 
-/* Schedules a manifest under the first master key. A shard that has never written one has nothing
- * to replace. */
+/* Schedules a write of the manifest under the keyring's first master key. Does nothing if the shard
+ * has never written a manifest. */
 static void manifest_replace(struct store *store)
 {
     struct store_state *shared = &store->shared;

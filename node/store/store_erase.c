@@ -64,7 +64,7 @@ int store_boundary_begin(struct store *store, struct store_boundary *ret_boundar
     return 0;
 }
 
-/* Returns the lowest id of a segment that is, or is going to be, empty. */
+/* Returns the id of the first segment that the log has not begun to use. It may not exist yet. */
 static uint64_t first_unwritten_segment(const struct store *store)
 {
     const struct manifest *manifest = &store->shared.manifest;
@@ -108,7 +108,7 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
 
 /* --- The schedule ----------------------------------------------------------------------------- */
 
-/* Returns the earliest start of the next rewrite. If the clock was set back far, that is now. */
+/* Returns the earliest start time of the next rewrite, or now if the clock was set far back. */
 static uint64_t next_start_ms(const struct store_state *shared, struct kho_now now)
 {
     uint64_t started_ms = shared->manifest.erasure.started_ms;
@@ -156,7 +156,7 @@ static void notice_end(struct store_state *shared)
             shared->options.shard, (unsigned long long)oldest);
 }
 
-/* Returns the rate at which `bytes` are rewritten in time for a boundary from `requested_ms`. */
+/* Returns the rate needed to rewrite `bytes` in time for an erasure requested at `requested_ms`. */
 static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now now)
 {
     uint64_t target_ms = requested_ms + ERASURE_DEADLINE_MS - MARGIN_MS;

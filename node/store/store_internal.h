@@ -37,8 +37,8 @@ struct store {
     /* After a rotation, the first generation of the manifest under the new master key; else 0. */
     uint64_t current_key_generation;
     uint64_t manifest_retry_ns;
-    uint64_t manifest_checkpoint_offset; /* in the file that is being written */
-    uint64_t checkpoint_due_ns;          /* UINT64_MAX if no write of the checkpoint is scheduled */
+    uint64_t manifest_checkpoint_offset; /* the checkpoint's offset in the file being written */
+    uint64_t checkpoint_due_ns;          /* when to write the checkpoint next, or UINT64_MAX */
     bool checkpoint_final;               /* the stopping shard has scheduled its last checkpoint */
     bool checkpoint_failing;             /* the last update in place failed, and that was logged */
     enum store_phase phase;
@@ -57,13 +57,13 @@ struct store {
     bool lead_logged;           /* a log line has said that the version clock is ahead */
     uint64_t promises_retry_ns; /* when to retry allocating the promise table; 0 if none failed */
     struct {
-        uint64_t durable, writing; /* in the manifest on disk, and in the one being written */
+        uint64_t durable, writing; /* the mark on disk, and the mark being written */
         int error;                 /* why the last write of the manifest failed, or 0 */
     } mark;                        /* the promise mark (store_promise.c) */
     struct {
-        uint64_t check_ns; /* when to look at the schedule again */
+        uint64_t check_ns; /* when store_erasure_step() next checks the schedule */
         bool overdue, strays_logged;
-    } erasure; /* store_erase.c */
+    } erasure; /* the state of store_erase.c */
     struct op *close_ops;
     uint32_t close_count;
 };
@@ -91,9 +91,9 @@ void store_encryption_start(struct store *store);
 void store_encryption_stats(const struct store *store, uint64_t *stats);
 /* Raises all promises to the mark in the manifest that recovery has read. */
 void store_promises_restore(struct store *store, struct kho_now now);
-/* Makes the logical clocks follow the floor and the purge watermark, and logs their lead. */
+/* Raises the logical clocks towards the floor and purge watermark; warns if they are far ahead. */
 void store_clocks_update(struct store *store, struct kho_now now);
-/* Allocates the table of promises if the map has a collection and that is still to be done. */
+/* Allocates the full-size table of promises once the map has a collection, unless it exists. */
 void store_promises_allocate(struct store *store, struct kho_now now);
 /* Lowers the promise mark as far as the promises allow. The store must be stopping. */
 void store_mark_lower(struct store *store);

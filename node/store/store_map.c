@@ -118,7 +118,7 @@ void store_finish_map_install(struct store *store, int status)
         if (partitions_discard(store, &map_install->map))
             compaction_restart(&store->compaction);
         collections_discard(store, &map_install->map);
-        /* The log may have begun a segment while the map was being written. */
+        /* Apply compression changes again: the log may have begun a segment during the install. */
         state_handle_compression(shared, &map_install->map);
         state_map_adopt(shared, &map_install->map);
         map_install->map = (struct map){0};

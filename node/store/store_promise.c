@@ -15,14 +15,14 @@
 #include "node/store/log/log_inflight.h"
 #include "node/store/store_internal.h"
 
-/* How far the mark is set ahead of a ballot. A ballot that is itself ahead of the clock gets less,
- * so that repeated crashes do not add up to a large jump. */
+/* How far the promise mark is set ahead of a ballot. The distance is smaller for a ballot that is
+ * itself ahead of the clock, so that repeated crashes do not add up to a large jump. */
 enum { MARK_AHEAD_MS = 10000, MARK_AHEAD_MIN_MS = 2000 };
 static const uint64_t TABLE_RETRY_NS = 1000000000ull;
 
 /* --- The promise mark ------------------------------------------------------------------------- */
 
-/* Keeps the mark ahead of `counter`. It is raised when half of its lead is used up. */
+/* Keeps the promise mark ahead of `counter`, raising it when under half the wanted lead is left. */
 static void mark_advance(struct store *store, uint64_t counter, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -70,8 +70,8 @@ void store_mark_lower(struct store *store)
 
 /* --- The table -------------------------------------------------------------------------------- */
 
-/* The table takes at most 1/64 of the shard's memory. That fits even if the index is full, because
- * new keys leave 1/16 free (store_write.c) and the store needs at most 1/32 to work (store.c). */
+/* Allocates the promise table, in at most 1/64 of the shard's memory. It fits beside a full index:
+ * new keys leave 1/16 free (store_write.c), and the store needs at most 1/32 to work (store.c). */
 static int table_allocate(struct store *store)
 {
     const struct shard_env *env = store->shared.env;
@@ -105,8 +105,8 @@ void store_promises_allocate(struct store *store, struct kho_now now)
  * accepts a ballot above the floor of another one that has restarted. A writer may always go
  * further than a reader, so a reader cannot use up the ballots that a writer needs. */
 enum { READER_AHEAD_MS = 15000, WRITER_AHEAD_MS = 30000 };
-/* How far a ballot may be above a counter that is already beyond those limits. The steps are so
- * small that no series of requests can outrun the clock. */
+/* How far a ballot may be above a counter that is already beyond the *_AHEAD_MS limits. The steps
+ * are so small that no series of requests can raise a counter faster than the clock advances. */
 enum { READER_STEP = KHO_COUNTER_STEP, WRITER_STEP = 2 * KHO_COUNTER_STEP, PROMISE_STEP = 16 };
 
 uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
@@ -153,7 +153,7 @@ void store_clocks_update(struct store *store, struct kho_now now)
     store->lead_logged = lead_ms > (store->lead_logged ? 0 : KHO_CLOCK_SKEW_MAX_MS);
 }
 
-/* Returns the highest counter that the key has from a record, a purge or the floor. */
+/* Returns the highest of the key's version counter, the purge watermarks and the promise floor. */
 static uint64_t known_counter(const struct store *store, const struct wire_probe_response *probe)
 {
     uint64_t watermark = kho_max(store->shared.map.watermark, probe->watermark);
@@ -268,7 +268,7 @@ static bool ballot_high_enough(const struct store *store, struct version ballot,
            ballot.counter > kho_max(map->watermark, probe->watermark);
 }
 
-/* `probe` is the key's durable state, and `promise` is its promise. */
+/* Returns a refusal or WIRE_PROMISED, given the key's durable state (`probe`) and its promise. */
 static enum wire_refusal refusal_of(const struct store *store,
                                     const struct wire_prepare_request *request,
                                     const struct store_proposer *proposer,

@@ -37,7 +37,7 @@ static void watermark_prefetch(const struct store *store, uint32_t partition)
 static_assert((int)STORE_LOOKUP_BATCH == (int)INDEX_GROUP,
               "a batch of store lookups must have the size that index_get_group() takes");
 
-/* `entry` is the key's index entry, or NULL. */
+/* Fills in the response to a probe from the key's index entry, which is NULL if there is none. */
 static void probe_respond(const struct store_state *shared, uint32_t partition,
                           const struct index_entry *entry, struct wire_probe_response *ret_response)
 {

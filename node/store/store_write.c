@@ -206,7 +206,7 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
-    /* A repeated write is not refused, or its writer might conclude that no replica has it. */
+    /* A repeated write (order 0) is not refused, or its writer might think no replica has it. */
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))
         return KHO_EPROMISED;
@@ -469,7 +469,7 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
     KHO_ASSERT(count >= 1 && count <= STORE_BLOCK_RECORDS);
     if (write_refusal_error(store) != 0 || has_duplicate_key(entries, count))
         return false;
-    damage_record_list(shared, &store->reader.damaged); /* as in store_write() */
+    damage_record_list(shared, &store->reader.damaged); /* store_write() explains why */
     if (!block_admit(store, entries, count, copies, false, now, &new_keys) &&
         !block_admit(store, entries, count, copies, true, now, &new_keys))
         return false;

@@ -50,13 +50,13 @@ enum {
     BLOCK_ALIGN = 64,
     BLOCK_RAW_MAX = KHO_BLOCK_RAW_MAX, /* raw size limit of a packed block */
     BLOCK_BODY_MAX = KHO_RECORD_MAX,
-    SEGMENT_FORMAT = 3,                  /* of all headers in a segment */
+    SEGMENT_FORMAT = 3,                  /* the format version in all headers of a segment */
     BLOCK_CODEC_ZSTD = KHO_CODEC_LZ4 + 1 /* only for blocks on disk, and never on the wire */
 };
 #define BLOCK_MAGIC 0x426F686Bu /* "khoB" */
 
 /* Identifies the shard that wrote some bytes. Every header on disk contains the first three fields,
- * and in an encrypted segment its tag proves them. */
+ * and in an encrypted segment the header's tag authenticates them. */
 struct identity {
     struct kho_id cluster;
     struct kho_id incarnation;

@@ -27,14 +27,14 @@ enum { AUTHENTICATOR = 8 + CIPHER_TAG_SIZE };
 
 /* How one segment is encrypted. */
 struct encryption {
-    struct cipher *cipher; /* NULL if it is not; the other fields are then unused */
+    struct cipher *cipher; /* NULL if the segment is not encrypted; the rest is then unused */
     struct cipher_key key;
-    uint64_t nonce_prefix; /* for writing */
+    uint64_t nonce_prefix; /* the first 8 bytes of each nonce; used only for writing */
 };
 
 /* What one tag covers: a block, a commit's header or a footer, in memory. */
 struct encrypted_unit {
-    uint64_t offset;            /* of its header in the segment */
+    uint64_t offset;            /* offset of the unit's header in the segment */
     struct crypto_bytes header; /* the part of its header that the tag covers */
     uint8_t *body;
     size_t body_len;

@@ -93,10 +93,10 @@ enum {
     FOOTER_HEADER = 192,
     FOOTER_REF = 16,
     FOOTER_RUN = 8,
-    FOOTER_ENTRY = 37, /* most bytes per entry, if it has a run of its own */
+    FOOTER_ENTRY = 37, /* the most bytes that an entry takes, including a run of its own */
     FOOTER_COLUMN_PADDING = 8,
     FOOTER_COLUMNS = 6,
-    FOOTERS_MAX = 1024, /* per segment; the log writes no more than this */
+    FOOTERS_MAX = 1024, /* the most footers that the log writes in one segment */
     /* The most entries in one footer. A footer is normally written with fewer, but entries keep
      * accumulating if it is due while the previous footer is still being written. */
     FOOTER_ENTRIES_MAX = 24576,
@@ -116,7 +116,7 @@ struct footer_header {
     uint32_t stored; /* bytes that the covered blocks occupy */
     struct kho_id predecessor;
     struct kho_id body_hash;
-    uint8_t widths[4]; /* of the counter, writer, size and location columns */
+    uint8_t widths[4]; /* bytes per value in the counter, writer, size and location columns */
     uint64_t counter_base;
     uint32_t writer_base, size_base, location_base;
 };
@@ -125,7 +125,7 @@ struct footer_header {
 struct footer_entry {
     struct key_fingerprint fingerprint;
     struct version version;
-    uint32_t value_bytes; /* uncompressed */
+    uint32_t value_bytes; /* uncompressed length of the value */
     /* The low 28 bits of location_encode(): the block's offset and size class. */
     uint32_t location;
     uint32_t collection;
@@ -162,21 +162,21 @@ struct footer_builder {
     struct shard_env *env;
     /* footer_due() is true at this many entries; at most FOOTER_ENTRIES. */
     uint32_t due_entries;
-    struct footer_entry *entries; /* capacity FOOTER_ENTRIES_MAX, in log order */
+    struct footer_entry *entries; /* the range's entries in log order; max. FOOTER_ENTRIES_MAX */
     uint32_t count;
     bool has_commits; /* a commit was added, so the next fields are valid */
     uint64_t from;    /* offset at which the range begins */
     uint64_t first;   /* sequence of the range's first commit */
     uint64_t epoch;
     uint32_t stored;         /* bytes that the range's blocks occupy */
-    struct footer_ref *refs; /* capacity FOOTERS_MAX */
+    struct footer_ref *refs; /* the earlier footers; capacity FOOTERS_MAX */
     uint32_t ref_count;
     uint64_t *keys[2]; /* sort keys of the entries, and scratch space of the same size */
     uint32_t *digit_counts;
 };
 
-/* `due_entries` is the number of entries at which footer_due() becomes true. Returns 0 or -ENOMEM.
- * Call footer_builder_fini() in either case. */
+/* Initialises a builder for which footer_due() becomes true at `due_entries` entries. Returns 0 or
+ * -ENOMEM. Call footer_builder_fini() in either case. */
 int footer_builder_init(struct footer_builder *builder, struct shard_env *env,
                         uint32_t due_entries);
 void footer_builder_fini(struct footer_builder *builder);

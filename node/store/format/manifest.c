@@ -571,7 +571,7 @@ static void encode_erasure(const struct manifest *m, uint8_t *to)
     kho_store64(to + AT_ERASURE + 40, m->erasure.waiting_ms);
 }
 
-/* Returns false if the fields are invalid. `next_segment` must have been decoded. */
+/* Decodes the erasure fields, or returns false if they are invalid. `next_segment` must be set. */
 static bool decode_erasure(struct manifest *m, const uint8_t *from)
 {
     struct manifest_erasure *e = &m->erasure;
@@ -816,7 +816,7 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     int envelope = file_check(from, available);
     if (envelope < 0)
         return envelope;
-    /* Otherwise somebody could replace an encrypted directory with files of their own. */
+    /* Refuse an unencrypted manifest, or an attacker could substitute files of their own. */
     if (envelope == 0 && manifest_encrypts(m) && !KHO_MUTATION(plaintext_accepted))
         return KHO_EWRONGKEY;
     uint64_t length = kho_load64(from + 8);

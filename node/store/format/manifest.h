@@ -163,7 +163,7 @@ struct segment {
     uint32_t footer,
         /* Offset and length of the last footer known to be written; persisted only if sealed. */
         footer_bytes;
-    uint64_t stored, logical_bytes; /* totals of everything written to it (usage.h) */
+    uint64_t stored, logical_bytes; /* sizes of all its blocks and of all its records (usage.h) */
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
     uint64_t loose_bytes;  /* what packing its records again is expected to save (usage.h) */
     uint64_t checked_ms;
@@ -256,7 +256,7 @@ struct checkpoint {
 /* The state of the shard's erasures; see the layout above. */
 struct manifest_erasure {
     uint64_t generation, boundary, gained_epoch, started_ms, running_ms, waiting_ms;
-    /* Not persisted: the first manifest.generation whose file has this erasure generation. */
+    /* Not persisted: the first manifest.generation that stores the current erasure generation. */
     uint64_t raised_in;
 };
 
@@ -268,10 +268,10 @@ struct list {
 
 struct manifest {
     struct shard_env *env;
-    /* Both are borrowed, and NULL if there is no master key. Set them after manifest_init(). */
+    /* The cipher and master keys (borrowed), or NULL if unencrypted. Set after manifest_init(). */
     struct cipher *cipher;
     const struct keyring *keyring;
-    struct kho_id key_id;  /* of the master key of the file that was read; zero if it had none */
+    struct kho_id key_id;  /* id of the master key that the file had at startup, or zero */
     uint64_t nonce_prefix; /* random for each start of the shard (encryption.h) */
     struct identity identity;
     uint32_t shard_count;
@@ -295,7 +295,7 @@ struct manifest {
     /* The number of open markers whose partitions must respond "unknown" because they may have lost
      * versions (manifest_unknown_marker()). */
     uint32_t unknown_markers;
-    struct checkpoint checkpoint; /* the last one that was read or submitted for writing */
+    struct checkpoint checkpoint; /* the checkpoint last read or submitted for writing */
     /* Offset of the checkpoint in the file on disk; 0 if the file has none or the offset is
      * unknown. */
     uint64_t checkpoint_offset;
@@ -343,13 +343,13 @@ static inline bool manifest_may_recycle(const struct manifest *manifest, uint64_
 void manifest_raise_erasure_generation(struct manifest *manifest);
 
 size_t manifest_length(const struct manifest *manifest);
-/* Writes manifest_length() bytes. */
+/* Encodes the manifest, without its checkpoint, into the manifest_length() bytes at `to`. */
 void manifest_encode(const struct manifest *manifest, uint8_t *to);
 /* Returns the offset of the checkpoint in a file that begins with manifest_length() bytes. */
 size_t manifest_checkpoint_offset(const struct manifest *manifest);
-/* Writes MANIFEST_CHECKPOINT bytes. */
+/* Encodes `manifest->checkpoint` into the MANIFEST_CHECKPOINT bytes at `to`. */
 void manifest_checkpoint_encode(const struct manifest *manifest, uint8_t *to);
-/* Returns false if the MANIFEST_CHECKPOINT bytes are not a checkpoint of this shard. */
+/* Decodes MANIFEST_CHECKPOINT bytes. Returns false if they are not a checkpoint of this shard. */
 bool manifest_checkpoint_decode(struct manifest *manifest, const uint8_t *from);
 /* Decodes a file into a freshly initialised manifest. Returns 0, KHO_EMALFORMED, KHO_ECHECKSUM,
  * KHO_EVERSION, KHO_EWRONGKEY (`key_id` is then set) or -ENOMEM; call manifest_fini() in any case.
@@ -423,7 +423,7 @@ bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t o
  * Sharing a marker keeps the list short. It is safe because only a repair in a higher epoch can
  * clear the marker, and that repair starts after all damage of the marker's epoch was found.
  *
- * Every call raises the erasure generation, because the damage may have cost a tombstone. */
+ * Every call raises the erasure generation, because the damage may have destroyed a tombstone. */
 struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t kind, uint64_t epoch,
                                            uint64_t now_ms, bool versions_known);
 void manifest_marker_set(struct manifest *manifest, struct damage_marker *marker,

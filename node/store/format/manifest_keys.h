@@ -33,7 +33,7 @@ enum { MAP_TAG_SIZE = CIPHER_KEY_SIZE };
  * before anything is written. */
 void manifest_keys_start(struct manifest *manifest);
 struct cipher_key manifest_map_tag(const struct manifest *manifest, const struct map *map);
-/* Records a map whose file is durable. Returns true if that has changed the manifest. */
+/* Stores the tag and epoch of a durable map in the manifest. Returns true if they changed. */
 bool manifest_record_map(struct manifest *manifest, const struct map *map);
 /* Returns true if the shard may start with this map. `rest` is what follows the map in its file. */
 bool manifest_accepts_map(const struct manifest *manifest, const struct map *map,

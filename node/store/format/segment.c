@@ -10,7 +10,7 @@
 #include <internal/base/mutation.h>
 
 enum {
-    AT_SEGMENT = 56, /* in a commit header */
+    AT_SEGMENT = 56, /* offset of the segment id in a commit header */
     AT_CLUSTER = 16,
     AT_INCARNATION = 32,
     AT_SHARD = 48,

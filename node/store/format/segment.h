@@ -136,7 +136,7 @@ int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
 /* Writes SEGMENT_HEADER bytes to `to`. */
 void segment_header_encode(const struct segment_header *header, const struct identity *identity,
                            uint8_t *to);
-/* Returns the same codes as block_header_decode(). */
+/* Decodes SEGMENT_HEADER bytes. Returns the same codes as block_header_decode(). */
 int segment_header_decode(const uint8_t *from, const struct identity *identity,
                           struct segment_header *ret_header);
 
@@ -145,7 +145,7 @@ void commit_header_encode(const struct commit_header *header, const struct ident
                           uint8_t *to, struct kho_id *ret_checksum);
 /* Adds a block's header to `headers_hash`, which starts as zeros. */
 void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_header);
-/* Returns the same codes as block_header_decode(). A tag that does not match is KHO_ECHECKSUM. */
+/* Decodes a commit header. Returns as block_header_decode() does; a bad tag is KHO_ECHECKSUM. */
 int commit_header_decode(const uint8_t *from, const struct identity *identity,
                          struct commit_header *ret_header, struct kho_id *ret_checksum);
 

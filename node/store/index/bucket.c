@@ -193,7 +193,7 @@ void bucket_prefetch_whole(const uint8_t *bucket)
     const uint8_t *last = bucket + entry_offset(bucket, bucket_count(bucket)) - 1;
     for (const uint8_t *line = bucket; line < last; line += LINE)
         kho_prefetch(line);
-    kho_prefetch(last); /* buckets are not aligned to cache lines */
+    kho_prefetch(last); /* the loop may miss the last cache line, as buckets are unaligned */
 }
 
 void bucket_prefetch_growth(const struct slab_allocator *allocator, slab_ref ref)

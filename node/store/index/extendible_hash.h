@@ -35,7 +35,7 @@ enum {
     DIRECTORY_BITS_MAX = 8,
     EXTENDIBLE_HASH_POOLS = BUCKET_POOLS + DIRECTORY_BITS_MAX
 };
-/* Set in an owner if it is a table. The other bits are the table's number. */
+/* This bit is set in an object's owner field if the other bits are the number of a table. */
 #define EXTENDIBLE_HASH_TABLE (1u << 31)
 /* Set in a reference if it points to a directory. */
 #define EXTENDIBLE_HASH_DIRECTORY (1u << 31)
@@ -85,7 +85,7 @@ static inline slab_ref extendible_hash_enter(const struct slab_allocator *alloca
     return ref;
 }
 
-/* The second half. `ref` is the result of extendible_hash_enter(). */
+/* Follows directories from `ref`, a result of extendible_hash_enter(), and returns the bucket. */
 static inline slab_ref extendible_hash_descend(const struct slab_allocator *allocator, slab_ref ref,
                                                struct key_fingerprint fingerprint)
 {

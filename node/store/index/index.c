@@ -32,19 +32,19 @@ enum {
 
 struct table {
     struct extendible_hash tree;
-    uint64_t counter_bound; /* see index_counter_bound() */
+    uint64_t counter_bound; /* upper bound on its version counters (index_counter_bound()) */
     struct index_digest digest;
 };
 
 struct collection {
     uint32_t id;
-    /* Unique among existing collections. A table's number (extendible_hash.h) is ordinal *
-     * partitions + its partition. */
+    /* A small number that no other existing collection has. A table's number (extendible_hash.h) is
+     * ordinal * partitions + its partition. */
     uint32_t ordinal;
     uint32_t table_count;
-    uint64_t bytes; /* see index_collection_bytes() */
+    uint64_t bytes; /* size of its records; see index_collection_bytes() */
     uint64_t tombstones;
-    /* 1 << group_bits groups; NULL if none of a group's tables has had an entry. */
+    /* The tables, in 1 << group_bits groups. A group is NULL until it gets its first entry. */
     struct table **groups;
 };
 
@@ -54,7 +54,7 @@ struct index {
     uint32_t partitions;
     uint32_t group_bits; /* this many low bits of a partition select its group */
     uint32_t collection_count;
-    uint32_t collection_capacity;   /* exceeds the count after collections were dropped */
+    uint32_t collection_capacity;   /* allocated elements; above the count after a drop */
     struct collection *collections; /* sorted by id */
     struct index_digest totals;
     uint32_t reserved;

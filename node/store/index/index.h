@@ -34,7 +34,7 @@ enum {
 
 /* An entry's location has 48 bits (location.h): segment slot (20), offset in the segment / 64 (22),
  * and size class of the stored block (6). */
-/* The value is damaged, but key and version are known (R2). */
+/* The location of an entry whose value is damaged, but whose key and version are known (R2). */
 #define LOCATION_UNKNOWN 0xFFFFFFFFFFFFu
 
 /* Identifies a key in the index. */

@@ -46,7 +46,7 @@ struct slab {
     uint32_t bytes; /* size of the allocation, including this header */
     uint16_t size;  /* size of each object */
     uint8_t pool;
-    uint16_t capacity; /* in objects */
+    uint16_t capacity; /* number of objects that the slab can hold */
     uint16_t used;
     uint16_t first_unused; /* objects from this index on were never used */
     uint16_t free; /* index plus 1 of the first object in the free list; 0 if the list is empty */
@@ -77,11 +77,11 @@ struct slab_allocator {
     struct slab_pool pools[SLAB_POOLS_MAX];
 };
 
-/* `sizes` gives the object size of each pool: a multiple of 4, and at least 8. */
+/* Initialises an allocator. sizes[i] is the object size of pool i: a multiple of 4, at least 8. */
 void slab_init(struct slab_allocator *allocator, struct shard_env *env, const uint32_t *sizes,
                uint32_t pools, void (*moved)(void *arg, slab_ref owner, slab_ref from, slab_ref to),
                void *arg);
-/* All objects must have been freed. */
+/* Releases the allocator's own memory. All objects must have been freed. */
 void slab_fini(struct slab_allocator *allocator);
 
 /* Returns the object's address, which is aligned to 4 bytes. It is valid until the object is freed

@@ -4,9 +4,9 @@
 
 #include <internal/proto/wire_metrics.h>
 
-/* A zeroed struct is empty. */
+/* Histograms of commit durations. A zeroed struct is empty. */
 struct commit_latency {
-    struct kho_latency total; /* since the start */
+    struct kho_latency total; /* all commits since the shard started */
     uint64_t minute;          /* the current minute of the monotonic clock */
     struct commit_minute {
         struct kho_latency latency;
@@ -14,7 +14,7 @@ struct commit_latency {
     } current, previous;
 };
 
-/* Forgets the recent commits that are older than the previous minute. */
+/* Advances `current` and `previous` to the minute of `now_ns`, dropping older commits from them. */
 void commit_latency_advance(struct commit_latency *latency, uint64_t now_ns);
 void commit_latency_record(struct commit_latency *latency, uint64_t started_ns, uint64_t now_ns);
 /* Returns an estimate of the 99th percentile over the current and the previous minute, in

@@ -169,7 +169,7 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
                                    .stored_len = stored_len,
                                    .records = records,
                                    .codec = codec};
-    /* Hash the body while it is cached. An encrypted body must wait until its offset is known. */
+    /* Hash the body while it is cached. An encrypted one is hashed once its offset is known. */
     if (!manifest_encrypts(&log->shared->manifest))
         block->hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len);
     memset(c->buffer + body_end, 0, end - body_end);
@@ -614,7 +614,7 @@ void log_write_empty_commit(struct log *log, struct kho_now now)
 {
     KHO_ASSERT(log_wants_empty_commit(log));
     if (queue_empty(&log->free) || !log_has_space(log, COMMIT_HEADER, 0, true)) {
-        /* No space; the manifest records the sequence when the segment is sealed. */
+        /* Skip the empty commit. The manifest records the sequence when the segment is sealed. */
         log->empty_sequence = log->durable;
         return;
     }

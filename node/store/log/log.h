@@ -60,12 +60,12 @@ struct pending_record {
 };
 
 struct commit_block {
-    uint32_t offset; /* of the block's header within the commit */
+    uint32_t offset; /* offset of the block's header within the commit */
     uint32_t collection, raw_len, stored_len, records;
     uint8_t codec;
     bool copy;          /* compaction wrote it */
-    bool zstd;          /* it was packed for zstd, even if it did not compress */
-    struct kho_id hash; /* of the body; unused if the shard encrypts */
+    bool zstd;          /* zstd was requested, even if the block did not compress */
+    struct kho_id hash; /* hash of the body; unused if the shard encrypts */
 };
 
 enum commit_state { COMMIT_FREE, COMMIT_FILLING, COMMIT_READY, COMMIT_IN_FLIGHT, COMMIT_DONE };
@@ -87,7 +87,7 @@ struct commit {
     uint32_t applied;
     uint64_t logical_bytes; /* total logical size of its records (usage.h) */
     uint32_t copied_bytes;  /* bytes of the blocks that compaction wrote */
-    uint32_t segment;       /* slot in the segment table */
+    uint32_t segment;       /* slot of the segment that the commit is written to */
     uint64_t offset;
     uint32_t length;
     uint64_t started_ns; /* when its write began */
@@ -100,7 +100,7 @@ struct log_footer {
     uint8_t *buffer;
     uint32_t bytes; /* size of the buffer */
     bool in_flight;
-    uint32_t segment;        /* slot in the segment table */
+    uint32_t segment;        /* slot of the segment that the footer is written to */
     uint64_t after_sequence; /* sequence of the commit that it follows */
     struct op op;
 };
@@ -127,7 +127,7 @@ struct log {
     uint64_t position;      /* write offset in the current segment */
     struct log_footer footer;
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
-    /* Bytes of the current segment that were written while that average was at least
+    /* Bytes of the current segment that were written while `commit_bytes_mean` was at least
      * LARGE_COMMIT_BYTES. They do not count when zero-filling is paced
      * (log_prealloc_zero_target()). */
     uint64_t large_commit_bytes;
@@ -188,8 +188,8 @@ void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
 /* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
  * abandoned do not count. */
 bool log_idle(const struct log *log);
-/* Returns true if the log must leave its current segment, so that it can be rewritten (rewrite.h)
- * or packed. */
+/* Returns true if the log must leave its current segment, so that the segment can be rewritten
+ * (rewrite.h) or packed. */
 static inline bool log_rewrite_waits(const struct log *log)
 {
     const struct manifest *manifest = &log->shared->manifest;

@@ -13,8 +13,8 @@ struct log_lookup {
     bool same_conflict; /* that record has a different value */
     bool tombstone;     /* `version` is that of a tombstone */
     struct version version;
-    uint64_t sequence;      /* of the commit that holds `version`, the highest version in flight */
-    uint64_t same_sequence; /* of the commit that holds the requested version */
+    uint64_t sequence;      /* sequence of the commit with `version`, the highest one in flight */
+    uint64_t same_sequence; /* sequence of the commit that holds the requested version */
 };
 
 void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,

@@ -243,7 +243,7 @@ static void step_after_close(struct prealloc *prealloc)
         start_step(prealloc, STEP_UNLINK, OP_UNLINK);
         return;
     }
-    /* A reused file keeps its old records until it has been zeroed. */
+    /* A reused file that was not removed may still hold old records, so it counts as stray. */
     bool removed = prealloc->step == STEP_UNLINK &&
                    (prealloc->op.result == 0 || prealloc->op.result == -ENOENT);
     prealloc->shared->stray_files += prealloc->recycled_id != 0 && !removed;

@@ -29,14 +29,14 @@ enum { PREALLOC_CHUNK = 256 << 10 };
 
 struct prealloc {
     struct store_state *shared;
-    uint8_t step; /* 0 if idle */
+    uint8_t step; /* the current STEP_* of prealloc.c; 0 if idle */
     uint64_t id;
     uint64_t recycled_id;       /* id of the reclaimed segment whose file is reused, or 0 */
-    uint64_t recycled_segments; /* total since startup */
-    uint32_t slot;              /* reserved in the segment table */
+    uint64_t recycled_segments; /* number of files reused since startup */
+    uint32_t slot;              /* the slot reserved for the new segment in the segment table */
     int32_t file;
     uint64_t zeroed;       /* bytes zeroed in the current file */
-    uint64_t zeroed_bytes; /* total since startup */
+    uint64_t zeroed_bytes; /* bytes zeroed in all files since startup */
     int error;
     uint64_t zeros_wanted; /* bytes that should be zeroed by now */
     uint64_t hurried_ns;   /* when prealloc_hurry() was first called for this file, or 0 */
@@ -44,9 +44,9 @@ struct prealloc {
     bool waiting;          /* paused until prealloc_throttle() is called */
     bool stopping;
     bool open_error_logged; /* a failure to open the file was logged */
-    uint64_t retry_ns;      /* earliest retry after such a failure */
+    uint64_t retry_ns;      /* earliest time to retry after a failure to open the file */
     bool awaiting_manifest; /* the segment is listed, but the manifest is not durable yet */
-    uint64_t generation;    /* of the manifest that will list it */
+    uint64_t generation;    /* the first manifest generation that lists the segment */
     uint8_t *buffer;        /* PREALLOC_CHUNK zero bytes, allocated while needed */
     struct op op;
 };
@@ -68,8 +68,8 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
  * without more zeros. */
 void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
                        struct kho_now now);
-/* Returns the bytes that should be zeroed by now if the segment is needed however little the log
- * writes. They grow at a low, steady rate from the first call. */
+/* Returns how many bytes should be zeroed by now if the segment is needed even though the log
+ * writes little. The result grows at a low, steady rate from the first call. */
 uint64_t prealloc_hurry(struct prealloc *prealloc, struct kho_now now);
 /* Abandons the segment in progress. The next start removes its temporary file. */
 void prealloc_stop(struct prealloc *prealloc);

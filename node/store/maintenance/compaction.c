@@ -192,8 +192,8 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
     return MANIFEST_NO_SLOT;
 }
 
-/* Reclustering is pointless without the buffer that sorts records by partition. If a collection
- * uses zstd, it also needs the encoder, because LZ4 copies would still be loose (usage.h). */
+/* Returns true if reclustering has its buffer for sorting by partition and, if a collection uses
+ * zstd, the encoder. Without the encoder, the copies would use LZ4 and stay loose (usage.h). */
 static bool can_recluster(struct compaction *compaction)
 {
     return compaction->recluster.memory != NULL &&
@@ -679,7 +679,7 @@ static void reclaim_victim(struct compaction *compaction, struct kho_now now)
     compaction->choose_ns = now.mono_ns;
 }
 
-/* A victim is chosen once per second, and whenever a new segment has been added. */
+/* Returns true if it is time to choose a victim: once per second, and after each new segment. */
 static bool choice_due(const struct compaction *compaction, struct kho_now now)
 {
     return now.mono_ns >= compaction->choose_ns ||

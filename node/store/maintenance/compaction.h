@@ -60,7 +60,7 @@
 enum {
     COMPACT_OUTPUTS = 8,       /* output blocks that can be open at once, one per collection */
     COMPACT_SLICE = 128 << 10, /* bytes of the victim to read per step */
-    SLOWED_SLICE = 16 << 10,   /* the same while slowed for client latency: one block */
+    SLOWED_SLICE = 16 << 10,   /* bytes per step while slowed for client latency: one block */
     COMPACT_COPIES_PER_BLOCK = BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
 };
 
@@ -83,18 +83,18 @@ struct compaction {
     bool out_of_space; /* no segment has space for copies */
     bool reclustering; /* the victim is rewritten to sort its records, not to free space */
     bool rewriting;    /* there is no space to free, so only a rewrite sets the pace */
-    bool rewrite_next; /* the last victim was chosen to free space, so a rewrite gets the next */
+    bool rewrite_next; /* the last victim freed space, so the next is chosen for a rewrite */
     bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */
-    bool victim_has_zstd;        /* a block that was read from the victim had that codec */
+    bool victim_has_zstd;        /* a block read from the victim was compressed with zstd */
     uint32_t zstd_bytes;         /* raw bytes that this step has packed with zstd */
     uint32_t victim;             /* slot of the segment being compacted */
     uint32_t resume_offset;      /* offset of the first uncopied record in the current block */
     uint64_t sequence;           /* sequence of the last commit that carries copies */
     uint64_t choose_ns;          /* when to choose the next victim */
-    uint32_t newest_at_choice;   /* the newest segment at the last choice */
-    uint64_t seal_ns;            /* from when the current segment may be sealed early */
+    uint32_t newest_at_choice;   /* slot of the newest segment when a victim was last chosen */
+    uint64_t seal_ns;            /* earliest time to seal the current segment early */
     uint64_t writing_until_ns;   /* until when clients count as writing, after their last write */
     uint64_t next_ns;            /* when the next slice may be processed */
     uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
@@ -113,7 +113,7 @@ struct compaction {
     struct zstd_encoder *zstd; /* created when it is needed, and freed with `memory` */
     struct compaction_output outputs[COMPACT_OUTPUTS];
     uint64_t started_count;                 /* compactions begun since startup */
-    uint64_t segments, bytes_in, bytes_out; /* totals since startup */
+    uint64_t segments, bytes_in, bytes_out; /* since startup: victims, bytes read, bytes copied */
 };
 
 void compaction_init(struct compaction *compaction, struct store_state *shared, struct log *log,

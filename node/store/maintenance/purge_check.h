@@ -34,8 +34,8 @@ struct purge_check {
  * assigned sequence and its highest durable sequence. */
 void purge_check_step(struct purge_check *purge_check, struct store_state *shared,
                       uint64_t assigned_sequence, uint64_t durable_sequence);
-/* Returns true if purge_check_block() has anything to look for. Tombstones that arrive later are
- * excluded from the current pass. */
+/* Returns true if the index has tombstones; otherwise purge_check_block() can be skipped.
+ * Tombstones that arrive later are excluded from the current pass. */
 bool purge_check_has_tombstones(const struct store_state *shared);
 /* Checks the records of a block that the scrub has read from the segment in `slot`, and opened. */
 void purge_check_block(struct store_state *shared, uint32_t slot, const struct block_header *header,

@@ -21,7 +21,7 @@
 struct reclaim {
     struct store_state *shared;
     struct reader *reader;
-    uint8_t step; /* 0 if idle */
+    uint8_t step; /* the current STEP_* of reclaim.c; 0 if idle */
     uint32_t slot;
     uint64_t id;
     uint64_t generation; /* first manifest generation without the segment */

@@ -2,10 +2,10 @@
 #include "node/store/maintenance/recluster.h"
 
 enum {
-    /* Enough for about one block (45 records of 300 bytes) in each of 4,096 partitions. */
+    /* The largest `raw`: about one block (45 records of 300 bytes) for each of 4,096 partitions. */
     RAW_MAX = 64 << 20,
     RAW_MIN = 256 << 10,
-    RECORD_MEAN = 192 /* with smaller records, `items` fills up before `raw` */
+    RECORD_MEAN = 192 /* assumed record size; with smaller ones, `items` fills before `raw` */
 };
 
 static size_t set_capacity(struct recluster *recluster, uint32_t raw_max)

@@ -33,7 +33,7 @@ static uint64_t abandoned_file(const struct rewrite *rewrite)
     return 0;
 }
 
-/* Compaction keeps a segment if it has lost records there and could not create their marker. */
+/* Lets compaction retry segments that it kept for lack of a damage marker, once markers exist. */
 static void retry_uncompactable(struct store_state *shared, struct kho_now now)
 {
     struct segment *s;

@@ -8,9 +8,9 @@
 
 enum {
     LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
-    URGENT_PERCENT = 15,         /* urgent at this many percentage points above the threshold */
-    /* A segment that is this loose is compacted even under load. Its records were mostly written
-     * one at a time, and take several times the space that they need. */
+    URGENT_PERCENT = 15,         /* compaction is urgent this far above compact_dead_percent */
+    /* A segment with this percentage of loose bytes is compacted even under load. Its records were
+     * mostly written one at a time, and take several times the space that they need. */
     VERY_LOOSE_PERCENT = 33,
     /* An unsealed segment is loose only if its loose bytes reach its size divided by this. */
     OPEN_LOOSE_DIVISOR = 64,

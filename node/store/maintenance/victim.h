@@ -24,8 +24,8 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
 uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
 /* Returns the bytes of small live records that have not been reclustered yet. */
 uint64_t victim_unclustered_bytes(const struct store_state *shared);
-/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none. If
- * `clients_write`, it passes over segments that are only slightly loose (usage.h). */
+/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none. If `clients_write`
+ * is true, being only slightly loose (usage.h) does not qualify a segment. */
 uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
                                         struct kho_now now);
 /* Returns true if packing the records of a segment again is worth the effort (usage.h). */

@@ -108,7 +108,7 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
         if (found != BLOCK_ITER_FOUND)
             return found;
         ret_block->body = bytes + BLOCK_HEADER;
-        /* A block may be peeked at again, but it can be opened only once. */
+        /* block_open() decrypts in place, so a second peek at a block reuses the first result. */
         if (iter->opened != iter->position)
             iter->opened_intact = block_open(&ret_block->header, &iter->identity, bytes);
         iter->opened = iter->position;

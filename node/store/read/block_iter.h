@@ -32,7 +32,7 @@ struct block_iter {
     struct read_window read_window;
     uint32_t slot;
     uint64_t segment;         /* segment id */
-    struct identity identity; /* of the segment's headers */
+    struct identity identity; /* the identity that the segment's headers must have */
     uint64_t position, end;
     uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
     uint64_t opened; /* offset of the last block that was opened in the read buffer, or 0 */

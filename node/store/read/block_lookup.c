@@ -18,7 +18,7 @@ static inline uint64_t version_hash(struct version version)
 {
     return (version.counter ^ (uint64_t)version.writer << 32) * 0x9E3779B97F4A7C15u;
 }
-/* The slot number and the check bits come from different bits of the hash. */
+/* Returns the first slot to probe. It uses other bits of the hash than check_bits_of() does. */
 static inline uint32_t slot_of(const struct block_lookup *lookup, uint64_t hash)
 {
     return (uint32_t)(hash >> 48) & lookup->mask;

@@ -13,7 +13,7 @@
 #include "node/store/read/block_fetch.h"
 #include "node/store/read/block_lookup.h"
 
-enum { COLLISIONS_LOGGED_MAX = 16 }; /* per start of the shard */
+enum { COLLISIONS_LOGGED_MAX = 16 }; /* the most collisions logged per start of the shard */
 
 /* --- Setup and teardown ----------------------------------------------------------------------- */
 
@@ -42,9 +42,9 @@ void reader_fini(struct reader *reader)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-/* Tells apart the records of a block that have the same version. The bits that may come from the
- * key's group are not compared, because they depend on the map, which may have changed since the
- * read began. */
+/* Returns true if the record's key has this fingerprint, to tell apart records of one version. The
+ * bits that may come from the key's group are not compared, because they depend on the map, which
+ * may have changed since the read began. */
 static bool fingerprint_matches(const struct reader *reader, const struct record *r,
                                 struct key_fingerprint fingerprint)
 {
@@ -75,7 +75,7 @@ static void fail_missing_record(struct reader *reader, struct store_read *read, 
     struct store_state *shared = reader->shared;
     unsigned long long id = manifest_segment(&shared->manifest, location_slot(read->location))->id;
     unsigned long long offset = location_offset(read->location);
-    /* A client can construct a collision, and can repeat the read as often as it likes. */
+    /* Log only the first few collisions, because a client can craft one and read it repeatedly. */
     if (collides && reader->collisions++ < COLLISIONS_LOGGED_MAX)
         env_log(
             shared->env, EVENT_ERROR,

@@ -59,7 +59,7 @@ struct reader {
     uint64_t seed; /* seed of the key hash */
     struct fetch *fetches;
     size_t fetch_buffer_bytes; /* buffer size of a fetch that is not wide */
-    struct page reserved_page; /* the reserved page */
+    struct page reserved_page; /* used if there is no memory for a page or a cache block */
     struct queue pages;        /* pages allocated from the heap */
     /* `out_of_memory` means that reads are waiting for the reserved page or for other memory. */
     bool reserved_page_in_use, out_of_memory;

@@ -44,7 +44,7 @@ struct stream {
     struct wire_stream_position position;
     bool open; /* the iterator is open on the segment `position.segment` */
     /* The iterator is known to be at a real block. An offset from a client may point into a value
-     * that imitates a block header, so it counts only once the index has confirmed a block. */
+     * that imitates a block header, so it is trusted only once the index has confirmed a block. */
     bool aligned;
     uint32_t slot;
     bool read_completed; /* a read that the owner was waiting for has completed */

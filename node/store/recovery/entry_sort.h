@@ -18,7 +18,7 @@ struct entry_sort {
     uint32_t count;
 };
 
-/* Returns 0 or -ENOMEM. Call entry_sort_fini() in either case. */
+/* Allocates the buffers. Returns 0 or -ENOMEM. Call entry_sort_fini() in either case. */
 int entry_sort_init(struct entry_sort *sort, struct shard_env *env);
 void entry_sort_fini(struct entry_sort *sort);
 /* Appends an entry for the caller to fill in. The buffer must not be full. */

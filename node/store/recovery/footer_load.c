@@ -199,7 +199,7 @@ static int entries_load(struct footer_load *loader, const struct footer *footer)
     return error;
 }
 
-/* Completes the range of a footer that has been read, and loads its entries if it is valid. */
+/* If a footer that has been read is valid, fills in its footer_range and loads its entries. */
 static int range_load(struct footer_load *loader, const struct footer_read *load)
 {
     struct segment *segment = manifest_segment(&loader->shared->manifest, loader->slot);

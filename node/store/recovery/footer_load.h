@@ -38,12 +38,12 @@ struct footer_load {
     struct footer_range *ranges; /* up to FOOTERS_MAX, sorted by offset */
     uint32_t range_count;
     uint32_t next;                               /* next range whose footer is to be read */
-    struct footer_read loads[FOOTER_LOAD_READS]; /* ring buffer */
+    struct footer_read loads[FOOTER_LOAD_READS]; /* ring buffer of the footer reads */
     uint32_t first_load, load_count, reads_in_flight;
     uint64_t bytes_read;
 };
 
-/* Returns 0 or -ENOMEM. Call footer_load_fini() in either case. */
+/* Initialises the loader. Returns 0 or -ENOMEM. Call footer_load_fini() in either case. */
 int footer_load_init(struct footer_load *loader, struct store_state *shared,
                      struct index_load *index_load);
 void footer_load_fini(struct footer_load *loader);

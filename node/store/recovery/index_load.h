@@ -22,7 +22,7 @@ struct index_load {
     uint64_t epoch;          /* highest epoch under which any record was accepted */
 };
 
-/* Returns 0 or -ENOMEM. Call index_load_fini() in either case. */
+/* Initialises the loader. Returns 0 or -ENOMEM. Call index_load_fini() in either case. */
 int index_load_init(struct index_load *loader, struct store_state *shared);
 void index_load_fini(struct index_load *loader);
 /* Computes `replica_since`. Call it once the map has been loaded. */

@@ -39,9 +39,9 @@ enum {
      * Otherwise the process would hold the memory of both. */
     CHUNK_BYTES = SLAB_LARGE_BYTES,
     CHUNK_ENTRIES = (CHUNK_BYTES - sizeof(struct load_chunk)) / sizeof(struct load_entry),
-    SORTED_CHUNKS_MAX = ENTRY_SORT_ENTRIES / CHUNK_ENTRIES, /* a longer list is distributed */
-    FLUSH_CHUNKS = 16,            /* load_queue_flush() goes on until it has released this many */
-    CHUNKS_PER_FOOTER_ENTRY = 16, /* see load_queue_init() */
+    SORTED_CHUNKS_MAX = ENTRY_SORT_ENTRIES / CHUNK_ENTRIES, /* a list with more chunks is split */
+    FLUSH_CHUNKS = 16,            /* chunks that one load_queue_flush() aims to release */
+    CHUNKS_PER_FOOTER_ENTRY = 16, /* scales the queue's size limit; see load_queue_init() */
     /* Prefetch distances in entries. The CPU's own prefetcher cannot follow so many lists, and
      * stops at the end of each page. */
     WRITE_AHEAD = 8,
@@ -237,10 +237,10 @@ void load_queue_fini(struct load_queue *queue)
     queue->shared = NULL;
 }
 
-/* A flush must not fail if the final index fits into the budget. An entry is larger in the queue
- * than in the index, so a flush needs more memory only for new tables, and for the lists of the
- * lower levels. `memory_allowed` leaves room for the tables. The lists and `bytes_allowed` fit into
- * the amount by which recovery may exceed the budget (store_start()). */
+/* Sets the limits so that no flush fails if the final index fits into the budget. An entry is
+ * larger in the queue than in the index, so a flush needs more memory only for new tables, and for
+ * the lists of the lower levels. `memory_allowed` leaves room for the tables. The lists and
+ * `bytes_allowed` fit into the amount by which recovery may exceed the budget (store_start()). */
 void load_queue_start(struct load_queue *queue)
 {
     const struct map *map = &queue->shared->map;

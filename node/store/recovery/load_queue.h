@@ -38,13 +38,13 @@ struct load_queue {
     uint32_t next_list; /* the list of `top` that is flushed next */
     struct entry_sort sort;
     uint32_t chunk_entries;
-    uint64_t bytes; /* of all chunks */
+    uint64_t bytes; /* memory that all chunks take */
     /* The queue may hold `bytes_max`, but only `bytes_allowed` once the shard uses more than
      * `memory_allowed`. */
     uint64_t bytes_max, bytes_allowed, memory_allowed;
 };
 
-/* Returns 0 or -ENOMEM. Call load_queue_fini() in either case. */
+/* Initialises an empty queue. Returns 0 or -ENOMEM. Call load_queue_fini() in either case. */
 int load_queue_init(struct load_queue *queue, struct store_state *shared);
 /* Discards the entries that are still queued. */
 void load_queue_fini(struct load_queue *queue);

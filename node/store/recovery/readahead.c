@@ -90,7 +90,7 @@ static size_t ready_bytes_from(struct readahead *readahead, uint64_t offset, siz
         const struct readahead_chunk *p = chunk_of(readahead, at);
         if (p->state != CHUNK_READY)
             break;
-        /* Earlier chunks were freed. */
+        /* The chunk cannot hold an earlier part of the file, because those chunks were freed. */
         KHO_ASSERT(p->offset == (at & ~(READAHEAD_CHUNK_BYTES - 1ull)));
         at = p->offset + READAHEAD_CHUNK_BYTES;
     }

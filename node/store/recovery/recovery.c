@@ -202,7 +202,7 @@ static int load_map(struct recovery *recovery)
     struct kho_id cluster = shared->manifest.identity.cluster;
     struct map map;
     int error = KHO_EMALFORMED;
-    KHO_ASSERT(recovery->buffer_bytes >= KHO_MAP_HEADER); /* at least one alignment unit */
+    KHO_ASSERT(recovery->buffer_bytes >= KHO_MAP_HEADER); /* it is at least one alignment unit */
     if (length <= recovery->buffer_bytes)
         error = state_map_copy(shared, bytes, length, &map);
     if (error == 0) {
@@ -512,8 +512,8 @@ static int phase_replay(struct recovery *recovery, struct kho_now now)
     return state != 0 ? state : phase_begin(recovery, PHASE_INDEX);
 }
 
-/* Building a large index takes many seconds, in which the driver must go on handling signals and
- * reporting progress. Each part is therefore followed by a cheap op, whose result is ignored. */
+/* Builds one part of the index, and then queues a cheap op whose result is ignored. A large index
+ * takes many seconds, and the op lets the driver handle signals and report progress meanwhile. */
 static int phase_index(struct recovery *recovery)
 {
     int state = load_queue_flush(&recovery->replay.index_load.queue);

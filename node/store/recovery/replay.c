@@ -473,7 +473,7 @@ static int segment_end(struct replay *replay)
 {
     struct segment *s = replay_segment(replay, replay->slot);
     uint64_t end = replay->gap_start != NO_GAP ? replay->gap_start : replay->limit;
-    /* There are stray bytes after the last commit, so the log must not be appended to here. */
+    /* If there are stray bytes after the last commit, the log must not append to this segment. */
     bool stray_bytes =
         replay->gap_start != NO_GAP && (replay->gap_has_data || replay->gap_has_footer);
     int error = 0;

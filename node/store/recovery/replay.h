@@ -28,7 +28,7 @@ struct replay {
     struct footer_load footer_load;
     bool prescanning, finished;
     uint32_t slot;
-    struct identity identity; /* of the headers in the current segment */
+    struct identity identity; /* the identity that the current segment's headers must have */
     uint8_t step;             /* progress within the current segment (SLOT_*) */
     /* Index in footer_load.ranges of the next range that a valid footer covers. The blocks are read
      * up to its start. */

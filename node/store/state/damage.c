@@ -133,7 +133,7 @@ static void report_range(struct store_state *shared, const struct damage_found *
             (unsigned long long)damage.marker);
 }
 
-/* `found` is sorted by location, and its ranges do not overlap. */
+/* Does damage_record() for all ranges in `found`, which are sorted by location and disjoint. */
 static bool record_ranges(struct store_state *shared, struct damage_found *found, uint32_t count,
                           struct kho_now now)
 {

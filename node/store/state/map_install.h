@@ -22,7 +22,7 @@ void map_install_fini(struct map_install *map_install);
 /* Starts an installation. Returns the same codes as store_map_set(). */
 int map_install_start(struct map_install *map_install, const uint8_t *bytes, size_t length,
                       struct kho_now now, bool *ret_done);
-/* Reports that a manifest was written (status 0) or could not be. Returns true if that ends the
+/* Handles the result of a manifest write (`status` 0 is success). Returns true if that ends the
  * installation; *ret_status is then as for map_install_completed(). */
 bool map_install_manifest_written(struct map_install *map_install, uint64_t generation, int status,
                                   int *ret_status);

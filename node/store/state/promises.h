@@ -30,10 +30,10 @@ enum {
 };
 
 struct promise_entry {
-    uint64_t counter; /* its top bit is set if the promise is a reader's */
+    uint64_t counter; /* the promised ballot's counter; the top bit marks a reader's promise */
     uint32_t writer;
     uint16_t tag;           /* bits of the key's hash that did not select the bucket */
-    uint16_t hold_start_ms; /* monotonic time modulo 2^16, or 0 if there is no hold */
+    uint16_t hold_start_ms; /* when the hold began (monotonic, modulo 2^16), or 0 for no hold */
 };
 
 struct promise_bucket {
@@ -42,11 +42,11 @@ struct promise_bucket {
 
 /* The length of one collection's holds. */
 struct promise_hold {
-    uint16_t extra_ms; /* beyond PROMISE_HOLD_MS */
-    uint16_t set_s;    /* when it was last set, in monotonic time modulo 2^16 */
+    uint16_t extra_ms; /* how much longer than PROMISE_HOLD_MS a hold lasts */
+    uint16_t set_s;    /* when `extra_ms` was last set, in monotonic time modulo 2^16 */
 };
 
-/* The struct must not move, because it may point into itself. */
+/* All promises of a shard. The struct must not move, because it may point into itself. */
 struct promises {
     struct shard_env *env;
     uint64_t seed;
@@ -54,12 +54,12 @@ struct promises {
     uint32_t bucket_count;
     uint64_t floor;
     uint64_t ceiling;                /* a floor at this counter would cover all current promises */
-    uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
+    uint64_t fences[PROMISE_FENCES]; /* fence counters, indexed by collection id % PROMISE_FENCES */
     struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
     uint32_t region_count; /* 0 if all collections share the whole table */
     /* The id of each region's collection, in ascending order. */
     uint32_t regions[KHO_MAP_COLLECTIONS_MAX];
-    /* Indexed by region, or without regions by the collection's id, modulo their number. */
+    /* Hold lengths, indexed by region or, without regions, by collection id % the array size. */
     struct promise_hold holds[KHO_MAP_COLLECTIONS_MAX];
 };
 
@@ -97,16 +97,16 @@ void promises_release(struct promises *promises, uint32_t collection, struct key
 /* A reader is a client that gets a signed promise (R11). Readers give way to writers, so that no
  * flood of their requests can stop a writer. */
 
-/* Like promises_give(), but without a hold. */
+/* Like promises_give(), but marks the promise as a reader's and starts no hold. */
 void promises_give_reader(struct promises *promises, uint32_t collection,
                           struct key_fingerprint key, struct version ballot);
 /* Notes that a writer was refused. If the key's promise is a reader's, readers may not raise it for
- * PROMISE_HOLD_MS and PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
+ * PROMISE_HOLD_MS + PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns);
 /* Returns true if a reader must wait because a writer was refused, or because its promise would
  * replace that of a writer whose hold has ended less than PROMISE_READER_WAIT_MS ago. `version` is
- * the key's, which shows whether its own writer has finished. */
+ * the key's current version, which shows whether the key's writer has finished. */
 bool promises_reader_waits(const struct promises *promises, uint32_t collection,
                            struct key_fingerprint key, struct version version, uint64_t mono_ns);
 

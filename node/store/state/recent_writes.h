@@ -21,21 +21,21 @@ struct recent_write {
     uint64_t fingerprint_high;
     uint64_t older_bound; /* no older write in the partition has a higher counter */
     uint32_t collection;
-    uint16_t older_distance; /* to the partition's previous write; 0 if that is not in the ring */
+    uint16_t older_distance; /* how many writes ago the partition's previous one was; 0 if gone */
     uint8_t fingerprint_low;
 };
 
 struct recent_partition {
     uint64_t bound;  /* no write in the partition has a higher counter */
-    uint64_t newest; /* the number of its newest write; 0 if there is none */
+    uint64_t newest; /* the serial number of the partition's newest write; 0 if there is none */
 };
 
-/* A zeroed struct has no ring. */
+/* The ring and the head of each partition's chain. A zeroed struct has no ring. */
 struct recent {
     struct recent_write *writes; /* indexed by a write's number modulo `capacity` */
     struct recent_partition *partitions;
     uint32_t capacity, partition_count;
-    uint64_t count; /* the number of the newest write; the first has 1 */
+    uint64_t count; /* the serial number of the newest write; numbers start at 1 */
 };
 
 /* Returns the memory that recent_init() takes. */

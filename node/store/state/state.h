@@ -59,7 +59,7 @@ struct store_state {
     uint64_t disk_total;         /* the file system's size at that check; 0 before the first */
     struct map map;              /* the current map; `bytes` is NULL if there is none */
     int self;                    /* this node's index in the map, or -1 */
-    uint64_t epoch;              /* of the current map, or 0 */
+    uint64_t epoch;              /* epoch of the current map, or 0 */
     /* Some partition's own purge watermark is above the map's, which normally is the highest.
      * Writes are then checked against both. */
     bool watermark_above_map;
@@ -67,7 +67,7 @@ struct store_state {
     struct recent recent;      /* the latest writes, for the feed */
     struct zstd_decoder *zstd; /* for block_unpack() */
     bool no_space;             /* the disk had no space for the next segment */
-    bool no_space_logged;      /* that was logged; reset when a segment is created */
+    bool no_space_logged;      /* `no_space` was logged; reset when a segment is created */
     /* When a new key was last refused for lack of memory; 0 if not recently. */
     uint64_t memory_full_ns;
     uint64_t damaged_values;
@@ -115,7 +115,7 @@ static inline void state_push_op(struct store_state *shared, struct op *op, enum
     env_push_op(shared->env, op);
 }
 
-/* Initialises a writer whose ops belong to the store. */
+/* Initialises an atomic file writer so that it queues its ops with state_push_op(). */
 void state_atomic_file_init(struct store_state *shared, struct atomic_file *writer,
                             enum file_kind kind, int32_t file);
 

@@ -14,8 +14,8 @@ struct store_entry {
     struct key_hash hash;
     uint32_t partition;
     int status; /* non-zero if the caller has refused the record; it is then in no block */
-    uint64_t purge_generation; /* set by the caller; see store_write() */
-    uint8_t replicas;          /* for the caller's use */
+    uint64_t purge_generation; /* set by the caller: the value the client saw (store_write()) */
+    uint8_t replicas;          /* the collection's replica count; used only by handle_write.c */
     bool new_key;              /* set by the store: memory for a new index entry is needed */
 };
 
@@ -29,7 +29,7 @@ struct store_read {
     const uint8_t *key;
     uint16_t key_len;
     bool sequential; /* part of a full scan, so the record is unlikely to be read again soon */
-    void *owner;     /* for the caller's use */
+    void *owner;     /* identifies the caller; store_next_done() returns it unchanged */
 
     /* The result. `status` is one of:
      * - 0: `state` is ABSENT, PRESENT or TOMBSTONE. For the last two, `record` is set, and its key
@@ -43,7 +43,7 @@ struct store_read {
 
     /* Set by store_lookup(): the length of the header and value; 0 if nothing will be read. */
     uint32_t record_len;
-    bool has_value; /* likewise: a record will be read, and it is not a tombstone */
+    bool has_value; /* set by store_lookup(): a record will be read, and it is not a tombstone */
 
     /* Private to the store. */
     bool looked_up; /* store_lookup() was called */

@@ -27,8 +27,8 @@
 enum {
     /* A segment is worth packing again if at least this percentage of it is loose. */
     LOOSE_PERCENT = 5,
-    /* While clients write, it must be this loose. Their commits would get between the copies and
-     * make the new segment loose too, so that the same records would be packed again and again. */
+    /* The threshold while clients write. Their commits land between the copies and make the new
+     * segment loose too, so a low threshold would pack the same records again and again. */
     LOOSE_PERCENT_WHILE_WRITING = 20
 };
 
