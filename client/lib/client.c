@@ -378,8 +378,8 @@ void client_denial(const struct client *client, const struct client_done *done,
     denial_describe(client, done->verb, done->collection, ret_text);
 }
 
-/* If a callback submits a call that ends immediately, its result waits for the end of the next
- * step. Otherwise a caller that retries at once would starve the network and the timers. */
+/* Takes the next result. A call that a callback submits is delivered only after the next step, even
+ * if it ends at once. Otherwise a caller's retries could starve the network and the timers. */
 bool client_next_done(struct client *client, struct client_done *ret_done)
 {
     client_release_delivered(client);

@@ -99,7 +99,7 @@ void client_on_capacity(struct client *client, void *context);
 void client_close(struct client *client, void *context, struct kho_now now);
 bool client_closed(const struct client *client);
 
-/* Writes who lacks which right or role, for a result with the status KHO_EDENIED. */
+/* Explains a result with the status KHO_EDENIED in `ret_text`: who lacks which right or role. */
 void client_denial(const struct client *client, const struct client_done *done,
                    char ret_text[CLIENT_DENIAL_SIZE]);
 

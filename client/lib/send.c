@@ -31,7 +31,7 @@
 /* A large value counts as at most this many bytes towards SESSION_BYTES_MAX, so that it does not
  * block small requests. */
 #define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
-#define SEND_READS_MAX   1024u /* per frame; responses are larger than requests */
+#define SEND_READS_MAX   1024u /* READs per frame; low, as responses are larger than requests */
 /* A session stops deferring once this many writes wait, or after this time. The time limit keeps a
  * key whose replicas are silent from blocking the other keys of its call. */
 #define SEND_DEFERRED_MAX 128u
@@ -259,8 +259,7 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
     return true;
 }
 
-/* Adds one frame of replica ops of one kind. Returns 1, 0 if no frame can be added now, or
- * -ENOMEM. */
+/* Adds one frame of replica ops of one kind. Returns 1 if it did, 0 if it cannot, or -ENOMEM. */
 static int send_key_op_frame(struct client *client, struct session *session,
                              struct send_buffer *block, enum replica_op_kind kind,
                              struct kho_now now)

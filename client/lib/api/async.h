@@ -42,8 +42,8 @@ struct kho {
     struct etcd *etcd;               /* NULL unless the option etcd is set */
     unsigned closing;                /* how many of `net` and `etcd` are still closing */
     struct secure *secure;           /* NULL unless the option certs is set */
-    struct kho_event certs_event;    /* not delivered yet, unless its level is 0 */
-    char denial[CLIENT_DENIAL_SIZE]; /* see kho_denial() */
+    struct kho_event certs_event;    /* a certificate reload's undelivered event; level 0 if none */
+    char denial[CLIENT_DENIAL_SIZE]; /* the text that kho_denial() returns */
     struct callback capacity;
     struct callback closed;
     struct callback delivered; /* if set, runs after the callbacks of each step */

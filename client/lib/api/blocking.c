@@ -19,7 +19,7 @@
 struct kho_blocking_scan {
     struct kho_blocking *client;
     struct kho_heap heap;
-    struct kho_request request; /* for the next page, without its deadline */
+    struct kho_request request; /* the request for the next page; each call adds its deadline */
     struct kho_feed_cursor from;
     char collection[];
 };
@@ -53,7 +53,7 @@ static const char *detail_of(const struct kho_completion *completion)
     return completion->detail;
 }
 
-/* Ends a call that has no results. */
+/* Fails a call without results: returns `status`, and stores it in `ret` unless that is NULL. */
 static int call_reject(int status, struct kho_completion *ret)
 {
     detail_set(NULL);
@@ -62,7 +62,7 @@ static int call_reject(int status, struct kho_completion *ret)
     return status;
 }
 
-/* Performs a request and returns its status. If `single` is set, that is its record's status. */
+/* Performs a request and returns its status, or with `single` the status of its only record. */
 static int call(struct kho_blocking *client, struct kho_request request, bool single,
                 struct kho_completion *ret)
 {

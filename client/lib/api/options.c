@@ -25,7 +25,7 @@ struct setting {
     char problem[ADDRESS_MESSAGE_SIZE];
 };
 
-/* Each parser returns NULL, or leaves the member untouched and returns what is wrong. */
+/* Each parser sets s->member and returns NULL, or leaves it untouched and returns an error text. */
 
 static const char *parse_text(struct setting *s)
 {

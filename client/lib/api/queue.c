@@ -100,8 +100,7 @@ static bool table_resize(struct kho_queue *q, unsigned bits)
     return true;
 }
 
-/* Creates a job, and enters it into the table unless `tag` is 0. Returns NULL if memory runs
- * out. */
+/* Creates a job and, unless `tag` is 0, adds it to the table. Returns NULL if memory runs out. */
 static struct job *job_create(struct kho_queue *q, uint64_t tag, int operation)
 {
     struct queue *spare = queue_pop(&q->spare);
@@ -117,7 +116,7 @@ static struct job *job_create(struct kho_queue *q, uint64_t tag, int operation)
     if (tag == 0)
         return job;
     if (++q->job_count > (size_t)1 << q->bucket_bits)
-        (void)table_resize(q, q->bucket_bits + 1); /* longer chains are only slower */
+        (void)table_resize(q, q->bucket_bits + 1); /* a failure only makes lookups slower */
     *table_find(q, tag) = job;
     return job;
 }

@@ -44,12 +44,12 @@ struct kho_queue {
     struct queue line;      /* jobs that wait for room, oldest first */
     struct queue reserved;  /* jobs that have got room, but have not been submitted again */
     struct queue accepted;  /* jobs that the client's thread has yet to start */
-    struct queue cancelled; /* jobs that it has yet to cancel */
+    struct queue cancelled; /* jobs that the client's thread has yet to cancel */
     struct queue completed; /* jobs whose completions kho_queue_take returns */
     struct queue events;    /* jobs that carry log events */
     struct queue spare;     /* jobs for reuse */
     size_t event_count, spare_count;
-    uint64_t bytes;        /* the cost of the jobs that have room */
+    uint64_t bytes;        /* the bytes that jobs have reserved out of `bytes_max` */
     uint64_t expiry_ns;    /* when to look for expired jobs in `line` and `reserved` next */
     size_t burst_expected; /* the requests to accept before the client's thread is woken */
     bool wake_wanted, wake_written;
@@ -60,7 +60,7 @@ struct kho_queue {
 
 /* --- queue.c, for the client's thread --------------------------------------------------------- */
 
-/* What the client's thread has to do. The lists are of jobs, by `link` and by `cancel_link`. */
+/* The jobs that the client's thread must start (linked by `link`) or cancel (by `cancel_link`). */
 struct queue_work {
     struct queue accepted;
     struct queue cancelled;
@@ -75,7 +75,7 @@ void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
  * to wait for a burst of requests, it returns their number, and otherwise 0. The thread must then
  * soon call queue_end_burst() and collect work, because it may not be woken. */
 size_t queue_publish(struct kho_queue *q, struct queue *ended);
-/* Makes each request wake the thread again. */
+/* Ends the wait for a burst of requests, so that each request wakes the client's thread again. */
 void queue_end_burst(struct kho_queue *q);
 /* Adds a copy of the event to the completions. It is dropped if memory runs out. */
 void queue_publish_event(struct kho_queue *q, const struct kho_event *event);

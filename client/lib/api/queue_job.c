@@ -135,7 +135,7 @@ static const void *bytes_copy(uint8_t **at, const void *bytes, size_t len)
     return copy;
 }
 
-/* Copies the items to `items`, and what they point to behind them. Returns the end of the copy. */
+/* Copies the items to `items`, followed by their keys, values and tokens. Returns the end. */
 static uint8_t *items_copy(const struct kho_request *request, struct kho_item *items)
 {
     size_t count = item_count(request);

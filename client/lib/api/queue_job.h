@@ -41,7 +41,7 @@ struct job {
     struct queue link;
     struct kho_queue *queue;
     uint64_t deadline_ns;
-    struct kho_request request; /* points into `input` */
+    struct kho_request request; /* a copy of the caller's request; its data is in `input` */
     void *input;
     kho_call_id call;
     struct kho_completion completion;
@@ -65,7 +65,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost);
  * stored record is never reported as -ENOMEM. Returns 0 or -ENOMEM. */
 int job_copy_request(struct job *job, const struct kho_heap *heap,
                      const struct kho_request *request);
-/* Frees the copy, once the client has made its own. */
+/* Frees the job's copy of the request's data, once the client core has made its own. */
 void job_release_request(struct job *job, const struct kho_heap *heap);
 
 /* Copies results into the job's completion. Returns the number of records whose status is not 0,

@@ -27,7 +27,7 @@ struct open_scan {
     uint64_t number;
     struct kho_scan *scan;
     struct kho_feed *feed;
-    struct kho_feed_cursor cursor; /* of the latest page that the program has received */
+    struct kho_feed_cursor cursor; /* the feed's cursor from the latest page that was delivered */
     bool page_lost; /* a page could not be copied, so continuing would skip its records */
 };
 
@@ -161,7 +161,7 @@ static int scan_open(struct kho_queue *q, const struct kho_request *request,
     return 0;
 }
 
-/* Unlike a scan, a feed survives a lost page: it is opened again at the cursor before that page. */
+/* Requests a feed's next page. If a page was lost, it first reopens the feed before that page. */
 static int feed_next(struct kho *client, struct open_scan *open, struct job *job,
                      uint32_t deadline_ms)
 {
@@ -177,8 +177,8 @@ static int feed_next(struct kho *client, struct open_scan *open, struct job *job
     return kho_feed_next(client, open->feed, deadline_ms, on_feed, job, &job->call);
 }
 
-/* Requests the next page of a scan or a feed. If a scan request has the number of a feed, or the
- * reverse, the pointer that it needs in struct open_scan is NULL, which gives -EINVAL. */
+/* Requests the next page of a scan or a feed. Returns -EINVAL if a scan request names an open feed,
+ * or the reverse, because kho_scan_next() or kho_feed_next() is then called with NULL. */
 static int scan_next(struct kho_queue *q, struct job *job, uint32_t deadline_ms)
 {
     struct kho *client = q->thread.client;
@@ -227,8 +227,8 @@ static int collections_store(struct job *job, struct kho *client)
     return 0;
 }
 
-/* Listing the collections does not need the map authority. Without it, the client has the newest
- * map of the reachable nodes, which is the map that reads and writes use. */
+/* Ends a job that lists the collections, after its map refresh. If the map authority is unusable,
+ * it lists those in the newest map of the reachable nodes, which reads and writes use too. */
 static void on_refreshed(struct kho *client, int status, void *arg)
 {
     bool usable = status == 0 || status == KHO_EAUTHORITYUNREACHABLE || status == KHO_EETCD ||
@@ -250,7 +250,7 @@ static int counters_store(struct job *job, struct kho *client)
 
 /* --- Starting a job --------------------------------------------------------------------------- */
 
-/* Starts a call whose public function does not return the id that a cancellation needs. */
+/* Starts a call directly in the core, because its public function returns no id for cancelling. */
 static int job_submit_to_core(struct job *job, struct kho *client, uint32_t deadline_ms,
                               struct kho_now now)
 {

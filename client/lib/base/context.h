@@ -73,8 +73,7 @@ struct call_table {
     uint32_t capacity;
 };
 
-/* The writes in flight, indexed by key, so that writes to one key are sent in order
- * (key_queue.c). */
+/* The writes in flight by key, so that the writes to one key are sent in order (key_queue.c). */
 struct key_queue_table {
     struct key_op **buckets;
     uint32_t bucket_count; /* a power of two */
@@ -101,9 +100,9 @@ struct newer_map {
 struct client {
     struct kho_heap heap;
     const struct rpc_hooks *hooks; /* how client/lib/rpc calls the directories above it */
-    struct kho_random random;      /* predictable from its output; see client_random_id() */
+    struct kho_random random;      /* a predictable generator; for ids, use client_random_id() */
     struct {
-        void (*fill)(void *to, size_t len); /* NULL in a simulation */
+        void (*fill)(void *to, size_t len); /* supplies random bytes for `ids`; NULL if simulated */
         struct kho_id ids[16];
         uint32_t left;
     } entropy;
@@ -134,14 +133,14 @@ struct client {
     uint32_t compress_min;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;
-    struct queue outbox; /* of struct client_op */
+    struct queue outbox; /* the struct client_op entries that the driver has yet to take */
 
     /* Replicas in this zone are read first; if it is empty, reads rotate among all replicas. */
     char zone[33];
 
     /* Access to etcd, for clusters in which etcd is the map authority. */
     bool has_etcd;
-    struct queue etcd_outbox;      /* of struct etcd_op, linked by `link` */
+    struct queue etcd_outbox;      /* the etcd ops that the driver has yet to take, by `link` */
     struct queue etcd_ops;         /* all etcd ops that have not ended, linked by `ops_link` */
     struct etcd_watch *etcd_watch; /* NULL if etcd is not configured */
 
@@ -153,7 +152,7 @@ struct client {
     struct endpoint **endpoints; /* indexed like the nodes of the map */
     uint32_t endpoint_count;
     const struct crypto *crypto; /* NULL if the client has no certificate */
-    bool certificate_renewed;    /* a reload has changed it, and it has signed no map since */
+    bool certificate_renewed;    /* our certificate has changed, and has signed no map yet */
     uint32_t crypto_serial;      /* counts the replacements of `crypto` */
     uint64_t trust_due_ns;       /* when trust_step() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
@@ -163,7 +162,7 @@ struct client {
     struct endpoint *adhoc_endpoints;
     struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */
     struct queue sessions;          /* all sessions, in order of creation */
-    struct session **conns;         /* by connection handle */
+    struct session **conns;         /* the sessions, indexed by connection handle */
     uint32_t conn_capacity;
     uint32_t read_rotation;       /* selects the replica that reads go to first */
     uint32_t rotation_reads_left; /* reads until `read_rotation` advances */
@@ -175,16 +174,15 @@ struct client {
     /* The client relays maps only after its first read, write or map refresh (relay.h). */
     bool relay_enabled;
 
-    /* A map refresh: the client requests a newer map, because a call names an unknown
-     * collection. */
+    /* A map refresh: the client requests a newer map because a call's collection is unknown. */
     uint32_t refreshes_pending; /* nodes that have not responded yet */
     uint64_t refresh_ns;        /* when the refresh began */
     bool refresh_has_waiters;   /* some call waits for the refresh */
 
     /* Calls. */
-    struct queue calls;          /* in flight, in order of submission */
-    struct queue ended;          /* ended in this step; moved to `deliverable` when the step ends */
-    struct queue deliverable;    /* waiting for client_next_done() */
+    struct queue calls;          /* the calls in flight, in order of submission */
+    struct queue ended;          /* calls ended in this step; its end moves them to `deliverable` */
+    struct queue deliverable;    /* ended calls that wait for client_next_done() */
     struct call *last_delivered; /* the call whose result client_next_done() returned last */
     /* The calls on records that the client makes for its own use: those in flight, and those whose
      * owners are told at the end of the step. */
@@ -206,13 +204,12 @@ struct client {
     uint64_t inflight_bytes;
     uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
     struct queue retained;   /* the retained calls, oldest first */
-    /* The number of writes that the client stopped sending before all R replicas had acknowledged
-     * them. */
+    /* The number of writes that the client stopped sending before all replicas acknowledged. */
     uint64_t writes_abandoned;
     uint64_t writes_abandoned_reported; /* how many of those a flush has reported */
     uint64_t write_serial;              /* serial number of the latest writing call */
     uint64_t unsettled_writes;          /* write calls that are still being sent to some replica */
-    struct queue flushes;               /* of struct flush, in order of submission */
+    struct queue flushes;               /* the flushes in progress, in order of submission */
     bool flush_due; /* some flush has nothing left to wait for, and ends with this step */
 
     /* The results that client_on_capacity() and client_close() request. They are embedded here so

@@ -58,8 +58,7 @@ struct etcd_op {
     void *owner;
 };
 
-/* Creates an op with a copy of `data`, and queues it in the outbox. Returns NULL if memory runs
- * out. */
+/* Queues a new op with a copy of `data` in the outbox. Returns NULL if memory runs out. */
 struct etcd_op *etcd_op_submit(struct client *client, enum etcd_op_kind kind, uint64_t revision,
                                const uint8_t *data, uint32_t len, etcd_op_fn callback, void *owner);
 /* Drops an op in flight, so that its callback no longer runs. NULL is allowed. */

@@ -70,9 +70,9 @@ void flush_settled(struct client *client, uint64_t serial)
     }
 }
 
-/* Flushes end here, at the end of a step, and not in flush_settled(). That function may run during
- * an iteration over client->calls. Ending a flush there could remove the iteration's next element
- * from the list. */
+/* Ends the finished flushes at the end of a step. flush_settled() cannot do that, because it may
+ * run during an iteration over client->calls. Ending a flush there could remove the iteration's
+ * next element from the list. */
 void flushes_end(struct client *client)
 {
     if (!client->flush_due)

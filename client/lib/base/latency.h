@@ -31,8 +31,7 @@ struct latency {
 
 /* Adds a sample. Returns true if latency_p99() has been updated. */
 bool latency_add(struct latency *latency, uint64_t took_ns, uint64_t now_ns);
-/* Returns the upper bound of the bucket that contains the 99th percentile, or 0 if it is
- * unknown. */
+/* Returns the upper bound of the 99th percentile's bucket, or 0 if it is not known yet. */
 uint64_t latency_p99(const struct latency *latency);
 
 #define LATENCY_MINUTE_NS UINT64_C(60000000000)

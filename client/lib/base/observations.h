@@ -37,7 +37,7 @@ struct node_observations {
     struct outage outage;
 };
 
-/* How the record of a write or of a read has ended. Writes use enum kho_outcome. */
+/* The outcome of reading one record. The counters of writes use enum kho_outcome instead. */
 enum read_outcome { READ_FOUND, READ_NOT_FOUND, READ_FAILED, RECORD_OUTCOMES };
 
 struct verb_observations {

@@ -104,7 +104,7 @@ struct client_done {
         struct kho_node_change_result member;
         struct kho_rebalance_status rebalance;
         struct kho_lease lease;
-        const struct kho_receipt *receipt; /* NULL if there is nothing to store */
+        const struct kho_receipt *receipt; /* an erasure's receipt, or NULL if there is none */
         struct {
             const char *message; /* empty on success */
             const uint8_t *map;  /* the cluster's map; NULL unless the cluster exists */

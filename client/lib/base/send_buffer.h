@@ -15,9 +15,7 @@ struct send_buffer {
     uint8_t bytes[KHO_FRAME_MAX];
 };
 
-/* Returns an empty buffer, which the caller owns until send_buffer_put(), or NULL if memory is
- * out.
- */
+/* Returns an empty buffer that the caller owns until send_buffer_put(); NULL if out of memory. */
 struct send_buffer *send_buffer_get(struct client *client);
 /* Returns a buffer to the pool, or frees it if the pool is full. */
 void send_buffer_put(struct client *client, struct send_buffer *block);

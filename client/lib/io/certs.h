@@ -7,9 +7,9 @@
 #include <internal/security/credentials.h>
 
 struct certs {
-    char directory[PATH_MAX];        /* absolute, so that the program may call chdir() */
+    char directory[PATH_MAX];        /* an absolute path, so that the program may call chdir() */
     struct credentials *credentials; /* a reference, or NULL if nothing is loaded */
-    uint64_t stamp;                  /* of the files from which `credentials` were loaded */
+    uint64_t stamp;                  /* credentials_files_stamp() when `credentials` were loaded */
 };
 
 /* Loads a directory. Returns 0, or an error of credentials_load() with a sentence in `ret_error`,

@@ -5,11 +5,11 @@
 #ifndef KHO_CLIENT_LIB_IO_LIBCURL_H
 #define KHO_CLIENT_LIB_IO_LIBCURL_H
 
-/* The replacement for CURLOPT_PROTOCOLS is missing before libcurl 7.85. */
+/* We use the deprecated CURLOPT_PROTOCOLS, because its replacement needs libcurl 7.85. */
 #define CURL_DISABLE_DEPRECATION
 #include <curl/curl.h>
 
-/* The library that is loaded may be newer than these headers. */
+/* Define an option that old headers lack, because the library loaded at run time may be newer. */
 #if !CURL_AT_LEAST_VERSION(7, 87, 0)
 #define CURLOPT_QUICK_EXIT ((CURLoption)(CURLOPTTYPE_LONG + 322))
 #endif
@@ -34,7 +34,7 @@
     X(slist_free_all)                                                                              \
     X(version_info)
 
-/* The compiler does not check the variable arguments of these calls. A number must be a long. */
+/* Pointers to libcurl's functions. Their variable arguments are unchecked: pass numbers as long. */
 struct libcurl {
 #define LIBCURL_MEMBER(name) __typeof__(curl_##name) *name;
     LIBCURL_FUNCTIONS(LIBCURL_MEMBER)

@@ -36,7 +36,7 @@ enum {
     CONNS_MAX = 1 << 20,
     ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
     LOOP_HANDLES = 4,             /* the timer and the prepare, check and idle hooks */
-    SLOW_POLL_NS = 50000000,      /* see net_may_tick() */
+    SLOW_POLL_NS = 50000000,      /* a slower poll defers the tick (net_may_tick()) */
     TICKS_DEFERRED_MAX = 3,
     /* A step repeats its work (net_round()) at most this often. Further work waits for the next
      * step, after a non-blocking poll. */
@@ -474,8 +474,7 @@ static void conn_resolved(struct conn *conn, int error)
     conn_begin(conn);
 }
 
-/* Converts libuv's status of a lookup that returned no address into the error for the CONNECT
- * op. */
+/* Converts libuv's status of a lookup that found no address into the CONNECT op's error. */
 static int lookup_error(int status)
 {
     switch (status) {
@@ -692,8 +691,7 @@ static void net_set_timer(struct net *net)
         net->timer_ms = 0;
         return;
     }
-    /* libuv uses the same monotonic clock, in milliseconds, cached at the start of the
-     * iteration. */
+    /* libuv's time is our monotonic clock in milliseconds, cached when an iteration starts. */
     uint64_t at = deadline / 1000000u + 1, now = uv_now(net->loop);
     at = kho_max(at, now + 1);
     if (at == net->timer_ms)

@@ -24,11 +24,11 @@ struct channel {
     struct tls *tls;           /* NULL until TCP has connected */
     struct client_op *connect; /* the core's CONNECT op, during the handshake */
     struct queue sends;        /* the core's SEND ops */
-    bool first_encrypted;      /* the first of `sends` is in the output of `tls` */
-    struct client_op records;  /* our own SEND op; its length is 0 unless it is in flight */
+    bool first_encrypted;      /* the first op in `sends` has been encrypted into `tls` */
+    struct client_op records;  /* our SEND op for the TLS records; `len` is 0 unless in flight */
     struct queue ready_link;   /* in secure->ready */
-    bool ended; /* it has failed or is being closed, so the core gets no more input */
-    bool mute;  /* nothing more is sent */
+    bool ended; /* the channel has failed or is closing, so the core gets no more input */
+    bool mute;  /* the channel sends nothing more */
 };
 
 struct secure {
@@ -40,19 +40,19 @@ struct secure {
     struct channel **channels; /* indexed by handle; NULL if the handle is unused */
     uint32_t channel_capacity;
     struct queue ready; /* channels that may have something to send */
-    bool alert_queued;  /* see filter_next_op() */
+    bool alert_queued;  /* a failed handshake's alert must go out first (filter_next_op()) */
 
     struct certs certs;
     uint64_t check_ns;       /* when to look at the files again */
-    uint64_t rejected_stamp; /* of the files that have last failed to load */
-    uint64_t report_ns;      /* when to report those files, or UINT64_MAX */
+    uint64_t rejected_stamp; /* credentials_files_stamp() of the last files that failed to load */
+    uint64_t report_ns;      /* when to report the rejected files, or UINT64_MAX */
 
     uint8_t plain[PLAIN_BYTES];
 };
 
 /* --- Reloading -------------------------------------------------------------------------------- */
 
-/* Returns true if the files were loaded. */
+/* Loads the certificate files again. Returns true if they have replaced the old credentials. */
 static bool reload(struct secure *secure, struct kho_now now)
 {
     char problem[CREDENTIALS_ERROR_SIZE];
@@ -69,8 +69,8 @@ static bool reload(struct secure *secure, struct kho_now now)
     return error == 0;
 }
 
-/* Files that were rejected are tried again once per interval, because a certificate that is not
- * valid yet becomes valid without any change. */
+/* Reloads the certificate files if they have changed. Rejected files are retried once per interval,
+ * because a certificate that is not valid yet becomes valid without any change. */
 static void check_files(struct secure *secure, struct kho_now now)
 {
     uint64_t stamp = credentials_files_stamp(secure->certs.directory);
@@ -100,7 +100,7 @@ static struct channel *channel_find(const struct secure *secure, int32_t conn)
     return (uint32_t)conn < secure->channel_capacity ? secure->channels[conn] : NULL;
 }
 
-/* Returns false if memory runs out. */
+/* Creates the channel for the connection handle `conn`. Returns false if memory runs out. */
 static bool channel_create(struct secure *secure, int32_t conn)
 {
     const struct kho_heap *heap = &secure->net->heap;
@@ -228,7 +228,7 @@ static void channel_connected(struct secure *secure, struct channel *channel, st
         op_end(secure, op, op->result != 0 ? op->result : -ECANCELED, now);
         return;
     }
-    /* A node may have closed the previous connection because the old certificate was revoked. */
+    /* Look for a new certificate: a node may have disconnected us because ours was revoked. */
     check_files(secure, now);
     channel->connect = op;
     fork_guard_enter();

@@ -122,7 +122,7 @@ static uint64_t ballot_node_time(const struct client *client, const struct key_o
                                  struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
-    /* A report must not become outdated while the key op waits for the others. */
+    /* While the key op waits for the nodes' times, judge their age as of when it asked. */
     uint64_t asked_ns =
         proposer->step == PROPOSER_AWAITING_CLOCKS ? proposer->drawn_ns : now.mono_ns;
     uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
@@ -192,7 +192,8 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
         clock_relay_start(client, wall_ms, now);
 }
 
-/* Notes whether an attested ballot may exceed the counter that a replica has reported (R11.7). */
+/* Puts the replica in `far_replicas` if no attested ballot may exceed its `counter` (R11.7), and
+ * removes it otherwise. */
 static void ballot_note_reach(const struct client *client, struct replica_op *replica_op,
                               uint64_t counter, struct kho_now now)
 {
@@ -404,7 +405,7 @@ static bool ballot_is_outdated(const struct client *client, const struct key_op 
     return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(client, key_op, now);
 }
 
-/* Continues the ballot of a catch-up, which is useless without the promises of all replicas. */
+/* Waits or backs off, for a catch-up's ballot that lacks a promise. It needs all replicas. */
 static void ballot_await_all(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -457,7 +458,7 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
     }
 }
 
-/* Returns why the response is no promise that the ballot can use, or WIRE_PROMISED. */
+/* Returns WIRE_PROMISED if the response is a usable promise, and otherwise why it is not. */
 static enum wire_refusal ballot_refusal(const struct proposer *proposer,
                                         const struct wire_prepare_response *response)
 {
@@ -623,7 +624,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
             cas_applied(client, key_op, now);
         return;
     }
-    /* Even if the ballot is lost, further refusals can prove that no replica has the proposal. */
+    /* Wait even if the ballot is lost, while refusals may still prove that nothing was stored. */
     struct ballot_view view = ballot_summarise(client, key_op, now);
     if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited, quorum) ||
         (key_op->acks == 0 && (view.awaited & view.sent) != 0)) {
@@ -640,7 +641,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
     ballot_note_loss(client, key_op, now);
     if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
-        /* The verdict cannot wait, because two later writes would hide it. */
+        /* Read at once to learn if the write was applied; two later writes would hide that. */
         key_op->sent_before = true;
         cas_attempt(client, key_op, now);
     } else {
@@ -648,8 +649,9 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
 }
 
-/* A copy can succeed where the write was refused. A replica checks it neither against the promise,
- * which other keys may share, nor against the limit of one day ahead of its clock. */
+/* Sends the chosen record as a copy, which a replica may accept after refusing the write. It checks
+ * a copy neither against the promise, which other keys may share, nor against the limit of one day
+ * ahead of its clock. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
     if (client_is_restricted(client))

@@ -63,8 +63,7 @@ static void cas_set_lineage(struct key_op *key_op, struct version ballot, struct
     lineage_encode((struct lineage){origin, parent}, key_op->lineage);
 }
 
-/* Ends a read's requests, and treats the replicas that have its record as having acknowledged it.
- */
+/* Ends a read's requests, and counts each replica that has its record as an acknowledgement. */
 static void cas_count_holders(struct client *client, struct key_op *key_op)
 {
     key_op->acks = 0;
@@ -185,7 +184,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
     }
 }
 
-/* Identifies the call's collection among those of all clusters, whatever its name is. */
+/* Returns a number that identifies the call's cluster and collection, even after a rename. */
 static uint32_t cas_scope(const struct client *client, const struct key_op *key_op)
 {
     return kho_load32(client->map.cluster.bytes) + key_op->call->collection;
@@ -291,7 +290,7 @@ static enum kho_outcome cas_verdict(const struct client *client, const struct ke
     return cas_trace_may_be_gone(client, key_op) ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
 }
 
-/* Ends the write or lets it try again, as its condition and the record that was read demand. */
+/* Checks the write's condition against the record read, then ends the write or starts a ballot. */
 static void cas_check_condition(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -386,7 +385,7 @@ void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-/* Returns true if an item sets an expiry time of its own. A copy only keeps that of its source. */
+/* Returns true if an item sets a new expiry time. A copy (KHO_IF_NEWER) only keeps its source's. */
 static bool cas_sets_expiry(const struct kv_call *call)
 {
     for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {
@@ -416,7 +415,7 @@ int cas_bind(struct client *client, struct kv_call *call, const struct map_colle
     return 0;
 }
 
-/* Under a new map, the ballot of the old epoch is simply forgotten (R8.6). */
+/* Starts or restarts a key op. After a map change, it forgets the old epoch's ballot (R8.6). */
 void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     if (KHO_MUTATION_RUN(same_epoch, client, key_op, now) ||

@@ -39,7 +39,7 @@ static bool catch_up_awaited_by(const struct key_op *key_op)
     return key_op->retained && key_op_pending_replicas(key_op) == 0;
 }
 
-/* The results are of no use, because key_op_end_read() has counted the failures. */
+/* Ignores the results of a catch-up, because key_op_end_read() has already counted its failures. */
 static void catch_up_ended(struct client *client, struct kv_call *call, struct kho_now now)
 {
     (void)client;

@@ -88,9 +88,8 @@ static bool chosen_rewritable(const struct key_op *key_op, const struct reader_v
     return false;
 }
 
-/* Returns true if the key op holds the record of the view's highest version. The absence of a
- * record is a tombstone with version zero. Otherwise it fetches the record, which may end the key
- * op. */
+/* Returns true if the key op holds the record of the view's highest version. Otherwise it starts to
+ * fetch the record, which may end the key op. An absent record is a tombstone of version zero. */
 static bool chosen_obtain(struct client *client, struct key_op *key_op,
                           const struct reader_view *view, struct kho_now now)
 {
@@ -218,7 +217,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
     } else {
         if (proposer->disagreed_ns == 0)
             proposer->disagreed_ns = now.mono_ns;
-        /* Asking again discards the outstanding responses, which may complete the read. */
+        /* Wait for outstanding responses: they may end the read, and asking again discards them. */
         uint64_t pending_ns =
             view->pending != 0 && proposer->asks > 0 ? proposer->round_trip_ns : 0;
         cas_sleep(client, key_op, kho_max(CHOSEN_PAUSE_MIN_NS << proposer->asks, pending_ns), now);

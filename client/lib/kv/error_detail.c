@@ -16,7 +16,7 @@
 #define DETAIL_SIZE_MAX    2048u /* a longer text is truncated */
 
 struct detail {
-    struct detail *next; /* in its bucket */
+    struct detail *next; /* the next detail in the same hash bucket */
     uint64_t hash;       /* identifies the culprits */
     char text[];
 };
@@ -32,7 +32,7 @@ struct culprits {
 
 /* --- Finding the culprits --------------------------------------------------------------------- */
 
-/* Does nothing if `cause` is 0 or the list is full. */
+/* Inserts a peer into the sorted list of culprits, unless `cause` is 0 or the list is full. */
 static void culprits_add(struct culprits *culprits, const struct endpoint *endpoint, int cause)
 {
     if (cause == 0 || endpoint == NULL || culprits->count == KHO_COUNT_OF(culprits->list))
@@ -84,7 +84,7 @@ static void detail_add_map_sources(const struct client *client, struct culprits 
 
 /* --- The texts -------------------------------------------------------------------------------- */
 
-/* The map's hash is included, because a node's index is valid only in one map. */
+/* Hashes the culprits. It includes the map's hash, as a node's index is valid only in one map. */
 static uint64_t culprits_hash(const struct client *client, const struct culprits *culprits)
 {
     uint64_t hash = client->map.hash + (culprits->limit != NULL);
@@ -97,7 +97,7 @@ static uint64_t culprits_hash(const struct client *client, const struct culprits
     return hash;
 }
 
-/* Returns the length of the text. */
+/* Writes a sentence that names the service's rate limit, and returns its length. */
 static size_t limit_format(const struct kho_limit *limit, char ret_text[DETAIL_SIZE_MAX])
 {
     char operations[40] = "", bytes[40] = "";
@@ -113,7 +113,8 @@ static size_t limit_format(const struct kho_limit *limit, char ret_text[DETAIL_S
         limit->service, operations, bytes);
 }
 
-/* Returns the length of the text. Remedies are left out, because semicolons separate the peers. */
+/* Writes each culprit with its cause, and returns the length of the text. It omits the remedy after
+ * a cause's semicolon, because semicolons separate the peers. */
 static size_t culprits_format(const struct culprits *culprits, char ret_text[DETAIL_SIZE_MAX])
 {
     size_t len = culprits->limit != NULL ? limit_format(culprits->limit, ret_text) : 0;
@@ -163,7 +164,7 @@ static const char *detail_intern(struct client *client, struct kv_call *call,
     return detail->text;
 }
 
-/* All nodes have the same grants, so a denial blames none of them. */
+/* Returns the detail for KHO_EDENIED. It names no node, because all nodes have the same grants. */
 static const char *detail_denial(struct client *client, struct kv_call *call)
 {
     char *text = call->denial == NULL ? detail_allocate(client, call, CLIENT_DENIAL_SIZE) : NULL;

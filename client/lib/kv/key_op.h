@@ -85,7 +85,7 @@ static inline bool key_op_held(const struct key_op *key_op, bool live)
  * response. With thousands of writes in flight, most visits would miss the CPU's cache. Loops over
  * writes therefore prefetch a later one. Reads end too soon to gain from this. */
 enum {
-    PREFETCH_WRITES_MIN = 256, /* fewer writes in flight stay in the cache */
+    PREFETCH_WRITES_MIN = 256, /* with fewer writes in flight, their state stays in the cache */
     PREFETCH_DISTANCE = 12,    /* how many key ops a loop looks ahead */
     PREFETCH_LINE_BYTES = 64
 };

@@ -457,7 +457,7 @@ int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t
     struct map_collection collection;
     call->internal_end = end;
     call->collection = collection_id;
-    call->bytes = 0; /* it does not count towards the limit of bytes in flight */
+    call->bytes = 0; /* an internal call does not count towards the limit of bytes in flight */
     bool found = kv_call_find(client, call, &collection);
     bool writes = kv_call_is_write(call);
     KHO_ASSERT(found);
@@ -708,8 +708,8 @@ static void kv_call_drop_retained(struct client *client, struct kv_call *call)
     }
 }
 
-/* The newest call stays retained even if it alone exceeds the limit. Likewise, client_records()
- * admits a call of any size if nothing else is in flight. */
+/* Abandons the oldest retained calls until the rest fit the limit. The newest always stays, just as
+ * client_records() admits a call of any size if nothing else is in flight. */
 void kv_calls_limit_retained(struct client *client)
 {
     while (client->retained_bytes > client->retained_bytes_max &&

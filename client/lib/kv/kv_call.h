@@ -43,13 +43,11 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call);
 void kv_call_set_retained_timer(struct client *client, struct kv_call *call);
 /* Notes that a retained key op of the call has no more requests outstanding. */
 void kv_call_key_op_settled(struct client *client, struct kv_call *call);
-/* Starts the calls that were waiting for a map, and restarts all other kv calls under the new
- * map. */
+/* Starts the calls that waited for a map, and restarts all other kv calls under the new map. */
 void kv_calls_map_changed(struct client *client, struct kho_now now);
 /* Runs when a map refresh is over. Ends the calls whose collection is still unknown. */
 void kv_calls_refreshed(struct client *client, struct kho_now now);
-/* Withdraws the queued and in-flight replica ops of all calls. It runs before the map is
- * replaced. */
+/* Withdraws the queued and in-flight replica ops of all calls, before the map is replaced. */
 void kv_calls_detach_all(struct client *client);
 /* Limits the memory of retained writes, which are applied but still being sent to lagging replicas.
  * It abandons the oldest calls until the rest fit within options.retained_bytes_max, but always

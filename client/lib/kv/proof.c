@@ -12,10 +12,10 @@
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/replica_op.h"
 
-/* It lives in the call's memory for values, so it must not need any alignment. */
+/* The attestations of a rewrite. It is stored among the call's values, so it may be unaligned. */
 struct proof {
     uint8_t record[ATTESTATION_SIZE];   /* attests the record that the key op holds */
-    uint8_t digest[CRYPTO_DIGEST_SIZE]; /* of that record, while a ballot runs */
+    uint8_t digest[CRYPTO_DIGEST_SIZE]; /* the digest of the attested record, during a ballot */
     uint8_t promise_count;
     uint8_t promises[REPLICA_INDEXES_MAX][ATTESTATION_SIZE];
 };

@@ -15,13 +15,12 @@
 
 struct reader_view;
 
-/* A read waits for the replicas to agree for this time or this many round trips, whichever is
- * longer. */
+/* A read waits for the replicas to agree for the longer of this time and this many round trips. */
 #define CAS_PATIENCE_NS          (20 * CLIENT_MS_NS)
 #define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
-/* A slower response is taken for a stall, which says nothing about the next round trip. */
+/* The cap on a measured round trip. A slower response is a stall, and does not predict the next. */
 #define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
-#define BALLOT_LOSSES_MAX     8u /* where the count of lost ballots stops */
+#define BALLOT_LOSSES_MAX     8u /* the cap on `losses`, the count of lost ballots */
 
 /* This bit of a ballot's writer id marks a rewrite. It is only a hint that the record's origin is
  * not its ballot. */
@@ -32,28 +31,27 @@ enum proposer_step {
     PROPOSER_READING,
     PROPOSER_AWAITING_CLOCKS, /* too few replicas have reported their time recently */
     PROPOSER_PREPARING,
-    PROPOSER_READING_PARENT, /* the ballot has its promises, which report a rewrite */
+    PROPOSER_READING_PARENT, /* reading the origin of a rewritten record that a promise reported */
     PROPOSER_PROPOSING,
-    PROPOSER_BACKING_OFF /* the promises of a lost ballot are released meanwhile */
+    PROPOSER_BACKING_OFF /* pausing after a lost ballot, and releasing its promises */
 };
 
 struct proposer {
-    uint8_t lineage[KHO_LINEAGE_SIZE]; /* of the key op's record */
-    uint64_t wake_ns;                  /* when the step continues without a response, or 0 */
+    uint8_t lineage[KHO_LINEAGE_SIZE]; /* the encoded origin and parent of the key op's record */
+    uint64_t wake_ns;                  /* when the pause from cas_sleep() ends, or 0 */
     uint8_t step;                      /* enum proposer_step */
 
     /* The ballot. */
     uint8_t losses;         /* ballots lost so far, which set the backoff */
     uint8_t promised_state; /* enum wire_state of `promised_version` */
-    bool rewriting : 1;     /* it proposes the record that was read, and not the caller's */
-    bool contended : 1;     /* a replica has refused it for a reason that another ballot can cure */
-    bool overtaken : 1;     /* that reason was a higher promise */
-    bool beyond_limit : 1;  /* that reason was the limit of a restricted client (R11.7) */
-    bool insist : 1;        /* it may be over a day ahead; see PREPARE in wire.h */
+    bool rewriting : 1;     /* the ballot proposes the record that was read, not the caller's */
+    bool contended : 1;     /* a replica has refused the ballot, but may accept another one */
+    bool overtaken : 1;     /* a replica has refused the ballot because of a higher promise */
+    bool beyond_limit : 1;  /* the ballot was too far ahead for a restricted client (R11.7) */
+    bool insist : 1;        /* replicas should accept a ballot over a day ahead (PREPARE, wire.h) */
     /* The write. */
     bool must_read : 1; /* the next attempt begins with a read */
-    bool has_base : 1;  /* a read has shown that the record with version `bound` meets the condition
-                         */
+    bool has_base : 1;  /* a read showed that the record of version `bound` meets the condition */
     bool own_saved : 1; /* the caller's record is in `own`, because the key op holds another */
     /* The read. */
     bool overdue : 1; /* the replicas have disagreed for too long, so the read will rewrite */
@@ -62,18 +60,18 @@ struct proposer {
     replica_mask_t far_replicas; /* replicas whose promises an attested ballot may not exceed */
 
     uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
-    uint32_t round_trip_ns; /* of the latest PREPARE or read */
+    uint32_t round_trip_ns; /* the response time of the latest PREPARE or read */
     uint64_t drawn_ns;
-    uint64_t asked_ns; /* when the read last asked the replicas, or 0 once that is measured */
+    uint64_t asked_ns; /* when the read last asked the replicas; 0 once its round trip is known */
     struct version ballot;
     struct version bound;            /* a promise counts only if it reports at most this version */
     struct version promised_version; /* the highest version that the promises report */
-    struct version at_least;         /* the read's result must not be lower */
+    struct version at_least;         /* the lowest version that the read may return */
     uint64_t disagreed_ns;           /* since when the read has found no chosen version, or 0 */
 
     /* The members from here on are rarely used, and are not initialised. */
     struct version base_origin;
-    uint64_t first_loss_ns; /* valid if `losses` is not 0 */
+    uint64_t first_loss_ns; /* when the first ballot was lost; valid if `losses` is not 0 */
     struct record own;
     uint8_t own_lineage[KHO_LINEAGE_SIZE];
 };
@@ -102,7 +100,7 @@ static inline bool cas_reads_parent(const struct key_op *key_op)
     return key_op->phase == KEY_OP_QUERY && proposer_of(key_op)->step == PROPOSER_READING_PARENT;
 }
 
-/* Makes the current step continue after `pause_ns`, unless it is already due to. */
+/* Schedules the key op to continue after `pause_ns`, unless a wake-up is already scheduled. */
 void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, struct kho_now now);
 /* Begins the key op's next attempt. */
 void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now now);
@@ -152,7 +150,7 @@ void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now no
 /* Takes an applied write that has no request outstanding. Returns true if it must stay retained for
  * a catch-up, which is then due at the call's `catch_up_ns`. */
 bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Passes those writes of an ended call on to a catch-up. This may free the call. */
+/* Starts the catch-up for the writes of an ended call that wait for one. This may free the call. */
 void catch_up_start(struct client *client, struct kv_call *call, struct kho_now now);
 /* Returns true if the read of a catch-up has shown that a rewrite is needed. Otherwise the key op
  * waits for a response or has ended. */

@@ -344,7 +344,7 @@ void reader_set_tombstone(struct client *client, struct key_op *key_op, struct v
     key_op->raw = NULL;
 }
 
-/* Drops the record, and repeats the outstanding READs, because they ask for too little. */
+/* Drops the record, and repeats the outstanding READs to get the value or an attestation too. */
 static void reader_read_again(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     key_op->want_value = true;

@@ -71,7 +71,7 @@ bool reader_read_outstanding(const struct client *client, const struct key_op *k
                              struct kho_now now);
 /* Makes the read hold a tombstone with this version and a zero lineage. */
 void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version);
-/* Makes a read of the header, as in a stat, read the value too. It drops a record without one. */
+/* Makes a header-only read, such as a stat, drop its record and read it again with the value. */
 void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Makes the read drop its record and read the value with an attestation, unless it already does.
  * Returns false if it has ended the key op for lack of memory. */

@@ -320,8 +320,7 @@ void request_frame_end(struct client *client, struct request *request, int statu
 
 /* --- Responses -------------------------------------------------------------------------------- */
 
-/* Removes entry `index` from the frame and returns its replica op, or NULL if the op was
- * withdrawn. */
+/* Removes entry `index` from the frame. Returns its replica op, or NULL if that was withdrawn. */
 static struct replica_op *request_frame_take(struct request_frame *frame, uint32_t index)
 {
     struct replica_op *replica_op = frame->replica_ops[index];
@@ -358,7 +357,7 @@ static void request_frame_prefetch(const struct client *client, const struct req
         return;
     const struct key_op *key_op = later->key_op;
     prefetch_bytes(key_op->replica_ops, key_op->replica_count * sizeof *later);
-    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* it is likely to end */
+    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* this response may end it */
         prefetch_bytes(&key_op->call->results[key_op->index], offsetof(struct kho_result, token));
         key_queue_prefetch_leave(key_op);
     }

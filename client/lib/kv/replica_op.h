@@ -17,7 +17,7 @@ void key_op_large_sent(struct request *request);
 /* Returns the size of what precedes the record in a write or a write-back: the purge generation of
  * a copy, and any attestations. */
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
-/* Writes that preamble, and returns its size. */
+/* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */
 uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to);
 /* Returns the flags of a frame that carries the op. */
 static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op)

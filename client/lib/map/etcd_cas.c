@@ -137,8 +137,8 @@ static void etcd_cas_act(struct client *client, struct etcd_cas *cas,
     }
 }
 
-/* A map that would replace ours but is not properly signed counts as lost data. The exchange then
- * fails, unless the admin has chosen to overwrite etcd. */
+/* Verifies the map that etcd holds, and acts on it. A map that would replace ours but is not
+ * properly signed counts as lost data: the exchange fails, unless `overwrite_etcd` is set. */
 static void etcd_cas_on_map(struct client *client, struct etcd_cas *cas,
                             const struct etcd_op_report *report, const struct map *stored,
                             struct kho_now now)

@@ -6,7 +6,7 @@
 
 #include "client/lib/base/context.h"
 
-/* Returns NULL if memory runs out. */
+/* Creates a watch, which a later etcd_watch_tick() starts. Returns NULL if memory runs out. */
 struct etcd_watch *etcd_watch_create(struct client *client, struct kho_now now);
 /* Frees the client's watch, if it has one. An op in flight continues until the driver ends it, and
  * its reports are ignored. */

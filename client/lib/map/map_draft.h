@@ -12,7 +12,7 @@ int map_draft_create(struct client *client, struct map_update *update,
  * KHO_ETOOLARGE, or an error of map_decode(), signing_complete() or signing_sign(). */
 int map_draft_encode(struct client *client, struct map_update *update,
                      struct map_update_parts *parts, struct kho_now now);
-/* NULL is allowed. */
+/* Frees a draft from map_draft_create(). NULL is allowed. */
 void map_draft_destroy(struct client *client, struct map_update_parts *parts);
 
 #endif

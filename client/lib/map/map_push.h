@@ -37,8 +37,7 @@ struct map_push {
     uint32_t holders;      /* how many of those have stored the map durably */
     uint64_t epoch;        /* epoch of the pushed map */
     int error;             /* the first failure */
-    /* The index of the authority while a forced map is withheld from it (map_push_start()), or
-     * -1. */
+    /* The authority's index while a forced map is withheld from it (map_push_start()), or -1. */
     int withheld_authority;
 
     uint8_t *body; /* the MAP_PUSH body: a header, then the map */

@@ -223,8 +223,7 @@ static bool map_update_has_successor(const struct client *client, const struct m
             kho_id_equal(&authority.incarnation, &next_authority.incarnation));
 }
 
-/* A newer map has replaced the pushed one and may lack the change, so the edit runs again to
- * check. */
+/* Runs the edit again, because a newer map has replaced the pushed one and may lack the change. */
 static void map_update_recheck(struct client *client, struct map_update *update, struct kho_now now)
 {
     update->in_doubt |= update->already_applied_epoch == 0;

@@ -16,7 +16,7 @@ struct map_update_parts {
     uint16_t *table;
     uint32_t *since;
     uint8_t *previous;
-    struct signing_entries entries; /* all NULL unless the client is an admin */
+    struct signing_entries entries; /* the editable security entries; all NULL for a non-admin */
     struct map_node nodes[KHO_MAP_NODES_MAX];
     struct map_collection collections[KHO_MAP_COLLECTIONS_MAX + 1];
 };
@@ -72,7 +72,7 @@ struct map_update {
      * committed. If the update finds two different maps of one epoch, it is therefore not forced
      * (map_force.c), and ends with KHO_EMAP instead. */
     bool discards_records;
-    /* A data directory that may leave a signed map without being listed as lost, or zero. */
+    /* An erased data directory that may leave a signed map without being listed as lost, or 0. */
     struct kho_id erased;
     bool unconfirmed; /* the nodes need not confirm the current map (signing_prepare()) */
 
@@ -105,7 +105,7 @@ struct map_update {
     struct map_update_node *nodes;
     uint32_t node_count, waiting;
     struct {
-        uint64_t epoch, hash; /* of the map that was current when GATHER began */
+        uint64_t epoch, hash; /* identify the map that was current when GATHER began */
     } gathering;
     int cause;                  /* the latest error */
     bool authority_unreachable; /* the latest error was that the authority did not respond */

@@ -20,7 +20,7 @@ int signing_check_node(const struct wire_hello_node *hello)
 
 /* --- What the nodes report -------------------------------------------------------------------- */
 
-/* A node's clock may have been corrected since an older report. */
+/* An older report of a node's time does not date a map, as its clock may have been corrected. */
 #define SIGNING_REPORT_AGE_MAX_NS (2000 * CLIENT_MS_NS)
 
 /* Inserts the times that the connected nodes have reported within `age_max_ns` among `count` sorted
@@ -255,7 +255,8 @@ static void signing_list_lost(const struct map *current, struct map_parts *parts
     parts->security.lost_count = count;
 }
 
-/* Returns how many bytes of a map may lie in the reserve: its revocations and its signer. */
+/* Returns the size of a map's revocations, signer's chain and signature, which may use the space
+ * that SIGNING_RESERVE_BYTES keeps free. */
 static size_t signing_reserve_bytes(const struct map_security *s)
 {
     return (size_t)s->revocation_count * MAP_REVOCATION + s->chain_len + s->signature_len;

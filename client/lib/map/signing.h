@@ -6,9 +6,9 @@
 
 #include "client/lib/base/context.h"
 
-#define SIGNING_RULES_BYTES_MAX  (64u << 10) /* all grants and limits of a map */
-#define SIGNING_RESERVE_BYTES    (4u << 10)  /* the end of a map, which is kept for revocations */
-#define SIGNING_REVOCATIONS_KEPT 256u        /* a list of this length keeps its expired entries */
+#define SIGNING_RULES_BYTES_MAX  (64u << 10) /* the most bytes for a map's grants and limits */
+#define SIGNING_RESERVE_BYTES    (4u << 10)  /* space in a map that is kept free for revocations */
+#define SIGNING_REVOCATIONS_KEPT 256u        /* expired revocations stay up to this list length */
 
 /* Editable copies of a map's entries, encoded as in map_security.h. Each array has capacity for one
  * more entry, and `lost` for one more per node. They are one allocation, which starts at `grants`.

@@ -20,7 +20,7 @@
 
 /* --- Changes of state ------------------------------------------------------------------------- */
 
-/* Returns true if the problem has occurred since the last call, after a quiet period. */
+/* Returns true if the problem has occurred since the last check, and a quiet period preceded it. */
 static bool incident_began(struct incident *incident, uint64_t now_ns)
 {
     if (incident->count == incident->seen)

@@ -175,8 +175,9 @@ struct need {
     uint32_t right, sufficient;
 };
 
-/* Says if a sufficient grant has expired or has another purpose, and gives the command for a new
- * one. That command replaces the grant with the same purpose, so it repeats that grant's rights. */
+/* Appends to a denial whether a sufficient grant has expired or has another purpose, and the
+ * command that adds a grant. That command replaces the grant with the same purpose, so it repeats
+ * that grant's rights. */
 static void denial_add_grant(const struct client *client, const struct map_collection *collection,
                              struct need need, char text[CLIENT_DENIAL_SIZE])
 {

@@ -24,9 +24,9 @@ bool cause_is_own_certificate(int cause);
 bool cause_is_refusal(int cause);
 /* Returns the refusal that has made the session unusable, or 0. */
 int session_refusal(const struct session *session);
-/* Returns the refusal of a seed if no seed is usable, or 0. */
+/* If no seed is usable, returns the certificate or signature error of one seed. Else returns 0. */
 int seeds_refusal(const struct client *client);
-/* Returns one node's refusal if so many nodes have a refusal that a quorum can fail, else 0. */
+/* Returns a node's certificate or signature error if such errors can prevent a quorum, else 0. */
 int nodes_refusal(const struct client *client);
 
 /* Returns true if such a call needs a request that every node denies to this client's role. The

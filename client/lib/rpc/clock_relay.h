@@ -10,7 +10,8 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
 /* Starts a relay among all shards of the map at once. Returns 0 or -ENOMEM. */
 int clock_relay_start_all(struct client *client, uint64_t wall_ms, struct kho_now now);
 
-/* Returns the time for a new ballot or fence, given that of the nodes' wall clocks. */
+/* Returns the time for a ballot or fence: the nodes' `wall_ms`, or their version clock if that is
+ * over LOGICAL_LEAD_MIN_MS ahead. */
 static inline uint64_t clock_relay_time(const struct client *client, uint64_t wall_ms,
                                         struct kho_now now)
 {

@@ -37,8 +37,7 @@ uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, str
  * has responded. Otherwise, or in a cluster of one node, the result is `wall_ms`. */
 uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
- * session is NULL or not up, or if a report is already in
- * flight. */
+ * session is NULL or not up, or if a report is already in flight. */
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now);
 /* Runs when a session comes up. If most nodes agree on the time, it tells each node that disagrees

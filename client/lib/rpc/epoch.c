@@ -206,8 +206,7 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
         session_fetch_map(client, session, now);
         return 0;
     }
-    /* If the node has not refused our epoch before, its map is new, and others may have it
-     * too. */
+    /* A node's first refusal of our epoch means that its map is new. Others may have it too. */
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
     return epoch_maybe_adopt(client, now);

@@ -13,7 +13,7 @@
  * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
  * can arrive in time for the calls that wait. */
 #define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
-/* A connection may be lost without notice, so even the longest deadline needs new attempts. */
+/* The longest wait for a handshake, whatever the deadline: a connection may be lost silently. */
 #define REACHABILITY_HANDSHAKE_MAX_NS (120000 * CLIENT_MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
@@ -118,8 +118,8 @@ static uint64_t silence_ns(const struct client *client, const struct session *se
     return kho_min(kho_max(wanted_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
 }
 
-/* Returns how long an accepted attempt may wait. A new one would lose its place in the node's queue
- * of handshakes, so an awaited node gets as long as a call does. */
+/* Returns the handshake's timeout once TCP has connected. A node that calls need (`awaited`) gets
+ * as long as a call does, because reconnecting would lose our place in its queue of handshakes. */
 static uint64_t handshake_ns(const struct client *client, const struct session *session)
 {
     uint64_t wanted_ns = session->awaited ? client->default_deadline_ms * CLIENT_MS_NS : 0;

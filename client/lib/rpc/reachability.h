@@ -44,7 +44,7 @@ int session_unavailable_error(const struct session *session);
 /* Returns true if the node has closed or refused the last connection because it is overloaded.
  * `session->error` is then KHO_ECONNLIMIT or KHO_ENODEBUSY. */
 bool session_overloaded(const struct session *session);
-/* Notes that a call cannot do without this node, which is then awaited if it is slow. */
+/* Notes that a call needs this node until `until_ns`, so the client waits for it if it is slow. */
 void session_require(struct session *session, uint64_t until_ns);
 
 /* --- For session.c ---------------------------------------------------------------------------- */
@@ -53,8 +53,7 @@ void session_require(struct session *session, uint64_t until_ns);
 void reachability_reset(struct session *session, struct kho_now now);
 /* Notes that the connection or the attempt is about to be closed because of `session->error`. */
 void reachability_broke(const struct client *client, struct session *session, struct kho_now now);
-/* Moves the session's timestamps forward by the periods that do not count (see the top of this
- * file). */
+/* Moves the session's timestamps forward by the periods that are not downtime (listed above). */
 void reachability_discount(const struct client *client, struct session *session,
                            struct kho_now now);
 /* Updates session->failing and session->unreachable. Returns true if the session's current state

@@ -155,8 +155,8 @@ static void request_end_all(struct client *client, struct queue *list, int statu
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), status, now);
 }
 
-/* The large writes of key ops keep waiting for the node, as other replica ops do, unless the
- * session is retired. */
+/* Ends the requests that wait to be sent. The large writes of key ops keep waiting for the node, as
+ * other replica ops do, unless the session is retired. */
 void request_end_pending(struct client *client, struct session *session, int status,
                          struct kho_now now)
 {
@@ -256,8 +256,7 @@ static struct inflight *request_inflight_find(struct session *session,
     return header->type == inflight->type || data ? inflight : NULL;
 }
 
-/* Updates the session after a refusal. Returns 0, or the error with which the session must
- * break. */
+/* Updates the session after a refusal. Returns 0, or the error that must break the session. */
 static int request_refused(struct client *client, struct session *session,
                            const struct wire_header *header, const uint8_t *body,
                            struct kho_now now)

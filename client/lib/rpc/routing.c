@@ -320,7 +320,7 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     client_release(client, old_bytes);
 }
 
-/* Every map becomes current through this function. */
+/* Verifies a map and makes a copy of it current. No map becomes current in any other way. */
 static int routing_map_replace(struct client *client, const struct map *next, struct kho_now now)
 {
     int status = routing_map_verify(client, next);
@@ -334,8 +334,7 @@ static int routing_map_replace(struct client *client, const struct map *next, st
     memcpy(copy, next->bytes, len);
     status = map_decode(copy, len, &map);
     KHO_ASSERT(status == 0);
-    /* The number of partitions never changes, and calls in flight have tables indexed by
-     * partition. */
+    /* Refuse a change of the number of partitions: calls in flight index tables by partition. */
     if (client_has_map(client) && map.partitions != client->map.partitions) {
         client_release(client, copy);
         return KHO_EMAP;

@@ -41,7 +41,7 @@ enum session_state {
 enum session_renewal {
     SESSION_RENEWAL_NONE,
     SESSION_RENEWAL_DRAINING,  /* the session is up, but starts no request */
-    SESSION_RENEWAL_CONNECTING /* until the next attempt has succeeded or failed */
+    SESSION_RENEWAL_CONNECTING /* the session reconnects; this lasts for one attempt */
 };
 
 #define SESSION_INFLIGHT_MAX      128u /* requests in flight */
@@ -51,7 +51,7 @@ enum session_renewal {
 #define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
 #define SESSION_SILENCE_MAX       (5000 * CLIENT_MS_NS)
 #define SESSION_CONNECT_NS        (3000 * CLIENT_MS_NS)  /* timeout for TCP to connect */
-#define SESSION_HELLO_NS          (10000 * CLIENT_MS_NS) /* for the TLS handshake, then for HELLO */
+#define SESSION_HELLO_NS          (10000 * CLIENT_MS_NS) /* timeout for TLS, and again for HELLO */
 #define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
 #define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
 /* For the first attempts, the backoff is at most unavailable_after / SESSION_TRIES. A node
@@ -113,13 +113,13 @@ struct session {
      * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
      * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
-    /* Down for at least 500 ms; if most nodes are failing, the seeds are queried again. */
+    /* The node has been down for 500 ms or more. If most have, the seeds are queried again. */
     bool failing;
     bool unreachable; /* the node is unreachable, as reachability.h defines it */
     bool slow;    /* the node's machine has accepted the latest attempt, but no HELLO has come */
     bool awaited; /* the node is slow, and the client cannot do without it */
     bool timeout_extended; /* the current wait was restarted because this process had been paused */
-    uint64_t needed_until_ns;  /* the latest deadline of a call that can spare no replica */
+    uint64_t needed_until_ns;  /* the latest deadline of a call whose quorum needs every replica */
     uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
     /* Since when requests have been in flight without a byte of a response. */
     uint64_t waiting_since_ns;
@@ -135,15 +135,15 @@ struct session {
     uint64_t state_since_ns;   /* when the current state began */
     uint64_t setup_ns;         /* how long the connection took from its attempt to its HELLO */
 
-    /* Renewal. `crypto_serial` is the value that the client had when the latest attempt began. */
+    /* Renewal (trust.h). `crypto_serial` is client->crypto_serial as of the latest connect. */
     uint8_t renewal; /* enum session_renewal */
     uint32_t crypto_serial;
     uint64_t renew_s; /* when to renew because of the node's certificate, in seconds since 1970 */
 
     /* Traffic. */
-    struct queue pending;                   /* of struct request */
+    struct queue pending;                   /* the requests that wait to be sent */
     struct queue large_writes;              /* WRITE_LARGE requests, streamed one at a time */
-    struct queue waiting[REPLICA_OP_KINDS]; /* of struct replica_op */
+    struct queue waiting[REPLICA_OP_KINDS]; /* the replica ops that wait to be sent, by kind */
     uint32_t waiting_count[REPLICA_OP_KINDS];
     struct inflight inflights[SESSION_INFLIGHT_MAX];
     uint32_t inflight_count;
@@ -156,7 +156,7 @@ struct session {
     struct queue unhedged[REPLICA_OP_KINDS];
     struct latency latency[REPLICA_OP_KINDS];
     uint64_t hedge_wait_ns;
-    /* Until then, reads prefer other replicas because this one is slow. */
+    /* Until this time, reads prefer other replicas, because this one is slow. */
     uint64_t slow_until_ns;
     /* A lower bound on the deadlines of the queued and sent requests. */
     uint64_t pending_deadline_ns;
@@ -179,7 +179,7 @@ struct session {
     bool skew_reported;           /* a report was sent on this connection */
     bool clock_answered;          /* `clock_request` has succeeded */
     uint64_t clock_serial;        /* the latest client->clocks.serial that the shard has accepted */
-    struct request clock_request; /* see clock_relay.h */
+    struct request clock_request; /* the CLOCK request that relays logical clocks (clock_relay.h) */
 
     struct client_op connect_op;
     struct client_op close_op;

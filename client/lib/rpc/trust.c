@@ -7,7 +7,7 @@
 
 #include "client/lib/rpc/cause.h"
 
-/* Bounds the wait for a time of the wall clock, which may be set in the meantime. */
+/* The longest wait between checks for expiry or renewal, because the wall clock may be changed. */
 #define TRUST_WAIT_MAX_S 3600u
 
 /* --- Checks ----------------------------------------------------------------------------------- */

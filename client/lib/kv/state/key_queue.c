@@ -24,7 +24,7 @@ static void bucket_insert(struct key_op **link, struct key_op *key_op)
     *link = key_op;
 }
 
-/* Reads neither the bucket nor another key op, because they are unlikely to be in the CPU cache. */
+/* Unlinks the key op without reading its bucket or neighbours, which would miss the CPU cache. */
 static void bucket_remove(struct key_op *key_op)
 {
     *key_op->bucket_link = key_op->bucket_next;

@@ -11,7 +11,7 @@ bool key_queue_join(struct client *client, struct key_op *key_op);
 bool key_queue_join_read(struct client *client, struct key_op *key_op);
 /* Prefetches the bucket that key_queue_join() will read. */
 void key_queue_prefetch(const struct client *client, const struct key_op *key_op);
-/* Reads that bucket, and prefetches the first key op in it. */
+/* Reads the key's hash bucket, and prefetches the first key op in it. */
 void key_queue_prefetch_chain(const struct client *client, const struct key_op *key_op);
 /* Prefetches what key_queue_leave() will write. */
 void key_queue_prefetch_leave(const struct key_op *key_op);

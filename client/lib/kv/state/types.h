@@ -50,7 +50,7 @@ struct replica_op {
     bool suspect : 1;  /* the response is not a vote (R3) */
     bool unknown : 1;  /* the replica answered unknown (R2) */
     bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
-    bool collides : 1; /* the reason is that it has another key with this fingerprint */
+    bool collides : 1; /* `no_value` is set because another key has the same fingerprint */
     /* The outcome of the write at this replica. */
     bool acked : 1;
     bool refused : 1;
@@ -95,12 +95,12 @@ struct key_op {
     const uint8_t *value;
     const uint8_t *raw;  /* get: the uncompressed value for the caller */
     uint8_t *lineage;    /* the record's lineage; NULL until the call is resolved */
-    struct proof *proof; /* in the call's memory; NULL until `attested` is first set */
+    struct proof *proof; /* a rewrite's attestations, in the call's memory; NULL until needed */
     uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
     uint32_t expires_s;
     uint32_t ballot_epoch; /* write: the epoch in which its ballot was proposed (R8), or 0 */
-    uint32_t ballot_scope; /* and the cluster and the collection; see cas_scope() */
+    uint32_t ballot_scope; /* write: its ballot's cluster and collection, from cas_scope() */
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
@@ -115,15 +115,14 @@ struct key_op {
     bool fresh_key : 1;      /* the client has generated the key, and has drawn no ballot for it */
     bool sent_before : 1;    /* an earlier attempt may have been stored */
     bool have_record : 1;    /* read: the value or header of `version` has arrived */
-    bool want_value : 1;     /* read: a get, or a stat that must write back */
+    bool want_value : 1;     /* read: the value is needed, for a get, a write-back or a rewrite */
     bool confirming : 1;     /* read: a probe checks that the source still has `version` */
     bool queried_all : 1;    /* read: every replica has been queried, or is about to be */
     bool retained : 1;       /* an applied write that is still being sent to lagging replicas */
     bool standalone : 1;     /* write: the record is not sent in a write block */
-    bool attested : 1;       /* it reads and writes its record with attestations (proof.h) */
+    bool attested : 1;       /* the record is read and written with attestations (proof.h) */
     uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
-    /* The error of the latest refusal by a replica; in a write, KHO_ECONFLICT is never
-     * overwritten. */
+    /* The error of the latest refusal by a replica. In a write, none replaces KHO_ECONFLICT. */
     int refusal;
     struct kho_id content_hash; /* the content hash of the value */
     /* The sum of `id_hash` over the sessions of the replica ops. A collision is harmless: the
@@ -171,11 +170,11 @@ struct kv_call {
     bool resolved;         /* the collection was found and the keys are hashed */
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
-    bool is_catch_up;      /* see catch_up.c */
+    bool is_catch_up;      /* the call brings writes to replicas that refused them (catch_up.c) */
     bool has_expiry;       /* some item has an expiry time */
     bool has_backed_off;   /* a key op has backed off, so its writes are due at once (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
-    int unresolved_error;  /* why the current map does not resolve the call */
+    int unresolved_error;  /* why the call cannot use its collection under the current map */
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas, quorum;
@@ -217,12 +216,11 @@ struct request_frame {
     int large_status; /* 0, or why the value is unusable */
     struct replica_op *large_replica_op;
     struct wire_read_response large_response;
-    /* The large record's header; its key pointer is NULL, because the key was checked on
-     * arrival. */
+    /* The large record's header. Its key was checked on arrival, so the key pointer is NULL. */
     struct record large;
     uint8_t large_lineage[KHO_LINEAGE_SIZE];
     uint8_t large_attestation[ATTESTATION_SIZE];
-    uint8_t *large_bytes; /* in the call's memory; NULL if the read does not need the value */
+    uint8_t *large_bytes; /* the value, in the call's memory; NULL if the read does not need it */
     uint32_t large_received;
     struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */
 };
