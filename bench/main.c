@@ -17,7 +17,7 @@
 static const struct program program = {.name = "kho-bench"};
 
 static const struct benchmark {
-    const char *heading; /* starts a group in the help; may be NULL */
+    const char *heading; /* the title of a help section that starts here, or NULL */
     const struct program *program;
     const struct command *command;
     int (*run)(const struct args *args);
@@ -63,7 +63,8 @@ static void print_usage(FILE *file)
     fputs(usage_end, file);
 }
 
-/* A client needs a socket for each shard of each node, and --connect runs many clients. */
+/* Raises the limit on open files. A client needs a socket for each shard of each node, and
+ * --connect runs many clients. */
 static void raise_file_limit(void)
 {
     struct rlimit files;

@@ -53,7 +53,7 @@ static int check_names(const struct collections *collections, const struct conne
     return 0;
 }
 
-/* At least one node must have responded. */
+/* Estimates the free capacity of the whole cluster. At least one node must have responded. */
 static struct capacity capacity_of(const struct node_stats *stats)
 {
     double responded = (double)stats->responded, scale = (double)stats->nodes / responded;

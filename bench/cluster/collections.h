@@ -24,8 +24,8 @@ struct capacity {
 struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *certs;        /* an admin's certificate directory, or NULL; borrowed */
-    const char *service;      /* gets every right on the new collections, or NULL; borrowed */
-    const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
+    const char *service;      /* the service to grant all rights on them, or NULL; borrowed */
+    const char *const *names; /* collection names, starting with COLLECTIONS_PREFIX; borrowed */
     size_t count;
     bool zstd;  /* compaction uses Zstandard instead of LZ4 */
     bool audit; /* audit the collections, which can fill the audit logs of a real cluster */
@@ -39,7 +39,7 @@ struct collections {
     uint64_t records, bytes;
 
     size_t created;          /* The first `created` names belong to this run. Starts at 0. */
-    struct capacity initial; /* measured before the first write */
+    struct capacity initial; /* the free capacity before the first write */
     bool warned;             /* A node that does not respond has been reported. */
 };
 

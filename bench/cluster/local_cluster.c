@@ -55,7 +55,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent)
     local->up = true;
     if (local_create(local->dir, local->node_count, layout, &error) != 0)
         return fail_with(&error);
-    local_fini(layout); /* The lock would block 'kho local' during the whole run. */
+    local_fini(layout); /* Release the lock, which would block 'kho local' during the run. */
     layout->shards = (unsigned)local->shards;
     layout->secure = local->secure;
     snprintf(layout->memory, sizeof layout->memory, "%" PRIu64, local->memory_bytes);

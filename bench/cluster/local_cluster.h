@@ -22,9 +22,9 @@ struct local_cluster {
     bool up;
     char dir[SCRATCH_PATH_MAX];     /* parent of the nodes' data directories */
     char cluster[LOCAL_SEEDS_SIZE]; /* the nodes' addresses, as HOST:PORT,… */
-    /* The directories of a secured cluster's admin and of LOCAL_SERVICE. */
+    /* The certificate directories of a secured cluster's admin and of LOCAL_SERVICE. */
     char admin_certs[PATH_MAX], service_certs[PATH_MAX];
-    struct local layout; /* The standbys follow the first `node_count` nodes. */
+    struct local layout; /* all nodes: first the `node_count` members, then the standbys */
 };
 
 /* Sets `memory_bytes` so that the nodes can hold the index of `records` records and, up to a

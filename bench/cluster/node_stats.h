@@ -22,7 +22,7 @@ int node_stats_read(struct connection *connection, uint32_t deadline_ms,
 /* If a node has not responded, prints its name and `remedy`, and returns true. */
 bool node_stats_report_failed(const struct node_stats *stats, const char *remedy);
 
-/* Returns true if the counters of `after` continue those of `before`. A restart resets them. */
+/* Returns true if both readings are complete, and show no reset of counters by a restart. */
 static inline bool node_stats_continue(const struct node_stats *before,
                                        const struct node_stats *after)
 {

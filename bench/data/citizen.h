@@ -38,8 +38,8 @@ struct census {
     uint16_t picks[CITIZEN_TABLES][CITIZEN_PICKS];
 };
 
-/* Returns 0, -ENOMEM, or -EINVAL if the scale is not positive or needs more than the approximately
- * 126 million available citizen numbers. */
+/* Prepares a population of `scale` times Hà Nội's. Returns 0, -ENOMEM, or -EINVAL if the scale is
+ * not positive or needs more than the approximately 126 million available citizen numbers. */
 int census_init(struct census *census, uint64_t seed, double scale);
 void census_fini(struct census *census);
 

@@ -39,8 +39,8 @@ static bool digits_read(const char *from, int count, uint64_t *ret)
     return true;
 }
 
-/* Adds a start offset for slices. Consecutive slices must not overlap, or a block of values would
- * compress unrealistically well. */
+/* Adds `at` as the start of a slice, unless that slice would overlap the previous one. Overlapping
+ * slices would make a block of values compress unrealistically well. */
 static void slice_add(struct values *values, size_t at)
 {
     size_t count = values->start_count;

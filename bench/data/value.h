@@ -30,7 +30,7 @@ struct values {
     size_t start_count;
 };
 
-/* Returns 0, -ENOMEM, or -EINVAL unless VALUE_MIN <= min <= max. */
+/* Generates the text for values. Returns 0, -ENOMEM, or -EINVAL unless VALUE_MIN <= min <= max. */
 int values_init(struct values *values, size_t min, size_t max, bool compressible, uint64_t seed);
 void values_fini(struct values *values);
 

@@ -15,7 +15,7 @@ struct zipf {
     double alpha, eta; /* constants of Gray's generator, derived from `count` and `sum` */
 };
 
-/* `count` must be at least 2. The running time is proportional to it. */
+/* Prepares to draw from `count` ranks, at least 2. The running time is proportional to `count`. */
 void zipf_init(struct zipf *zipf, uint64_t count);
 /* Raises the number of ranks to `count`. The running time is proportional to the increase. */
 void zipf_grow(struct zipf *zipf, uint64_t count);

@@ -19,35 +19,34 @@ struct driver {
     struct collections collections;
     const char *seeds;
     const char *load_certs;   /* the certificates of the measured clients, or NULL */
-    struct connection *admin; /* It is open after driver_connect_admin(). */
+    struct connection *admin; /* the admin's client; NULL until driver_connect_admin() */
     int failures;
 };
 
 /* Checks that the report can be written, starts it, and catches signals. After a failure, do not
  * call driver_finish(). */
 bool driver_init(struct driver *driver, const char *name);
-/* States in the report which cluster is loaded, and with which role. */
+/* States in the report which cluster the benchmark uses, and which role its clients have. */
 void driver_describe(struct driver *driver);
 /* Starts local nodes, unless the options name a running cluster, and creates the collections. It
- * fills in the cluster and the security of `collections`. The last two parameters are those of
- * local_cluster_size_memory(). */
+ * sets the members `seeds`, `certs`, `service` and `audit` of `collections` itself. `records` and
+ * `cached_bytes` are passed to local_cluster_size_memory(). */
 bool driver_start(struct driver *driver, struct collections collections, uint64_t records,
                   uint64_t cached_bytes);
-/* These functions open a client for the load, and the admin's client. Start all workers first.
- * The second replaces an earlier client, whose connections may have timed out while its loop did
- * not run. */
+/* driver_connect() opens a client for the load. driver_connect_admin() opens driver->admin, and
+ * first closes any earlier one, whose connections may have timed out while its loop did not run.
+ * Start all worker processes before calling either. */
 bool driver_connect(struct driver *driver, struct connection **ret_connection);
 bool driver_connect_admin(struct driver *driver);
-/* Reads the nodes' statistics as the admin, and waits up to `cluster_ms` for a running cluster. The
- * run fails if a local node does not respond, or if it has used too much of a running cluster's
- * free capacity. */
+/* Reads the nodes' statistics as the admin. `cluster_ms` is the deadline unless the nodes are
+ * local. The run fails if a local node does not respond, or if the run has used too much of a
+ * running cluster's free capacity. */
 void driver_read_nodes(struct driver *driver, uint32_t cluster_ms, struct node_stats *ret_stats);
 
 /* Counts a failure with this message. */
 bool driver_fail(struct driver *driver, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Counts a failure unless `status` is 0. The message is `what` and the description of the status.
- */
+/* Unless `status` is 0, counts a failure and prints `what` with the description of the status. */
 bool driver_check(struct driver *driver, int status, const char *what);
 /* Returns true until a step has failed or a signal has arrived. */
 bool driver_running(const struct driver *driver);

@@ -1,5 +1,4 @@
-/* driver_options.c: chooses between local nodes and a running cluster, and how either is secured.
- */
+/* driver_options.c: chooses local nodes or a running cluster, and how they are secured. */
 #include "bench/driver/driver_options.h"
 
 #include <string.h>
@@ -8,7 +7,8 @@
 
 #include "bench/cluster/local_cluster.h"
 
-/* Any option for local nodes selects them, so that such a run never loads a real cluster. */
+/* Returns true if the command has no option --cluster, or if any option for local nodes is given.
+ * Such a run ignores KHO_CLUSTER, so that it never puts load on a real cluster. */
 static bool wants_local_nodes(const struct args *args)
 {
     static const char *const names[] = {"local", "shards", "dir", "memory", "secure", "insecure"};

@@ -8,8 +8,8 @@ struct driver_options {
     const char *cluster;     /* the addresses of a running cluster, or NULL for local nodes */
     const char *certs;       /* an admin's certificate directory for that cluster, or NULL */
     uint64_t local;          /* the number of local nodes, or 0 */
-    uint64_t shards;         /* per local node */
-    uint64_t memory_bytes;   /* per local node; 0 derives it from the number of records */
+    uint64_t shards;         /* the number of shards per local node */
+    uint64_t memory_bytes;   /* limit per local node; 0 derives it from the number of records */
     const char *dir;         /* the parent of the local nodes' directory, or NULL */
     bool secure;             /* The local nodes use TLS, grants, audit and encryption. */
     bool audit;              /* The benchmark's collections are audited. */
@@ -17,8 +17,8 @@ struct driver_options {
     const char *json, *html; /* the paths of the report and of its page, or NULL */
 };
 
-/* Rows for the option tables: of all benchmarks, of those that start local nodes, and of those that
- * can use a running cluster instead. */
+/* Rows for option tables. DRIVER_OPTIONS is for all benchmarks, the LOCAL rows for those that start
+ * local nodes, and the CLUSTER rows for those that can use a running cluster instead. */
 /* clang-format off */
 #define DRIVER_OPTIONS                                                                             \
     {"dir", "DIR", "Parent of the temporary directory. Default: $TMPDIR or /var/tmp."},            \

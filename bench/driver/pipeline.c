@@ -22,7 +22,7 @@ void pipeline_add(struct pipeline *p, struct pipeline_call *call)
     p->idle = call;
 }
 
-/* Returns false if the client's buffer is full. */
+/* Submits a call. Returns false if it must be retried because the client's buffer is full. */
 static bool try_submit(struct pipeline *p, struct pipeline_call *call)
 {
     int error = p->submit(call);

@@ -19,8 +19,8 @@ enum { PIPELINE_SKIPPED = 1 };
 /* A slot for one call in flight. The owner embeds it in its own state for the call. */
 struct pipeline_call {
     struct pipeline *pipeline;
-    struct pipeline_call *next; /* in the idle list or the waiting list */
-    uint64_t began_ns;          /* in an open loop, the scheduled start */
+    struct pipeline_call *next; /* the next slot in the idle list or the waiting list */
+    uint64_t began_ns;          /* when the call started; in an open loop, when it was due */
 };
 
 struct pipeline {

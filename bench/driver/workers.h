@@ -25,8 +25,8 @@ int workers_start(struct workers *workers, size_t count, size_t shared_bytes,
 /* A worker calls this when it is ready. Returns true when there is a new order, or false if no more
  * will come. */
 bool workers_await_order(struct workers *workers);
-/* The parent calls this to wait for a moment. Returns 1 if all workers are ready, 0 if some are not
- * yet, or -1 if one has exited. */
+/* Waits briefly, in the parent, for the workers to report. Returns 1 if all workers are ready, 0 if
+ * some are not yet, or -1 if one has exited. */
 int workers_poll_ready(struct workers *workers);
 /* Tells the workers, which must all be ready, that `shared` holds a new order. */
 void workers_give_order(struct workers *workers);

@@ -18,7 +18,7 @@ struct engine_options {
 
 extern const struct command engine_command;
 
-/* Returns false after args_fail() if an option is invalid. */
+/* Reads the options. Returns false after args_fail() if one is invalid. */
 bool engine_options_read(const struct args *args, struct engine_options *ret_options);
 /* Returns true if the options select that row. */
 bool engine_row_selected(const struct engine_options *options, const char *row);

@@ -15,7 +15,7 @@ struct crowd_plan {
 };
 
 struct crowd_figures {
-    uint64_t served, failed; /* clients */
+    uint64_t served, failed; /* numbers of clients that were served, and that failed */
     int first_error;
     double seconds;
 };

@@ -184,7 +184,7 @@ static bool call_prepare(struct pipeline_call *slot)
            workload_choose_call(load->workload, load->plan->batch, &call->work);
 }
 
-/* A call that was due in the window but never started has waited at least until now. */
+/* Records how long a call that was due in the window, but never started, has waited until now. */
 static void call_missed(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns)
 {
     struct load *load = pipeline->owner;

@@ -32,7 +32,7 @@ struct load_figures {
 };
 
 void load_figures_merge(struct load_figures *sum, const struct load_figures *figures);
-/* Returns the records of all operations that completed in the window. */
+/* Returns the number of records in all calls that completed in the measurement window. */
 uint64_t load_figures_records(const struct load_figures *figures);
 /* Merges the latencies of all operations, including those that never started. */
 void load_figures_latency(const struct load_figures *figures, struct histogram *ret_all);

@@ -27,8 +27,8 @@
 #include "bench/util/proc_stats.h"
 
 enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
-/* How long to wait for the nodes' statistics. A node of a running cluster may be down, and the
- * lines of progress must go on, so the wait within a window is shorter than that at its ends. */
+/* How long to wait for the nodes' statistics at the ends of a measurement window, and within it.
+ * The second wait is shorter, so that a node that is down does not stall the progress lines. */
 enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
 enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
 #define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
@@ -156,7 +156,7 @@ static int crowd_main(struct bench *b, struct workers *workers, struct worker_re
     return error == 0 ? 0 : 1;
 }
 
-/* With --connect, the last worker runs the bursts of new clients (crowd.h). */
+/* Runs one worker process. With --connect, the last one runs bursts of new clients (crowd.h). */
 static int client_main(struct workers *workers, size_t index, void *arg)
 {
     struct bench *b = arg;
@@ -211,8 +211,8 @@ static double cpu_of_clients(const struct bench *b)
     return sum;
 }
 
-/* Sums the clients' figures into those of the round. While the clients run, the sum may lack the
- * calls that they are just recording. */
+/* Sums the clients' figures into b->round.figures. While the clients run, the sum may lack the
+ * calls that they are recording at this moment. */
 static void figures_collect(struct bench *b)
 {
     memset(&b->round.figures, 0, sizeof b->round.figures);
@@ -220,8 +220,7 @@ static void figures_collect(struct bench *b)
         load_figures_merge(&b->round.figures, &shared(&b->workers)->results[i].figures);
 }
 
-/* Returns true if all clients have become ready, and false if they have not yet or the run stops.
- */
+/* Waits briefly. Returns true if all clients are ready, and false if not yet or the run stops. */
 static bool clients_poll(struct bench *b)
 {
     int ready = workers_poll_ready(&b->workers);
@@ -230,7 +229,7 @@ static bool clients_poll(struct bench *b)
     return ready > 0;
 }
 
-/* Adds the point that ends `seconds` into the window, from the round's latest figures. */
+/* Adds the round's latest figures to the time series, as the point `seconds` into the window. */
 static void point_add(struct bench *b, double seconds)
 {
     const struct load_figures *f = &b->round.figures;
@@ -245,7 +244,7 @@ static void point_add(struct bench *b, double seconds)
         load_text_point(point);
 }
 
-/* Adds a point at the end of each interval but the last, which takes the rest of the window. */
+/* Adds a point to the time series after each interval except the last, which ends the window. */
 static void intervals_watch(struct bench *b, struct load_window window)
 {
     const uint64_t interval_ns = (uint64_t)(b->options->interval * 1e9);
@@ -373,7 +372,8 @@ static void load_measure(struct bench *b)
     figures_check(b, &b->round.figures, false);
 }
 
-/* The rows describe the last trial that passed at the rate that was found, or else the last one. */
+/* Searches for the highest rate that meets the latency target. The report then describes the last
+ * trial that passed at that rate or, if no rate was found, the last trial. */
 static void rate_find(struct bench *b)
 {
     const struct load_options *o = b->options;

@@ -276,8 +276,7 @@ static bool texts_read(const struct args *args, struct load_options *o)
 
 bool load_options_read(const struct args *args, struct load_options *ret_options)
 {
-    /* 0 and KEY_CHOICE_KINDS mark the options that options_fill_defaults() sets if the user does
-     * not. */
+    /* options_fill_defaults() later sets the options that are still 0 or KEY_CHOICE_KINDS. */
     struct load_options o = {.command = (enum load_command)(args->command - load_commands),
                              .warmup = 1,
                              .interval = 1,

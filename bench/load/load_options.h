@@ -22,14 +22,14 @@ struct load_options {
     double seconds, warmup; /* lengths of the measurement and the warm-up, in seconds */
     double interval;        /* seconds between two points of the time series */
     const char *collection; /* the collection to use */
-    bool zstd;              /* its compression */
+    bool zstd;              /* the collection uses Zstandard instead of LZ4 */
     uint64_t clients;       /* number of client processes */
     uint64_t connect;       /* new clients that connect at once during the measurement, or 0 */
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
     double rate;    /* total records per second in an open loop; 0 selects a closed loop */
     double percent; /* if not 0, the rate is this percentage of the measured capacity */
-    struct latency_target target; /* the target of --find-rate, if it has a name */
+    struct latency_target target; /* the target of --find-rate; without one, its name is NULL */
     bool fixed_intervals; /* an open loop uses equal intervals instead of Poisson arrivals */
     /* For put, the number of keys to overwrite repeatedly, or 0 to always write new keys. For get
      * and mixed, the number of records to preload. */
@@ -44,7 +44,7 @@ struct load_options {
     uint64_t value_min, value_max;     /* range of value sizes, in bytes */
     bool incompressible;
     uint64_t seed;
-    bool rows;             /* All rows are printed too. */
+    bool rows;             /* Print every row of the report before the summary. */
     const char *histogram; /* path of the latency distribution, or NULL */
 };
 
@@ -56,8 +56,8 @@ static inline bool load_reads_records(const struct load_options *o)
     return o->command == LOAD_GET || o->command == LOAD_MIXED;
 }
 
-/* Returns the calls in flight per client that saturate a cluster: 16, or more to have 1,024
- * records. */
+/* Returns how many calls each client keeps in flight to saturate a cluster. That is as many batches
+ * as hold 1,024 records, but at least 16. */
 uint64_t load_capacity_calls(uint64_t batch);
 
 /* Reads the options of one of `load_commands`. The strings in the result are borrowed from the

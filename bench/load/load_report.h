@@ -15,11 +15,11 @@ struct load_round {
     struct load_figures figures; /* totals of all clients */
     struct crowd_figures crowd;
     double client_seconds;           /* CPU time of all clients */
-    struct node_stats before, after; /* at the two ends of the window */
+    struct node_stats before, after; /* the nodes' statistics at the window's start and end */
 };
 
 void load_report_settings(struct report *report, const struct load_options *options);
-/* `generator_seconds` is the CPU time per record of the load generator itself. */
+/* Adds a round's rows. `generator_seconds` is the load generator's own CPU time per record. */
 void load_report_round(struct report *report, const struct load_options *options,
                        const struct load_round *round, double generator_seconds);
 /* Judges a round as a trial of --find-rate, and adds it to the report's "trials". Returns true if

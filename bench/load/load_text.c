@@ -1,5 +1,5 @@
-/* load_text.c: the heading is worded from the options, and everything else from the JSON report, so
- * the text and the JSON cannot disagree. A figure that the report lacks is left out. */
+/* load_text.c: prints the text of a load benchmark. The heading comes from the options. The rest
+ * comes from the JSON report, so the two cannot disagree. A figure that it lacks is left out. */
 #include "bench/load/load_text.h"
 
 #include <math.h>

@@ -48,7 +48,7 @@ const json_t *timeline_add(struct timeline *timeline, const struct timeline_tota
     return json_array_append_new(timeline->points, point) == 0 ? point : NULL;
 }
 
-/* Stores the member `name` of each point that has it in `values`. Returns their number. */
+/* Copies the member `name` into `values` from each point that has one. Returns how many do. */
 static size_t values_collect(const json_t *points, const char *name, double *values)
 {
     size_t count = 0;

@@ -22,12 +22,12 @@
 struct timeline_totals {
     double seconds, steal_seconds;
     uint64_t records, errors;
-    struct histogram latency; /* in ns */
+    struct histogram latency; /* call latencies in ns */
     struct node_stats nodes;
 };
 
 struct timeline {
-    json_t *points;         /* an array; the caller sets and owns it */
+    json_t *points;         /* the JSON array of points; the caller sets and owns it */
     double earlier_seconds; /* the length of all earlier windows */
     struct timeline_totals previous;
     struct histogram interval;

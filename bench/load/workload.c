@@ -125,8 +125,8 @@ static uint32_t revision_next(struct workload *w, uint64_t number)
     return (uint32_t)((w->sent[number] * w->clients - w->client) % VALUE_REVISIONS);
 }
 
-/* A conditional put needs the result of the key's previous put, so it skips a key that is in
- * flight. */
+/* Chooses a record that has no put in flight, and marks it as in flight. A conditional put needs
+ * the result of the key's previous put. */
 static uint64_t choose_idle_record(struct workload *w)
 {
     uint64_t number;
@@ -169,7 +169,7 @@ static void draw_scan(struct workload *w, struct work *work)
     work->from = w->cursors[rng_below(&w->rng, w->cursor_count)];
 }
 
-/* Sizes the pages so that the listing yields at most about WORK_CURSORS cursors. */
+/* Chooses the listing's next page, sized so that there are at most about WORK_CURSORS pages. */
 static void draw_list(struct workload *w, struct work *work)
 {
     work->count = (size_t)(w->options->records / WORK_CURSORS) + WORK_SCAN_MAX;

@@ -80,9 +80,9 @@ struct workload {
      * it checks the revision of a read only if it is the record's sole writer. */
     uint32_t *sent, *acknowledged;
     struct work_latest {
-        struct kho_version version; /* of the last put that has ended, or zero */
+        struct kho_version version; /* the version of the last put that has ended, or zero */
         bool in_flight;
-    } * latest; /* per record; NULL unless overwrites are conditional */
+    } * latest; /* each record's latest put; NULL unless overwrites are conditional */
     struct kho_cursor *cursors;
     size_t cursor_count;
     bool listed; /* PHASE_LIST has saved all cursors */
@@ -93,7 +93,7 @@ struct workload {
     uint64_t kept_count;
 };
 
-/* `options` and `values` are borrowed and must not change. Returns 0 or -ENOMEM. */
+/* Sets up `w`. `options` and `values` are borrowed and must not change. Returns 0 or -ENOMEM. */
 int workload_init(struct workload *w, const struct load_options *options,
                   const struct values *values, uint64_t client, uint64_t clients);
 void workload_fini(struct workload *w);

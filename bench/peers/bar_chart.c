@@ -1,5 +1,4 @@
-/* bar_chart.c: prints the chart for the bars in its argument (see chart_put_bars()), for page.py.
- */
+/* bar_chart.c: prints a bar chart for page.py. The argument lists the bars (chart_put_bars()). */
 #include <err.h>
 
 #include "bench/util/chart.h"

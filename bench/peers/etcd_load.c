@@ -180,7 +180,7 @@ static ssize_t on_read(nghttp2_session *session, int32_t stream, uint8_t *to, si
     return (ssize_t)len;
 }
 
-/* nghttp2 copies names and values, but its struct has pointers that are not const. */
+/* Builds an HTTP/2 header. Dropping const is safe, because nghttp2 copies names and values. */
 static nghttp2_nv header(const char *name, const char *value)
 {
     union {
@@ -229,7 +229,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t stream, cons
     return 0;
 }
 
-/* nghttp2 also calls this for trailers. */
+/* Notes whether a call's grpc-status is 0. nghttp2 calls this for each header and trailer. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
                      void *arg)

@@ -111,7 +111,7 @@ static void sleep_until(uint64_t at_ns)
         continue;
 }
 
-/* A separate thread takes the samples, so that a slow request cannot delay them. */
+/* Samples usage at both ends of the window, in a thread that a slow request cannot delay. */
 static void *sampler_main(void *arg)
 {
     struct peer *peer = arg;

@@ -30,7 +30,7 @@ enum peer_phase {
 struct peer {
     /* Options. */
     const char *name;
-    const char *at; /* HOST:PORT */
+    const char *at; /* the server's address, as HOST:PORT */
     double seconds, warmup;
     uint64_t conns;    /* connections */
     uint64_t flight;   /* requests in flight per connection */
@@ -47,7 +47,7 @@ struct peer {
     enum peer_phase phase;
     uint64_t drawn; /* records issued in this phase */
     uint64_t begin_ns, end_ns;
-    uint64_t next; /* the records written have the numbers below this */
+    uint64_t next; /* the number of the next record to write; all lower ones have been issued */
     uint64_t done; /* records whose request completed in the window */
     uint64_t read_back, wrong;
     struct histogram latency; /* nanoseconds per request */

@@ -117,7 +117,7 @@ static int run_init(struct run *run)
     const struct baseline_plan *plan = run->plan;
     struct iovec iovecs[DEPTH_MAX];
     struct io_uring_params params = {0};
-#ifdef IORING_SETUP_DEFER_TASKRUN /* liburing 2.3 */
+#ifdef IORING_SETUP_DEFER_TASKRUN /* defined since liburing 2.3 */
     params.flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN;
 #endif
     kho_random_init(&run->random, plan->seed);
@@ -235,7 +235,7 @@ int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
         (struct baseline_figures){.requests = baseline->latency.count,
                                   .seconds = (double)(clock_ns() - began_ns) / 1e9,
                                   .p50_ns = histogram_percentile(&baseline->latency, 50)};
-    /* After an error, requests may be in flight. They use the buffers until they complete. */
+    /* After an error, wait for the requests still in flight, because they use the buffers. */
     struct io_uring_cqe *cqe;
     for (in_flight -= io_uring_sq_ready(&run.ring); in_flight > 0; in_flight--) {
         while (io_uring_wait_cqe(&run.ring, &cqe) == -EINTR)

@@ -84,7 +84,7 @@ struct churn {
     struct churn_load load;
 };
 
-/* Runs the event loop while it waits, so that the admin client keeps its connections. */
+/* Waits for `seconds`, and runs the event loop so that the admin client keeps its connections. */
 static void idle_for(struct churn *c, double seconds)
 {
     double until = seconds_now() + seconds;
@@ -99,7 +99,7 @@ static double records_written(struct churn *c, size_t node)
 {
     const char *name = c->driver.local.layout.nodes[node].name;
     uint64_t written = connection_node_stat(c->driver.admin, name, STAT_records_written, STATUS_MS);
-    if (written > 0) /* The preload has written to every node. */
+    if (written > 0) /* The preload wrote to every node, so 0 means that it did not respond. */
         return (double)written;
     driver_check(&c->driver, KHO_EUNAVAILABLE, "cannot read the status of a node");
     return -1;

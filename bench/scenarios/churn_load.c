@@ -117,7 +117,7 @@ static bool op_prepare(struct pipeline_call *slot)
     return __atomic_load_n(&c->shared->stopping, __ATOMIC_ACQUIRE) == 0;
 }
 
-/* An operation that the library rejects counts as failed, even if the client is only busy. */
+/* Submits a random get or put. If the library rejects it, even as busy, it counts as failed. */
 static int op_submit(struct pipeline_call *slot)
 {
     struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);

@@ -33,7 +33,7 @@ struct churn_load {
     double reads;     /* fraction of the operations that are reads */
     uint64_t seed;
     size_t clients;
-    struct workers workers; /* The caller frees these, and so `shared`, with workers_stop(). */
+    struct workers workers; /* the clients; the caller's workers_stop() frees them and `shared` */
     struct churn_shared *shared;
 };
 
@@ -43,7 +43,7 @@ struct churn_shared {
     uint32_t stopping; /* atomic; if set, no more operations start */
     struct {
         uint64_t preload_ns;
-        uint64_t failed, wrong; /* numbers of records */
+        uint64_t failed, wrong; /* numbers of failed operations, and of reads with a wrong value */
         int first_error;
         struct churn_figures phases[CHURN_PHASES_MAX];
     } clients[CHURN_CLIENTS_MAX];

@@ -48,17 +48,17 @@ const struct command feed_command = {
     .options = option_table,
 };
 
-/* Records are numbered. The loaded ones come first, and the writer's follow. */
+/* The state of a run. Record numbers start with the loaded records, and the writer's follow. */
 struct bench {
     const struct options *options;
     struct values values;
     struct driver driver;
-    uint64_t total; /* records of both kinds */
+    uint64_t total; /* the number of loaded records plus the number of the writer's */
 
     struct writer {
         struct connection *connection;
         uint64_t next;             /* the number of the next record */
-        uint64_t *acknowledged_ns; /* per record */
+        uint64_t *acknowledged_ns; /* per record, when its put was acknowledged */
         char *bytes;               /* the key and value of one put */
         int error;
         atomic_bool finished;
@@ -68,7 +68,7 @@ struct bench {
         struct connection *connection;
         struct kho_feed *feed;
         struct waited_status waited;
-        uint64_t *delivered_ns; /* per record, the first delivery, or 0 */
+        uint64_t *delivered_ns; /* per record, when the feed first delivered it, or 0 */
         bool caught_up;
         int error;
     } consumer;
@@ -153,7 +153,7 @@ static int consume_round(struct bench *b)
     return interrupt_requested() ? -EINTR : error;
 }
 
-/* Ends with a round that has begun after the writer's last acknowledgement. */
+/* Reads the feed until the end of a round that began after the writer's last acknowledgement. */
 static void consume_while_writing(void *arg)
 {
     struct bench *b = arg;

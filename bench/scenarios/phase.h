@@ -22,8 +22,8 @@ struct phase_plan {
     /* Generates record `i`. It writes at most `record_max` bytes of key and value at `*at`, and
      * advances `*at` past them. */
     void (*generate)(void *owner, uint64_t i, struct kho_item *item, char **at);
-    /* Checks the result of record `i`. Returns true if it is correct. NULL requires a write that
-     * was applied. */
+    /* Checks the result of record `i`, and returns true if it is correct. If `check` is NULL, the
+     * result must be that of an applied write. */
     bool (*check)(void *owner, uint64_t i, const struct kho_result *result);
     void *owner;
     size_t record_max;
@@ -34,7 +34,7 @@ struct phase_plan {
 struct phase_figures {
     const char *name;
     uint64_t records, failed, bytes;
-    /* In seconds. The caller sets the CPU times, and `cpu_nodes` to NAN if it is unknown. */
+    /* Elapsed and CPU seconds. The caller sets the CPU times; an unknown `cpu_nodes` is NAN. */
     double seconds, cpu_nodes, cpu_client;
     struct histogram latency; /* call latencies in ns, counted once per record */
 };
@@ -44,8 +44,8 @@ static inline double phase_per_record(double sum, uint64_t records)
     return records > 0 ? sum / (double)records : 0;
 }
 
-/* These functions help `generate` with the numbered records of value.h. The first sets only the
- * key. */
+/* These functions fill `item` with a numbered record of value.h, as phase_plan.generate does.
+ * phase_numbered_key() sets only the key. */
 void phase_numbered_key(void *unused, uint64_t number, struct kho_item *item, char **at);
 void phase_numbered_record(const struct values *values, uint64_t number, uint32_t revision,
                            struct kho_item *item, char **at);

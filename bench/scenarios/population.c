@@ -154,8 +154,8 @@ static void report_phase(struct population *p, const struct phase_figures *f)
                   phase_per_record(f->cpu_client * 1e6, f->records), "us/record");
 }
 
-/* The memory per record counts only the index, because buffers and cache have a fixed size. The
- * disk space is the log in use, including overwritten versions. */
+/* Reports the memory and disk space per record. The memory is only the index, because buffers and
+ * cache have a fixed size. The disk space is the log in use, including overwritten versions. */
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {

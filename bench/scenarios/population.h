@@ -35,10 +35,10 @@ struct population {
 
 /* Reads the options of the driver and of the population. Returns false after args_fail(). */
 bool population_options_read(struct population *p, const struct args *args);
-/* Creates the census at a scale, where 1 is Hà Nội. Returns false after a failure. */
+/* Creates a population `scale` times as large as Hà Nội's. Returns false after a failure. */
 bool population_create(struct population *p, double scale);
 
-/* Callbacks for a phase_plan, and their parts. The owner of a plan is the struct population. */
+/* These fill `item` for citizen `i`, as phase_plan.generate does. `owner` is the population. */
 void population_put_citizen(struct population *p, uint64_t i, unsigned revision,
                             struct kho_item *item, char **at);
 void population_generate_citizen(void *owner, uint64_t i, struct kho_item *item, char **at);

@@ -39,7 +39,7 @@ void chart_put_number(FILE *out, double value)
 
 /* --- Axes ------------------------------------------------------------------------------------- */
 
-/* On a logarithmic axis, the members are exponents of 10. */
+/* The range and tick spacing of an axis. If it is logarithmic, the numbers are exponents of 10. */
 struct axis {
     bool logarithmic;
     double low, high, step;
@@ -149,7 +149,7 @@ static void plot_line(const struct plot *plot, const struct line *line)
     fputs("'/>\n", plot->out);
 }
 
-/* Draws a circle per point, which shows its value under the pointer. A failed trial is orange. */
+/* Draws a circle per point, with the point's value as a tooltip. A failed trial is orange. */
 static void plot_marks(const struct plot *plot, const struct line *line, double radius)
 {
     for (size_t i = 0; i < json_array_size(plot->points); i++) {

@@ -12,7 +12,7 @@ struct chart {
     const char *array, *x, *x_title;
     bool latency; /* the values are in µs, and are shown in ms */
     struct line {
-        const char *member, *colour; /* NULL ends the lines */
+        const char *member, *colour; /* the JSON member to plot (NULL ends `lines`); its colour */
     } lines[CHART_LINES_MAX + 1];
 };
 
@@ -25,7 +25,7 @@ void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report,
 /* Writes a chart with a bar per element of `bars`. An element is [LABEL, COLOUR, VALUE,
  * TEXT], where TEXT is the value as it is shown. */
 void chart_put_bars(FILE *out, const json_t *bars);
-/* These functions write escaped text, for which NULL is allowed, and a rounded number. */
+/* chart_put_text() escapes `text`, which may be NULL. chart_put_number() rounds `value`. */
 void chart_put_text(FILE *out, const char *text);
 void chart_put_number(FILE *out, double value);
 

@@ -10,7 +10,7 @@
 void interrupt_catch(void);
 /* Returns true if a signal has asked the program to stop. */
 bool interrupt_requested(void);
-/* Returns the same, and if it is true, says on standard error which signal has stopped the run. */
+/* Like interrupt_requested(), but also prints on stderr which signal has stopped the run. */
 bool interrupt_report(void);
 
 #endif

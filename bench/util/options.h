@@ -7,7 +7,7 @@
 
 /* Parses the words after argv[0], which must all be options. `args` needs no args_fini(). */
 bool options_parse(struct args *args, int argc, char **argv);
-/* These work like args_number(). The second accepts seconds, or a duration such as "500ms". */
+/* Like args_number(), with fractions. options_seconds() takes seconds or a text like "500ms". */
 bool options_real(const struct args *args, const char *name, double min, double max,
                   double *ret_number);
 bool options_seconds(const struct args *args, const char *name, double min, double max,

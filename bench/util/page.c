@@ -11,7 +11,7 @@
 
 #define OVER_TIME .array = "series", .x = "time", .x_title = "measured seconds"
 
-/* The first chart has a mark per trial instead of a line. */
+/* The charts of a page, in order. The first has a mark per trial instead of a line. */
 static const struct chart charts[] = {
     {"Latency of each trial, in ms",
      "trials",
@@ -75,7 +75,7 @@ static void put_rows(FILE *out, const json_t *rows)
     fputs("</table></details>\n", out);
 }
 
-/* The page opens with the summary. The lines of the heading follow the charts. */
+/* Writes the page: the summary, the charts, the setup from the report's heading, and all rows. */
 static void put_page(FILE *out, const struct report *report, bool ok)
 {
     const json_t *heading = json_array_get(report->sections, 0);

@@ -1,5 +1,4 @@
-/* proc_stats.h: reads the CPU time and resident memory of a process, and the machine's steal time.
- */
+/* proc_stats.h: reads a process's CPU time and resident memory, and the machine's steal time. */
 #ifndef KHO_BENCH_UTIL_PROC_STATS_H
 #define KHO_BENCH_UTIL_PROC_STATS_H
 
@@ -11,7 +10,7 @@ struct process_usage {
     uint64_t rss_bytes;
 };
 
-/* Returns 0, or -errno. -ESRCH means that the process has exited. */
+/* Reads a process's CPU time and memory. Returns 0 or -errno; -ESRCH means that it has exited. */
 int process_usage(pid_t pid, struct process_usage *ret_usage);
 /* Returns the steal time of all cores since the machine started, or 0 if it is unknown. That is the
  * time in which a virtual core was ready to run, but the hypervisor ran something else. */

@@ -12,7 +12,7 @@
 /* The rate rises more slowly than it falls, because an overloaded trial takes long to drain. */
 enum { AGREEING_TRIALS = 2, RISE_FACTOR = 2, FALL_FACTOR = 4 };
 #define PRECISION     1.05
-#define COMPLETED_MIN 0.95 /* the part of the due calls that a sustainable rate completes */
+#define COMPLETED_MIN 0.95 /* the fraction of its due calls that a trial must complete */
 
 /* Returns the duration in microseconds, or 0 if the text is invalid. */
 static double duration_parse_us(const char *text)

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 struct latency_target {
-    const char *name; /* the row that it limits, such as "p99"; NULL if there is no target */
+    const char *name; /* the limited percentile, such as "p99"; NULL if there is no target */
     double percent;
     double limit_us; /* The latency must be below this. */
 };
@@ -17,10 +17,9 @@ struct latency_target {
 bool latency_target_parse(const char *text, void *ret_target);
 
 struct rate_trial {
-    double latency_us; /* at the target's percentile */
+    double latency_us; /* the measured latency at the target's percentile */
     uint64_t errors;   /* records with an error */
-    /* Calls that were due in the trial, that completed in it, and that were due but never started.
-     */
+    /* Numbers of calls that were due in the trial, completed in it, and were due but not begun. */
     uint64_t due, completed, never_started;
 };
 
@@ -32,7 +31,7 @@ struct rate_search {
     double met;    /* the highest rate that has met the target, or 0 */
     double missed; /* the lowest rate that has missed it, or 0 */
     double min, max;
-    unsigned passes, failures; /* trials at `rate` */
+    unsigned passes, failures; /* how many trials at `rate` have passed and failed */
 };
 
 /* Starts a search between the rates `min` and `max`, at the rate `first`. */

@@ -16,8 +16,7 @@
 struct report {
     json_t *root;
     json_t *rows; /* owned by `root` */
-    /* The text that was printed, as [{"title":, "lines": [[LABEL, TEXT]]}]. It is not in the JSON.
-     */
+    /* The printed text, as [{"title":, "lines": [[LABEL, TEXT]]}]. The JSON report omits it. */
     json_t *sections;
     FILE *out; /* the original standard output */
 };

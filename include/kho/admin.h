@@ -152,7 +152,7 @@ enum kho_request_result {
 /* The requests of one kind that a node has finished since it started. */
 struct kho_operation_stats {
     const char *name; /* static: "write", "read", "probe", "list", "stream" or "admin" */
-    uint64_t requests[KHO_REQUEST_RESULTS]; /* by the worst result among a request's entries */
+    uint64_t requests[KHO_REQUEST_RESULTS]; /* counts, by each request's worst entry */
     uint64_t entries;                       /* the records or keys in those requests */
     struct kho_latency latency;             /* from receiving a request to its last response */
 };
@@ -222,9 +222,9 @@ struct kho_health_report {
     uint32_t partitions_unavailable; /* unreadable, unwritable or both */
     /* Partitions with a replica that is unreachable, damaged or unable to write. */
     uint32_t partitions_short;
-    /* Among those partitions, the lowest number of working replicas, and the number that this
-     * partition should have. If no partition is short, both are the cluster's number of replicas.
-     */
+    /* `copies_min` is the lowest number of working replicas among `partitions_short`, and
+     * `copies_wanted` is the number that this worst partition should have. If `partitions_short` is
+     * 0, both are the cluster's number of replicas. */
     unsigned copies_min, copies_wanted;
     /* How many more nodes, or whole zones, can fail in the worst case before a partition becomes
      * unavailable. Both are 0 if one already is. */
@@ -232,11 +232,11 @@ struct kho_health_report {
     /* Partitions that have a replica among the nodes in options.stopping, and that are unavailable
      * now or would be without those nodes. It is safe to stop the nodes together if this is 0. */
     uint32_t partitions_lost_if_stopped;
-    /* Partitions from which those nodes would take an intact copy, and leave exactly one. */
+    /* Partitions that would drop to exactly one intact copy without options.stopping's nodes. */
     uint32_t partitions_single_if_stopped;
     /* The unreadable partitions that have their read quorum, and only lack an intact replica. */
     uint32_t partitions_damaged;
-    /* The short partitions that have `copies_min` of `copies_wanted` working replicas. */
+    /* How many of `partitions_short` have `copies_min` of `copies_wanted` working replicas. */
     uint32_t partitions_worst;
     size_t node_count;
     const struct kho_node_status *nodes;       /* as kho_status reports them */
@@ -251,7 +251,7 @@ struct kho_health_options {
      * waits for every node as kho_status does. */
     uint32_t patience_ms;
 };
-/* `report` is valid during the callback, and is NULL unless `status` is 0. */
+/* Receives kho_health's `report`, which is valid during the callback, and NULL after an error. */
 typedef void (*kho_health_cb)(struct kho *client, int status,
                               const struct kho_health_report *report, void *arg);
 /* Queries every node, and determines which partitions can be read and written. It changes nothing.
@@ -305,15 +305,14 @@ struct kho_replica_check {
     int status;       /* 0 if all records were checked, or the reason why they were not */
     uint64_t records; /* records that were checked, including tombstones and corrupt ones */
     uint64_t bytes;   /* their uncompressed size, without those that are damaged */
-    /* Records that the node cannot read. It has set a damage marker, so kho_repair restores them.
-     */
+    /* Records that the node cannot read. It has set a damage marker; kho_repair restores them. */
     uint64_t records_damaged;
     /* Records that the node considers intact, but that do not match their content hashes or keys.
      * kho_repair cannot find them. The node must be replaced. */
     uint64_t records_mismatched;
 };
 struct kho_verify_deep_result {
-    uint64_t records, bytes; /* checked so far, counted once per replica */
+    uint64_t records, bytes; /* the data checked so far, counted once per replica */
     /* Set in the final result: one entry per node and collection, valid during the callback. */
     const struct kho_replica_check *checks;
     size_t check_count;
@@ -346,12 +345,12 @@ struct kho_value_conflict {
     char collection[65];
     uint8_t key[KHO_KEY_MAX];
     size_t key_len;
-    struct kho_version version; /* as a get from the first node would report it */
+    struct kho_version version; /* the version that a get from nodes[0] would report */
     char nodes[2][33];
 };
 struct kho_verify_values_result {
-    uint64_t records; /* compared so far, including tombstones */
-    uint64_t bytes;   /* read so far, uncompressed and counted once per replica */
+    uint64_t records; /* records compared so far, including tombstones */
+    uint64_t bytes;   /* bytes read so far, uncompressed and counted once per replica */
     /* Partitions in which a replica was unreachable or could not supply a record. They are counted
      * once per collection. */
     uint64_t partitions_incomplete;
@@ -621,7 +620,7 @@ struct kho_node_change_result {
      * the node only under this name; the error is KHO_ENODENAME otherwise. */
     char certified_name[KHO_PRINCIPAL_NAME_MAX + 1];
 };
-/* `result` is valid during the callback. */
+/* Receives the outcome of kho_node_change. `result` is valid during the callback. */
 typedef void (*kho_node_change_cb)(struct kho *client, int status,
                                    const struct kho_node_change_result *result, void *arg);
 /* Applies a membership change; `change` is copied. Ends with 0 when a majority of the nodes has the
@@ -669,7 +668,7 @@ KHO_API void kho_map_lost_directory(const struct kho_map *map, uint32_t index,
 enum kho_security_action {
     /* Records the keys of the connected nodes, and signs the map with this client's certificate. */
     KHO_SECURITY_SIGN = 1,
-    KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end */
+    KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end time */
     KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; an empty purpose matches every purpose */
     KHO_SECURITY_LIMIT,        /* sets `limit`; with two rates of 0, removes it */
     KHO_SECURITY_REVOKE,       /* adds `revocation` */
@@ -727,7 +726,7 @@ struct kho_principal {
     uint64_t not_before_s, not_after_s;
     uint64_t connections;
     uint64_t denials;
-    uint64_t throttled_ms; /* how long its limit has paused it */
+    uint64_t throttled_ms; /* how long nodes have paused this party to enforce its rate limit */
 };
 typedef void (*kho_principals_cb)(struct kho *client, int status,
                                   const struct kho_principal *principals, size_t count, void *arg);

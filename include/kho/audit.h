@@ -27,14 +27,14 @@ struct kho_audit_request {
 
 struct kho_audit_result {
     uint64_t oldest; /* the sequence of the first block that the shard still has */
-    uint64_t next;   /* the sequence after its last block, even one that a failed disk delays */
+    uint64_t next;   /* the sequence after its last block, even if a disk fault delays that block */
     /* `count` whole blocks, one after the other, with `len` bytes in all. That is at most about
      * 4 MiB, so ask again if the last block is not the one before `next`. */
     const uint8_t *blocks;
     size_t count, len;
 };
 
-/* `result` is valid during the callback, and is all zero unless `status` is 0. */
+/* Receives kho_audit's `result`, which is valid during the callback, and zero after an error. */
 typedef void (*kho_audit_cb)(struct kho *client, int status, const struct kho_audit_result *result,
                              void *arg);
 /* Fetches durable blocks from one shard. The client must have an auditor's certificate. `request`

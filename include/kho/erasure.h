@@ -44,12 +44,12 @@ struct kho_erasure {
 };
 
 enum kho_receipt_state {
-    KHO_RECEIPT_UNVERIFIED = 0, /* it was read without a CA, or memory ran out */
+    KHO_RECEIPT_UNVERIFIED = 0, /* the receipt was read without a CA, or memory ran out */
     KHO_RECEIPT_OPEN = 1,       /* some data directory may still hold an erased value */
-    KHO_RECEIPT_COMPLETE = 2    /* no file of any node holds one */
+    KHO_RECEIPT_COMPLETE = 2    /* no file of any node holds an erased value */
 };
 
-/* What a receipt needs from a node. If its shards differ, the highest value counts. */
+/* What a receipt still needs from a node. If the node's shards differ, the highest value wins. */
 enum kho_erasure_wait {
     KHO_WAIT_NOTHING = 0,
     KHO_WAIT_REWRITE = 1,   /* the node has not finished its rewrite, which starts at `due_ms` */
@@ -85,15 +85,15 @@ struct kho_receipt_key {
 
 /* A receipt, and what it says. Later releases may append members. */
 struct kho_receipt {
-    const void *bytes; /* what to store; it contains the keys as plaintext */
+    const void *bytes; /* the encoded receipt, to be stored; it contains the keys as plaintext */
     size_t len;
     enum kho_receipt_state state;
-    uint8_t id[16]; /* random; it stays the same when the receipt is advanced */
+    uint8_t id[16]; /* the receipt's random id, which kho_receipt_advance does not change */
     uint8_t cluster[16];
-    /* The name that the requester of the erasure gave; empty for a drained node. Nobody has checked
+    /* The collection's name as the requester gave it; empty for a drained node. Nobody has checked
      * it, so identify the collection by `current_name` or `collection_id`. */
     const char *collection;
-    const char *current_name; /* its name in the receipt's map; empty if it has been dropped */
+    const char *current_name; /* the collection's name in the receipt's map; empty if dropped */
     uint32_t collection_id;
     int separator; /* as in struct kho_collection_info */
     /* When the erasure was requested, in milliseconds since 1970, or the time in the groups'
@@ -103,12 +103,12 @@ struct kho_receipt {
     /* `time_ms`, or the time of the lowest version in `keys` if that is earlier. The nodes'
      * statements cover what was written before this time. */
     uint64_t before_ms;
-    const struct kho_receipt_key *keys; /* sorted by length, and then by their bytes */
+    const struct kho_receipt_key *keys; /* the erased keys, sorted by length, then by bytes */
     size_t key_count;
-    const struct kho_receipt_key *groups; /* each without the separator and what follows it */
+    const struct kho_receipt_key *groups; /* the erased groups, as keys cut before the separator */
     size_t group_count;
     uint16_t part, parts;
-    uint64_t epoch;     /* of the receipt's map */
+    uint64_t epoch;     /* the epoch of the cluster map in the receipt */
     const char *signer; /* the admin who has signed that map; empty if it is unverified */
     /* The nodes of that map, and then its lost data directories. There are none if the receipt is
      * unverified. */
@@ -157,7 +157,7 @@ KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t le
 KHO_API int kho_receipt_read(const void *bytes, size_t len, const char *ca_file,
                              struct kho_receipt **ret_receipt,
                              char ret_error[KHO_RECEIPT_ERROR_SIZE]);
-/* NULL is allowed. */
+/* Frees a receipt from kho_receipt_read. NULL is allowed. */
 KHO_API void kho_receipt_free(struct kho_receipt *receipt);
 
 /* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. That is a

@@ -31,13 +31,11 @@ enum kho_error_class {
     KHO_CLASS_UNAVAILABLE = 5,
     /* The write may be stored. Resolve it with its token, and never repeat it as a new write. */
     KHO_CLASS_IN_DOUBT = 6,
-    /* Later writes hide whether the write was applied. Read the record, and decide from its value.
-     */
+    /* Later writes hide whether the write was applied. Read the record and decide by its value. */
     KHO_CLASS_UNDECIDABLE = 7,
     /* The program has cancelled the call or closed the client. Stop the work. */
     KHO_CLASS_CANCELED = 8,
-    /* A right is missing, or a certificate is refused. Ask an admin for a grant or a certificate.
-     */
+    /* A right is missing, or a certificate is refused. Ask an admin for a grant or certificate. */
     KHO_CLASS_DENIED = 9,
     /* A condition such as a full disk, a quota or a legal hold prevents the call. Retry after an
        admin has ended it. */

@@ -102,11 +102,11 @@ struct kho_item {
     const void *value;             /* for put and append */
     size_t value_len;              /* 0 to KHO_VALUE_MAX */
     const struct kho_token *token; /* the token of an in-doubt put, del or append, or NULL */
-    enum kho_condition condition;  /* for put and del */
+    enum kho_condition condition;  /* the condition under which a put or del is applied */
     /* For put and append: when the record expires, in seconds since 1970, or 0 for never. It stays
      * readable until the repair daemon has deleted it. */
     uint32_t expires_s;
-    struct kho_version version; /* for KHO_IF_VERSION and KHO_IF_NEWER */
+    struct kho_version version; /* the version that KHO_IF_VERSION and KHO_IF_NEWER compare */
     uint64_t reserved[4];       /* must be zero */
 };
 
@@ -115,18 +115,18 @@ struct kho_result {
     /* 0, KHO_ENOTFOUND or another error code. A write that is in doubt has KHO_EINDOUBT,
      * KHO_ECONFLICT or KHO_EUNDECIDABLE. */
     int status;
-    enum kho_outcome outcome;   /* set for writes */
+    enum kho_outcome outcome;   /* whether the write was applied; set only for writes */
     struct kho_version version; /* the version that was read or written; zero if there is none */
     const void *key;
     size_t key_len;
     const void *value;      /* set by get, scan and list with values; otherwise NULL */
     size_t value_len;       /* set by get, stat and list, even if `value` is NULL */
     uint8_t hash[16];       /* XXH3-128 of the value, in canonical order; not set by del */
-    struct kho_token token; /* set if the outcome is KHO_IN_DOUBT */
+    struct kho_token token; /* identifies the write for a retry; set with KHO_IN_DOUBT */
     /* After a failure, the nodes that caused it, as text for people. For example: "node b at
      * 10.0.0.2:7700: Connection refused". NULL if no node is to blame or memory was short. */
     const char *detail;
-    uint32_t expires_s; /* as in the item that wrote the record; set by all reads */
+    uint32_t expires_s; /* the expiry time from the item that wrote the record; set by all reads */
     int deleted;        /* set by the feed: the change is a deletion, and has no value */
     uint64_t reserved[3];
 };
@@ -388,7 +388,7 @@ struct kho_peer_error {
     /* KHO_ERESOLVE, KHO_ERESOLVER, KHO_ENOTKHO, KHO_ECLUSTER, KHO_EINCARNATION, -ECONNREFUSED,
      * -ETIMEDOUT, -EMFILE, or another code that the node or the kernel reported. */
     int cause;
-    char name[33];                   /* of a node in the map; otherwise empty */
+    char name[33];                   /* the node's name in the map; empty for other peers */
     char address[KHO_ADDRESS_SIZE];  /* "HOST:PORT", or the URL of an etcd member */
     char found_at[KHO_ADDRESS_SIZE]; /* where kho_locate found the node instead; otherwise empty */
 };

@@ -72,7 +72,7 @@
 extern "C" {
 #endif
 
-/* One thread at a time may use a set of options. A client copies them when it opens. */
+/* A set of options. One thread at a time may use it. A client copies it when it opens. */
 struct kho_options;
 
 /* Creates options with the default values, or returns NULL if memory runs out. The caller frees

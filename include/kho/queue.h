@@ -54,7 +54,7 @@ enum kho_operation {
      * kho_queue_scan_close frees it. After a failed page, the next request continues where that
      * page began. The exception is -ENOMEM: after it, all later pages of the scan may fail. */
     KHO_OP_SCAN = 7,
-    /* kho_flush. */
+    /* Waits until all replicas have the earlier writes, as kho_flush does. */
     KHO_OP_FLUSH = 8,
     /* Waits until the client has the cluster map. This is optional, but reports a wrong address
      * early. */
@@ -64,7 +64,7 @@ enum kho_operation {
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
-    /* kho_counters. It never waits in line. */
+    /* Reads the client's counters, as kho_counters does. Backpressure never delays it. */
     KHO_OP_COUNTERS = 12,
     /* Not a request: the completion carries a log event, and has the tag 0. The queue keeps the
      * latest 256 events that have not been taken. */
@@ -86,9 +86,9 @@ enum kho_request_flag {
     KHO_REQUEST_PRIVATE = 4
 };
 
-/* Zero the struct, then set what applies. The queue copies everything that it points to. */
+/* A request. Zero it, then set what applies. The queue copies everything that it points to. */
 struct kho_request {
-    uint64_t tag;         /* not 0, and not in use: a tag is free once its completion is taken */
+    uint64_t tag;         /* a nonzero id that is not in use; taking its completion frees it */
     int operation;        /* enum kho_operation */
     unsigned flags;       /* enum kho_request_flag */
     uint32_t deadline_ms; /* includes the wait in line; 0 selects the option deadline_ms */
@@ -97,9 +97,9 @@ struct kho_request {
     const struct kho_item *items;
     size_t count;
     struct kho_cursor cursor;
-    uint64_t scan;                             /* any number except 0, chosen by the caller */
+    uint64_t scan;                             /* the caller's nonzero id for a scan or feed */
     const char *separator;                     /* points to the separator byte; NULL for none */
-    const struct kho_feed_cursor *feed_cursor; /* NULL is the start */
+    const struct kho_feed_cursor *feed_cursor; /* where a feed resumes; NULL is the start */
     int expiry; /* this and the next six are as in struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;

@@ -52,7 +52,7 @@ static inline const char *kho_role_name(unsigned role)
     return names[role < KHO_ROLES ? role : 0];
 }
 
-/* The level is chosen when a cluster is created, and never changes. */
+/* A cluster's security level. It is chosen when the cluster is created, and never changes. */
 enum kho_security {
     KHO_SECURITY_OFF = 0, /* the map is not signed, and every client may do everything */
     KHO_SECURITY_ENFORCED /* the cluster is secured: TLS, grants, audit and encryption */

@@ -310,7 +310,7 @@ static inline const char *address_parse_etcd(const char *text, size_t len, bool 
 /* Iterates over a list. The caller sets `rest` to the list, which must outlive the iterator. */
 struct address_list {
     const char *rest;
-    const char *item; /* the current item, which is not terminated */
+    const char *item; /* the current item: `len` bytes, without a terminating NUL */
     size_t len;
 };
 

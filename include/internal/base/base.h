@@ -184,7 +184,7 @@ static inline void queue_append_all(struct queue *to, struct queue *from)
 }
 #define QUEUE_FOREACH(link, head)                                                                  \
     for (struct queue *link = (head)->next; link != (head); link = link->next)
-/* The loop body may remove the current link, but no other. */
+/* Like QUEUE_FOREACH, but the loop body may remove the current link. It must remove no other. */
 #define QUEUE_FOREACH_SAFE(link, head)                                                             \
     for (struct queue *link = (head)->next, *link##_next = link->next; link != (head);             \
          link = link##_next, link##_next = link->next)

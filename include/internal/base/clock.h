@@ -1,5 +1,4 @@
-/* clock.h: the clocks of this machine. Cores never read them, because their drivers pass the time.
- */
+/* clock.h: the clocks of this machine. Cores never read them; drivers pass the time to cores. */
 #ifndef KHO_INTERNAL_BASE_CLOCK_H
 #define KHO_INTERNAL_BASE_CLOCK_H
 

@@ -7,9 +7,9 @@
 #define KHO_INTERNAL_BASE_MUTATION_H
 
 #ifndef KHO_MUTATION
-/* Is true if the mutation is enabled. */
+/* Evaluates to true if the mutation `name` is enabled. */
 #define KHO_MUTATION(name) 0
-/* If the mutation is enabled, calls its code in tests/mutation. Is true if that code has acted. */
+/* Runs the code of an enabled mutation (tests/mutation). Evaluates to true if that code acted. */
 #define KHO_MUTATION_RUN(name, ...) 0
 #endif
 

@@ -7,8 +7,8 @@
 #include <openssl/sha.h>
 #include <stdint.h>
 
-/* OpenSSL 3 prefers its EVP functions, but they allocate, and take almost three times as long for a
- * short key. */
+/* The deprecated SHA256_* functions are used on purpose. The EVP functions that OpenSSL 3 prefers
+ * allocate memory, and take almost three times as long for a short key. */
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
 static inline void kho_sha256(const void *bytes, size_t len,

@@ -233,7 +233,7 @@ bool args_flag(const struct args *args, const char *name)
     return args_text(args, name) != NULL;
 }
 
-/* Fails because the option's value is not among those that `format` describes. */
+/* Reports an invalid value of an option, and returns false. `format` describes the valid ones. */
 __attribute__((format(printf, 3, 4))) static bool refuse(const struct args *args, const char *name,
                                                          const char *format, ...)
 {
@@ -283,7 +283,7 @@ bool args_size_within(const struct args *args, const char *name, uint64_t minimu
                   units_format_size(minimum, from), units_format_size(maximum, to));
 }
 
-/* Formats a limit of a duration in the largest unit that divides it. */
+/* Formats a minimum or maximum duration, in the largest unit that gives a whole number. */
 static const char *limit_text(uint64_t ms, char text[UNITS_TEXT_SIZE])
 {
     static const struct unit units[] = {{"y", YEAR_MS}, {"d", DAY_MS}, {"h", HOUR_MS},
@@ -296,7 +296,7 @@ static const char *limit_text(uint64_t ms, char text[UNITS_TEXT_SIZE])
     return text;
 }
 
-/* `what` describes the allowed values in an error. */
+/* Parses an option as a duration within limits. `what` describes the valid values in an error. */
 static bool convert_duration(const struct args *args, const char *name, const char *what,
                              uint64_t minimum_ms, uint64_t maximum_ms, uint64_t *ret_ms)
 {

@@ -46,7 +46,7 @@ struct args_default {
     char *source; /* where it was set, such as "KHO_ETCD" or "kho.conf, line 3: etcd" */
 };
 
-/* The caller sets the first three members, and zeroes the rest. */
+/* A parsed command line. Before parsing, set the first three members and zero the rest. */
 struct args {
     const struct program *program;
     const struct command *command;
@@ -77,7 +77,8 @@ bool args_add_word(struct args *args, const char *word);
 /* Fails if the number of words is outside the limits of `command`. */
 bool args_check_words(const struct args *args, const struct command *command);
 void args_fini(struct args *args);
-/* Looks for a flag such as "--json" without parsing, so that it also applies to a usage error. */
+/* Returns true if argv has a flag such as "--json". It does no parsing, so the flag can also apply
+ * to a usage error. */
 bool args_mention(int argc, char **argv, const char *flag);
 
 /* Returns option number `index`, or NULL. The command's own options precede the global ones. */
@@ -112,20 +113,20 @@ bool args_flag(const struct args *args, const char *name);
 
 bool args_number(const struct args *args, const char *name, uint64_t minimum, uint64_t maximum,
                  uint64_t *ret_number);
-/* A size such as "64K", "32M" or "4G" (powers of 1,024). */
+/* These parse a size such as "64K", "32M" or "4G" (powers of 1,024). */
 bool args_size(const struct args *args, const char *name, uint64_t *ret_size);
 bool args_size_within(const struct args *args, const char *name, uint64_t minimum, uint64_t maximum,
                       uint64_t *ret_size);
-/* A duration with a unit, such as "500ms", "10s" or "5m". */
+/* Parses a duration with a unit, such as "500ms", "10s" or "5m". */
 bool args_duration_within(const struct args *args, const char *name, uint64_t minimum_ms,
                           uint64_t maximum_ms, uint64_t *ret_ms);
-/* A duration from 1 ms to an hour. */
+/* Parses a duration from 1 ms to an hour. */
 bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms);
-/* A duration from 1 ms to 30 days. */
+/* Parses a duration from 1 ms to 30 days. */
 bool args_long_duration(const struct args *args, const char *name, uint64_t *ret_ms);
-/* A duration in whole seconds, from `minimum_s` to 100 years. */
+/* Parses a duration in whole seconds, from `minimum_s` to 100 years. */
 bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s);
-/* One of `choices`, which ends with NULL. */
+/* Stores the index of the option's value in `choices`, an array that ends with NULL. */
 bool args_choice(const struct args *args, const char *name, const char *const *choices,
                  uint64_t *ret_index);
 

@@ -13,7 +13,7 @@ struct reader {
     const struct config_format *format;
     const char *path;
     FILE *file;
-    int prefix_len; /* of the directory that was put before the first argument */
+    int prefix_len; /* length of the directory name that was prepended to the first argument */
     int line;
     int error_line; /* the line of the first error, or 0 */
     char cause[ARGS_ERROR_MAX / 2];
@@ -61,7 +61,7 @@ static char *read_line(char *to, int size, void *arg)
     return good ? to : NULL;
 }
 
-/* Returns how many characters of the file's own path belong before a path that it contains. */
+/* Returns the length of the file's directory name if the path `value` is relative to it, or 0. */
 static int path_prefix_len(const struct reader *reader, const char *value)
 {
     const char *slash = strrchr(reader->path, '/');

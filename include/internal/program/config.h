@@ -20,8 +20,8 @@ struct config_format {
     const char *remedy; /* what to do if the file cannot be read */
 };
 
-/* Sets the defaults of `args` from a file. It fails through args_fail() with the first error and
- * its line, and the valid lines are then set nevertheless. The values are checked later, by the
+/* Sets the defaults of `args` from a file. If the file has errors, it reports the first one and its
+ * line through args_fail(), but still applies the valid lines. The values are checked later, by the
  * functions that convert them. */
 bool config_read(struct args *args, const char *path, const struct config_format *format);
 

@@ -25,7 +25,7 @@ void help_print_command(const struct program *program, const struct command *com
 /* The search for the name that is closest to what the user typed. Zero it and set `typed`. */
 struct suggestion {
     const char *typed;
-    const char *best; /* NULL if no name is close enough */
+    const char *best; /* the closest name so far, or NULL if none is close enough */
     size_t distance;  /* the edit distance of `best` */
 };
 /* Makes `name` the suggestion if `spelling` is close to what was typed, and closer than all earlier

@@ -35,8 +35,8 @@ void logger_event(enum log_level level, const char *event, int status, json_t *f
 /* Logs an event that has only a message. */
 #define logger_write(level, ...) logger_event(level, NULL, 0, NULL, __VA_ARGS__)
 
-/* Returns a new JSON string, or NULL if there is no memory. A message may quote a path that is not
- * valid UTF-8, as JSON requires; all of its bytes beyond ASCII are then replaced. */
+/* Returns a new JSON string, or NULL if there is no memory. JSON requires valid UTF-8. If `text` is
+ * not valid, for example because it quotes a path, each non-ASCII byte becomes '?'. */
 json_t *logger_json_string(const char *text);
 
 #endif

@@ -7,7 +7,7 @@
 
 #include <internal/program/logger.h>
 
-/* The flags are atomic, because any thread may run a handler. */
+/* Per signal number, whether it has arrived. It is atomic because any thread may run a handler. */
 static atomic_bool arrived[NSIG];
 
 /* The handler of a fatal signal: it writes one line to standard error and ends the process. The

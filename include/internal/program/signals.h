@@ -18,7 +18,7 @@ void signals_ignored(sigset_t *ret_set);
 /* Logs that the daemon ignores a signal. */
 void signals_log_ignored(int number);
 
-/* From now on, the signal is only recorded for signals_arrived(). `flags` go to sigaction(2). */
+/* Installs a handler that only records the signal (signals_arrived()). `flags` are sa_flags. */
 void signals_catch(int number, int flags);
 /* Returns true if a caught signal has arrived since signals_take() last returned it. */
 bool signals_arrived(int number);

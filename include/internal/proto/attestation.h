@@ -34,7 +34,7 @@
 
 #define ATTESTATION_SIZE           100u
 #define ATTESTATION_STATEMENT_SIZE 112u
-/* Checking this many signatures takes about 4 ms, in which a shard does nothing else. */
+/* This limits how long a frame blocks a shard: checking this many signatures takes about 4 ms. */
 #define ATTESTATIONS_PER_FRAME_MAX 32u
 
 enum attestation_kind {
@@ -77,7 +77,7 @@ static inline int attestation_digest(const struct crypto *crypto, const struct r
     return crypto->digest(parts, with_value ? 2 : 1, ret_digest);
 }
 
-/* Describes a record of one of the map's collections. Returns 0 or -ENOMEM. */
+/* Fills in the subject for a record of one of the map's collections. Returns 0 or -ENOMEM. */
 static inline int attestation_subject_of(const struct crypto *crypto, const struct map *map,
                                          const struct record *record,
                                          struct attestation_subject *ret_subject)
@@ -154,7 +154,7 @@ static inline int attestation_verify(const struct crypto *crypto, const struct m
 /* --- Entries (wire.h) ------------------------------------------------------------------------- */
 
 enum {
-    WIRE_ATTESTATION_COUNT = 4, /* precedes the attestations of a record in a write */
+    WIRE_ATTESTATION_COUNT = 4, /* size of the count before a record's attestations in a write */
     WIRE_ATTESTED_PREPARE_REQUEST =
         WIRE_PREPARE_REQUEST + 12 + CRYPTO_DIGEST_SIZE + ATTESTATION_SIZE,
     WIRE_ATTESTED_PREPARE_RESPONSE = WIRE_PREPARE_RESPONSE + ATTESTATION_SIZE
@@ -181,7 +181,7 @@ static inline uint32_t attestations_encode(struct attestations list, uint8_t *to
     map_put_bytes(to + WIRE_ATTESTATION_COUNT, list.bytes, (size_t)list.count * ATTESTATION_SIZE);
     return attestations_size(list);
 }
-/* Returns the number of bytes decoded, or KHO_EMALFORMED. */
+/* Decodes a count and that many attestations. Returns their size in bytes, or KHO_EMALFORMED. */
 static inline int attestations_decode(const uint8_t *from, size_t len, struct attestations *ret)
 {
     if (len < WIRE_ATTESTATION_COUNT)
@@ -195,7 +195,7 @@ static inline int attestations_decode(const uint8_t *from, size_t len, struct at
 
 struct wire_attested_prepare {
     struct attestation_subject record; /* the record that will be rewritten */
-    const uint8_t *attestation;        /* of that record; borrowed */
+    const uint8_t *attestation;        /* proof that a replica has that record; borrowed */
     struct version ballot;
 };
 
@@ -210,7 +210,7 @@ static inline void wire_attested_prepare_encode(const struct wire_attested_prepa
     memcpy(to + 12, e->record.digest, CRYPTO_DIGEST_SIZE);
     memcpy(to + 12 + CRYPTO_DIGEST_SIZE, e->attestation, ATTESTATION_SIZE);
 }
-/* Returns 0 or KHO_EMALFORMED. */
+/* Decodes one entry of an attested PREPARE request. Returns 0 or KHO_EMALFORMED. */
 static inline int wire_attested_prepare_decode(const uint8_t from[WIRE_ATTESTED_PREPARE_REQUEST],
                                                struct wire_attested_prepare *ret)
 {

@@ -66,14 +66,14 @@
 
 #define AUDIT_MAGIC     0x416F686Bu /* "khoA" */
 #define AUDIT_NO_CLIENT 0xFFFFu
-/* A crash loses at most the entries of this period (R13). */
+/* A crash loses at most the audit entries of this many milliseconds (R13). */
 #define AUDIT_WINDOW_MS 100u
 
 enum {
     AUDIT_FORMAT = 2,
     AUDIT_HEADER = 136,
     AUDIT_BLOCK_MIN = AUDIT_HEADER + CRYPTO_NODE_SIGNATURE_SIZE,
-    AUDIT_BLOCK_MAX = 192 << 10, /* so that it fits into a frame */
+    AUDIT_BLOCK_MAX = 192 << 10, /* small enough for a block to fit into a frame */
     AUDIT_ENTRY_HEADER = 16,
     AUDIT_CLIENT_SIZE = 124,
     AUDIT_KEY_SIZE = 16,

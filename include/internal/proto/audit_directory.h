@@ -32,7 +32,7 @@ static inline const char *audit_directory_format(const char *node, const struct 
     return text->text;
 }
 
-/* Returns true if the `len` bytes at `from` start with such a statement. */
+/* Parses "node NAME uses data directory ID" at `from`. Returns false if the text there differs. */
 static inline bool audit_directory_parse(const uint8_t *from, size_t len,
                                          struct audit_directory *ret)
 {
@@ -52,8 +52,8 @@ static inline bool audit_directory_parse(const uint8_t *from, size_t len,
     return true;
 }
 
-/* Finds the next such statement in a MAP event, from *offset, which starts as 0. Advances *offset,
- * or returns false if there is none. */
+/* Finds the next statement that names a data directory in a MAP event. The search begins at
+ * *offset, which is 0 at first, and advances it. Returns false if there is none. */
 static inline bool audit_directory_next(const struct audit_entry *event, size_t *offset,
                                         struct audit_directory *ret)
 {

@@ -41,17 +41,17 @@ struct cipher_text {
     uint8_t nonce[CIPHER_NONCE_SIZE];
     struct crypto_bytes associated; /* authenticated, but not encrypted */
     const uint8_t *from;
-    uint8_t *to; /* equal to `from`, or not overlapping it */
-    size_t len;  /* below 2 GiB */
+    uint8_t *to; /* the output buffer: either equal to `from`, or not overlapping it */
+    size_t len;  /* the size of the input and of the output; below 2 GiB */
 };
 
-/* An object has state, so only one thread may use it at a time. It allocates all that it needs when
- * it is created, and therefore only decrypt() can fail. */
+/* The encryption primitives. A cipher has state, so only one thread may use it at a time. It
+ * allocates all that it needs when it is created, and therefore only decrypt() can fail. */
 struct cipher {
     /* Encrypts with AES-256-GCM. */
     void (*encrypt)(struct cipher *cipher, const struct cipher_text *text,
                     uint8_t ret_tag[CIPHER_TAG_SIZE]);
-    /* Returns 0, or KHO_ECHECKSUM if the tag does not match. The output must then not be used. */
+    /* Decrypts. Returns 0, or KHO_ECHECKSUM if the tag does not match; then discard the output. */
     int (*decrypt)(struct cipher *cipher, const struct cipher_text *text,
                    const uint8_t tag[CIPHER_TAG_SIZE]);
     /* Computes the HMAC-SHA-256 of `context`. */
@@ -63,7 +63,7 @@ struct cipher {
 
 /* The master keys. New envelopes use the first, and the others only open older ones. */
 struct keyring {
-    uint32_t count; /* 0 if nothing is encrypted */
+    uint32_t count; /* the number of keys; 0 if nothing is encrypted */
     struct master_key {
         struct kho_id id;
         struct cipher_key key;

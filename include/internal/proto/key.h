@@ -86,8 +86,8 @@ static inline size_t key_placement_len(uint16_t separator, const void *key, size
     return end != NULL ? (size_t)(end - (const char *)key) : key_len;
 }
 
-/* Returns the partition of a key, and stores the hash under which nodes know the key. Use this for
- * a key of any collection; key_hash() alone is right only if it has no separator. */
+/* Returns the partition of a key, and stores the hash under which nodes know the key. This works
+ * for every collection, whereas key_hash() is right only for one without a separator. */
 static inline uint32_t key_locate(const struct key_scheme *scheme, const void *key, size_t key_len,
                                   struct key_hash *ret_hash)
 {

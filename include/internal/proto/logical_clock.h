@@ -13,12 +13,13 @@ enum logical_clock_kind {
     LOGICAL_CLOCKS
 };
 
-/* A crash puts the promises up to 10 s ahead (R8.3). Only a larger lead indicates a clock fault. */
+/* Promises must be more than this far ahead of the wall clock to indicate a clock fault, because a
+ * crash alone puts them up to 10 s ahead (R8.3). */
 #define LOGICAL_LEAD_MIN_MS 12000u
 
 /* A zeroed clock reads 0 until it is raised. */
 struct logical_clock {
-    uint64_t ms; /* since 1970, at the monotonic time `raised_ns` */
+    uint64_t ms; /* the clock's reading at the monotonic time `raised_ns`, in ms since 1970 */
     uint64_t raised_ns;
 };
 

@@ -136,7 +136,7 @@ struct map_node {
 struct map_collection {
     char name[65];
     uint32_t id;
-    uint8_t replicas; /* never 0 after decoding, which substitutes the cluster's R */
+    uint8_t replicas; /* the replica count; decoding replaces a stored 0 with the cluster's R */
     uint16_t separator;
     uint64_t since;
     char agency[25];
@@ -164,7 +164,7 @@ struct map {
     uint32_t term;
     bool has_zstd; /* some collection is compressed with zstd */
     const uint8_t *nodes, *collections, *table, *since;
-    const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
+    const uint8_t *previous; /* the previous placement: previous_count rows of map_row_size() */
     uint32_t previous_count;
     const uint8_t *host_tails;
     struct map_security security;

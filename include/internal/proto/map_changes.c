@@ -202,7 +202,7 @@ static void grants_compare(struct changes *changes)
             grant_describe(changes, changes->before, i, "removed");
 }
 
-/* Reports the limits of `s` whose first `key_size` bytes no limit of `other` has. */
+/* Reports each limit of `s` that `other` lacks. Only the first `key_size` bytes are compared. */
 static void limits_compare(struct changes *changes, const struct map_security *s,
                            const struct map_security *other, size_t key_size, const char *verb)
 {

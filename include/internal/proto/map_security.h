@@ -51,7 +51,7 @@
 #define MAP_REVOCATION      40u
 #define MAP_AUDITOR         32u
 #define MAP_LOST            56u
-/* The lengths of the prefixes that identify a grant and a limit. */
+/* The number of leading bytes that identify an encoded grant, and an encoded limit. */
 #define MAP_GRANT_KEY 84u
 #define MAP_LIMIT_KEY 32u
 

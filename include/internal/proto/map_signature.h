@@ -96,7 +96,7 @@ static inline bool map_keeps_revocations(const struct map *held, const struct ma
     return true;
 }
 
-/* Each of the next three functions returns the reason for a refusal, or NULL. */
+/* Each of the next three functions returns why a map must be refused, or NULL if it passes. */
 static inline const char *map_signature_refusal(int status)
 {
     if (status == 0)
@@ -149,7 +149,7 @@ static inline const char *map_succession_refusal(const struct map *held, const s
 }
 
 struct map_judgement {
-    struct principal signer; /* zero unless the map has a valid signature */
+    struct principal signer; /* who signed the map; zero unless its signature is valid */
     const char *reason;      /* after a refusal, a static text that says why */
 };
 

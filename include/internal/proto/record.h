@@ -85,7 +85,7 @@ struct record {
     const uint8_t *value;
 };
 
-/* Returns the bytes that precede the value: the header, the key and the lineage. */
+/* Returns the size of what precedes the value: the header, the key and the lineage. */
 static inline size_t record_prefix_size(const struct record *r)
 {
     return (size_t)KHO_RECORD_HEADER + r->key_len + KHO_LINEAGE_SIZE;

@@ -414,7 +414,7 @@
 #define KHO_LIST_RECORDS   1u
 #define KHO_LIST_FROM_DISK 2u
 #define KHO_LIST_GROUP     3u
-#define KHO_PUSH_RELAY     2u /* a value of `commit` in MAP_PUSH */
+#define KHO_PUSH_RELAY     2u /* `commit` in a MAP_PUSH that relays a committed map */
 
 enum wire_type {
     WIRE_PROBE = 1,
@@ -530,11 +530,11 @@ enum {
     WIRE_PREPARE_REQUEST = 48,
     WIRE_PREPARE_RESPONSE = 48,
     WIRE_FENCE_BODY = 8,
-    WIRE_CLOCK_TIMES = 16, /* the part of a statement before its attestation */
+    WIRE_CLOCK_TIMES = 16, /* size of a CLOCK statement without its attestation */
     WIRE_CLOCK_STATEMENT = 116,
-    WIRE_STATUS_RESPONSE = 8,  /* for WRITE, MARKER_CLEAR, DISCARD and PURGE */
-    WIRE_PURGE_GENERATION = 8, /* precedes each record with KHO_FRAME_COPY */
-    WIRE_BLOCK_HEADER = 16,    /* in WRITE_BLOCKS */
+    WIRE_STATUS_RESPONSE = 8,  /* size of a result of WRITE, MARKER_CLEAR, DISCARD or PURGE */
+    WIRE_PURGE_GENERATION = 8, /* size of the field before each record with KHO_FRAME_COPY */
+    WIRE_BLOCK_HEADER = 16,    /* size of the header of each block in WRITE_BLOCKS */
     WIRE_READ_REQUEST = 32,
     WIRE_READ_RESPONSE = 32,
     WIRE_LIST_REQUEST = 32,
@@ -559,8 +559,8 @@ enum {
     WIRE_LEASE_REQUEST = 64,
     WIRE_LEASE_RESPONSE = 48,
     WIRE_MAP_PUSH_HEADER = 24,
-    WIRE_STREAM_REQUEST = 32,   /* the part before `wanted` */
-    WIRE_STREAM_COLLECTION = 4, /* the optional part after `wanted` */
+    WIRE_STREAM_REQUEST = 32,   /* size of a STREAM request before its `wanted` array */
+    WIRE_STREAM_COLLECTION = 4, /* size of the optional collection id after `wanted` */
     WIRE_STREAM_HEADER = 32
 };
 
@@ -684,7 +684,7 @@ struct wire_health_report {
 struct wire_lease_request {
     struct kho_id holder;
     uint32_t ttl_ms;
-    char name[WIRE_LEASE_NAME]; /* padded with zeros; not terminated if it is full */
+    char name[WIRE_LEASE_NAME]; /* the holder's name, zero-padded; not terminated if it is full */
 };
 struct wire_lease_response {
     bool held;

@@ -32,7 +32,8 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     kho_store64(to + 40, h->purpose);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
-/* Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION (another protocol). */
+/* Decodes a client's HELLO. Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION
+ * (another protocol). */
 static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hello_client *ret)
 {
     if (kho_load32(from) != KHO_HELLO_MAGIC || kho_load64(from + 56) != XXH3_64bits(from, 56))
@@ -216,7 +217,7 @@ static inline void wire_prepare_request_encode(const struct wire_prepare_request
     kho_store32(to + 36, (uint32_t)e->release | (uint32_t)e->insist << 8);
     kho_store64(to + 40, e->bound);
 }
-/* Returns 0, or KHO_EMALFORMED if a flag is not 0 or 1, or a reserved byte is set. */
+/* Decodes an entry. Returns 0, or KHO_EMALFORMED if a flag exceeds 1 or a reserved byte is set. */
 static inline int wire_prepare_request_decode(const uint8_t *from, struct wire_prepare_request *ret)
 {
     if (from[36] > 1 || from[37] > 1 || kho_load16(from + 38) != 0)
@@ -248,7 +249,7 @@ static inline void wire_block_header_encode(const struct wire_block_header *e, u
     kho_store32(to + 8, e->records);
     kho_store32(to + 12, 0);
 }
-/* Returns the size of the entry, including its compressed bytes, or KHO_EMALFORMED. */
+/* Decodes a block's header. Returns the size of header and compressed data, or KHO_EMALFORMED. */
 static inline int wire_block_header_decode(const uint8_t *from, size_t len,
                                            struct wire_block_header *ret)
 {
@@ -278,7 +279,7 @@ static inline void wire_read_request_encode(const struct wire_read_request *e, u
     if (e->key_len > 0)
         memcpy(to + WIRE_READ_REQUEST, e->key, e->key_len);
 }
-/* Returns the size of the entry, including its key, or KHO_EMALFORMED. */
+/* Decodes an entry of a READ request. Returns its size, including its key, or KHO_EMALFORMED. */
 static inline int wire_read_request_decode(const uint8_t *from, size_t len,
                                            struct wire_read_request *ret)
 {
@@ -379,7 +380,7 @@ static inline void wire_changes_request_encode(const struct wire_changes_request
     kho_store64(to + 32, e->after);
     kho_store64(to + 40, e->fence);
 }
-/* Returns false if the mode or a reserved bit is set. */
+/* Decodes a CHANGES request. Returns false if the mode is not 0 or a reserved bit is set. */
 static inline bool wire_changes_request_decode(const uint8_t *from,
                                                struct wire_changes_request *ret)
 {
@@ -452,7 +453,7 @@ static inline void wire_discard_request_encode(const struct wire_discard_request
     kho_store32(to + 32, e->version.writer);
     kho_store32(to + 36, e->accepted);
 }
-/* Returns false if a reserved bit is set. */
+/* Decodes an entry of a DISCARD request. Returns false if a reserved bit is set. */
 static inline bool wire_discard_request_decode(const uint8_t *from,
                                                struct wire_discard_request *ret)
 {
@@ -476,7 +477,7 @@ static inline void wire_health_report_decode(const uint8_t *from, struct wire_he
     ret->epoch = kho_load64(from + 8);
 }
 
-/* Returns one time of a CLOCK statement. `kind` is an enum logical_clock_kind. */
+/* Returns a clock's time in ms from a CLOCK statement. `kind` is an enum logical_clock_kind. */
 static inline uint64_t wire_clock_time(const uint8_t statement[WIRE_CLOCK_TIMES], int kind)
 {
     return kho_load64(statement + 8 * (size_t)kind);
@@ -498,7 +499,7 @@ static inline void wire_lease_request_encode(const struct wire_lease_request *e,
     kho_store32(to + 20, 0);
     memcpy(to + 24, e->name, WIRE_LEASE_NAME);
 }
-/* Returns false if a reserved bit is set. */
+/* Decodes a LEASE request. Returns false if a reserved bit is set. */
 static inline bool wire_lease_request_decode(const uint8_t *from, struct wire_lease_request *ret)
 {
     memcpy(ret->holder.bytes, from, 16);
@@ -556,7 +557,7 @@ static inline void wire_purge_request_encode(const struct wire_purge_request *e,
     kho_store32(to + 4, 0);
     kho_store64(to + 8, e->counter);
 }
-/* Returns false if a reserved bit is set. */
+/* Decodes an entry of a PURGE request. Returns false if a reserved bit is set. */
 static inline bool wire_purge_request_decode(const uint8_t *from, struct wire_purge_request *ret)
 {
     ret->partition = kho_load32(from);
@@ -615,7 +616,7 @@ static inline void wire_principal_encode(const struct wire_principal *e, uint8_t
     kho_store64(to + 56, e->denials);
     kho_store64(to + 64, e->throttled_ms);
 }
-/* Returns false if the role is unknown, or if the name is not valid for it. */
+/* Decodes a PRINCIPALS entry. Returns false if the role is unknown or the name invalid for it. */
 static inline bool wire_principal_decode(const uint8_t *from, struct wire_principal *ret)
 {
     struct wire_principal e = {.role = from[32],

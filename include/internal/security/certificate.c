@@ -161,8 +161,8 @@ X509_STORE *certificate_store_create(const STACK_OF(X509) * cas)
     return NULL;
 }
 
-/* certificate_verify() checks the period itself, after everything else. Only a certificate that is
- * otherwise good is then reported as expired, and its last second counts as valid. */
+/* Makes OpenSSL ignore validity periods, which certificate_verify() checks last. Only an otherwise
+ * good certificate is then reported as expired, and its last second counts as valid. */
 static int defer_period_check(int valid, X509_STORE_CTX *context)
 {
     int error = X509_STORE_CTX_get_error(context);
@@ -231,7 +231,7 @@ static int decode_certificates(struct crypto_bytes bytes, STACK_OF(X509) * chain
             return -ENOMEM;
         }
     }
-    /* OpenSSL also parses BER, in which a certificate has many encodings. */
+    /* Require the exact DER bytes. OpenSSL also parses BER, which allows many encodings. */
     uint8_t encoded[CRYPTO_CHAIN_MAX];
     int len = certificate_chain_encode(chain, encoded);
     if (len < 0)

@@ -21,9 +21,9 @@ struct certificate_name {
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
 };
 
-/* A domain has 1 to 63 characters of a-z, 0-9, '-' and '.'. */
+/* Returns true if the text is a valid domain: 1 to 63 characters of a-z, 0-9, '-' and '.'. */
 bool certificate_domain_valid(const char *text, size_t len);
-/* A principal's name has 1 to 32 characters of a-z, 0-9 and '-'. */
+/* Returns true if the text is a valid name of a principal: 1 to 32 characters of a-z, 0-9, '-'. */
 bool certificate_name_valid(const char *text, size_t len);
 /* Returns the role with this name, or KHO_ROLE_NONE. */
 enum kho_role certificate_role(const char *text, size_t len);

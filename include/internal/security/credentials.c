@@ -33,7 +33,7 @@ struct credentials {
     struct certificate_name name;
     STACK_OF(X509) * chain;
     EVP_PKEY *key;
-    EVP_PKEY *node_key; /* NULL for a client */
+    EVP_PKEY *node_key; /* the private node key; NULL for a client */
     X509_STORE *cas;
     SSL_CTX *tls_context;
     uint8_t chain_der[CRYPTO_CHAIN_MAX];
@@ -140,7 +140,7 @@ static bool paths_init(struct paths *paths, const char *directory)
            snprintf(paths->cas, PATH_MAX, "%s/" CREDENTIALS_CAS, directory) < PATH_MAX;
 }
 
-/* Recognises two paths that are easily mistaken for a certificate directory. */
+/* Rejects a file or the CA's directory, which are easily mistaken for a certificate directory. */
 static int check_directory(const char *directory, const struct paths *paths, char *ret_error)
 {
     char ca_key[PATH_MAX];
@@ -246,8 +246,8 @@ static int verify_self(struct credentials *credentials, const char *path, uint64
                      format_time(self->not_after_s, when));
 }
 
-/* Sets everything that matters, because a new context has the settings of the system's openssl.cnf.
- * Without resumption, every connection proves a certificate against the current CAs. */
+/* Sets all TLS options that kho relies on, because a new context follows the system's openssl.cnf.
+ * Resumption is off, so every connection's certificate is checked against the current CAs. */
 static bool configure_tls(SSL_CTX *context, const struct credentials *credentials)
 {
     if (SSL_CTX_get_security_level(context) < CERTIFICATE_SECURITY_LEVEL)
@@ -451,7 +451,7 @@ static int check_issued(const struct credentials *credentials, STACK_OF(X509) * 
                      cause);
 }
 
-/* `verifier` is NULL if the certificate is not to be verified. */
+/* Reads the principal of the certificate at `path`, and verifies it unless `verifier` is NULL. */
 static int read_principal(const struct credentials *verifier, const char *path,
                           struct principal *ret_principal, char *ret_error)
 {

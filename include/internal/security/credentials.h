@@ -44,7 +44,7 @@ uint64_t credentials_files_stamp(const char *directory);
 /* These return parts of the credentials, which are valid as long as a reference is held. */
 const struct crypto *credentials_crypto(const struct credentials *credentials);
 const char *credentials_domain(const struct credentials *credentials);
-/* The context allows only TLS 1.3 without resumption, and requires a certificate from the peer. */
+/* Returns the context, which requires TLS 1.3 and a peer certificate, and allows no resumption. */
 SSL_CTX *credentials_tls_context(const struct credentials *credentials);
 
 /* Derives a peer's principal from a chain that OpenSSL has verified, which starts with the peer's

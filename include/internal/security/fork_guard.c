@@ -21,7 +21,7 @@ static void after_fork_in_parent(void)
     pthread_rwlock_unlock(&guard);
 }
 
-/* The child's thread has another id, so it does not own the lock and cannot unlock it. */
+/* Resets the lock. The child's thread has another id, so it is not the owner and cannot unlock. */
 static void after_fork_in_child(void)
 {
     guard = (pthread_rwlock_t)GUARD_INITIALIZER;

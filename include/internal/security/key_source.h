@@ -10,7 +10,7 @@
 #define KEY_SOURCE_ERROR_SIZE 512u
 #define KEY_SOURCE_TEXT_MAX   16384u
 
-/* The options of the same names. At most one may be set, and the others are NULL. */
+/* Where the master keys come from. At most one of these options is set; the others are NULL. */
 struct key_source {
     const char *file;       /* --key-file: only its owner and its group may have access */
     const char *credential; /* --key-credential: a file name in $CREDENTIALS_DIRECTORY */

@@ -16,7 +16,7 @@
 #include <internal/security/openssl_error.h>
 
 struct openssl_cipher {
-    struct cipher cipher; /* must be first */
+    struct cipher cipher; /* must be the first member, for downcast() */
     EVP_CIPHER_CTX *gcm;
     EVP_MAC_CTX *hmac;
     struct cipher_key key; /* the key that `gcm` has */
@@ -32,7 +32,7 @@ static void require_success(int result)
     KHO_ASSERT(result == 1);
 }
 
-/* Processes a text, up to its tag. */
+/* Encrypts or decrypts a text. The caller then fetches or checks the authentication tag. */
 static void gcm_process(struct openssl_cipher *self, const struct cipher_text *text, int encrypt)
 {
     int len;

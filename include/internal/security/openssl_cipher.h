@@ -4,10 +4,10 @@
 
 #include <internal/proto/cipher.h>
 
-/* Returns 0, -ENOMEM, or -ENOTSUP if OpenSSL's configuration offers no AES-256-GCM, no SHA-256 or
- * no random numbers. */
+/* Creates a cipher. Returns 0, -ENOMEM, or -ENOTSUP if OpenSSL's configuration offers no
+ * AES-256-GCM, no SHA-256 or no random numbers. */
 int openssl_cipher_create(struct cipher **ret_cipher);
-/* NULL is allowed. */
+/* Frees a cipher. NULL is allowed. */
 void openssl_cipher_destroy(struct cipher *cipher);
 
 #endif

@@ -88,7 +88,7 @@ static int read_file(const char *path, bool secret, BIO **ret_contents, char *re
     return status;
 }
 
-/* Without this callback, OpenSSL would ask on the terminal. */
+/* Refuses to supply a passphrase. Without this callback, OpenSSL would ask on the terminal. */
 static int no_passphrase(char *buffer, int size, int writing, void *argument)
 {
     (void)writing;

@@ -24,7 +24,7 @@ static bool is_rsa(const EVP_PKEY *key)
     return EVP_PKEY_is_a(key, "RSA") || EVP_PKEY_is_a(key, "RSA-PSS");
 }
 
-/* TLS 1.3 allows only these curves for ECDSA. */
+/* Returns true if the key uses one of the three curves that TLS 1.3 allows for ECDSA. */
 static bool has_tls_curve(const EVP_PKEY *key)
 {
     char curve[32];
@@ -48,7 +48,7 @@ size_t signature_size(const EVP_PKEY *key)
     return 0;
 }
 
-/* `init` is EVP_DigestSignInit or EVP_DigestVerifyInit. Returns NULL after a failure. */
+/* Returns a new context, or NULL. `init` is EVP_DigestSignInit or EVP_DigestVerifyInit. */
 static EVP_MD_CTX *context_create(EVP_PKEY *key, __typeof__(EVP_DigestSignInit) *init)
 {
     const EVP_MD *digest = EVP_PKEY_is_a(key, "ED25519") ? NULL : EVP_sha256();
@@ -88,7 +88,7 @@ static int ecdsa_from_der(const EVP_PKEY *key, const uint8_t *der, size_t len,
     return done ? 0 : -ENOMEM;
 }
 
-/* Returns the length of the DER, -ENOMEM, or KHO_ESIGNATURE if s is high. */
+/* Converts (r, s) to DER. Returns its length, -ENOMEM, or KHO_ESIGNATURE if s > order / 2. */
 static int ecdsa_to_der(const EVP_PKEY *key, struct crypto_bytes signature,
                         uint8_t ret_der[CRYPTO_SIGNATURE_MAX])
 {

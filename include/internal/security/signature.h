@@ -20,9 +20,9 @@
 #define SIGNATURE_KEY_TYPES                                                                        \
     "Ed25519, ECDSA with P-256, P-384 or P-521, or RSA with 2048 to 8192 bits"
 
-/* Returns the size of the key's signatures, or 0 if the key is NULL or of another type. */
+/* Returns the size of the key's signatures, or 0 if the key is NULL or of an unsupported type. */
 size_t signature_size(const EVP_PKEY *key);
-/* Writes signature_size() bytes, which must not be 0. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
+/* Signs into signature_size() bytes, which must not be 0. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
 int signature_make(EVP_PKEY *key, struct crypto_bytes message, uint8_t *ret_signature);
 /* Checks a signature by any key. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
 int signature_check(EVP_PKEY *key, struct crypto_bytes message, struct crypto_bytes signature);

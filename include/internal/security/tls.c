@@ -23,7 +23,7 @@
 #include <kho/error.h>
 
 enum {
-    /* The header, the content type and the authentication tag. */
+    /* The bytes that TLS adds to a record: header, content type and authentication tag. */
     RECORD_OVERHEAD = SSL3_RT_HEADER_LENGTH + 1 + 16,
     /* A new chunk is at least as large as the unsent output, within these bounds. Many small calls
      * of tls_send() therefore need few chunks, and few system calls. */
@@ -31,7 +31,7 @@ enum {
     CHUNK_GROWTH_MAX = 64 << 10,
     /* The limit on unsent responses to the peer's TLS messages after the handshake. */
     RESPONSE_BYTES_MAX = 1024,
-    /* A peer may update its key this often, and once more per KEY_UPDATE_BYTES that it has sent. */
+    /* A peer may update its key this many times, plus once per KEY_UPDATE_BYTES that it sends. */
     KEY_UPDATES_FREE = 16,
     KEY_UPDATE_BYTES = 1 << 20
 };
@@ -58,15 +58,15 @@ struct tls {
     int error;        /* the first error, or 0 */
     const char *detail;
 
-    struct crypto_bytes *input; /* set during tls_receive() */
+    struct crypto_bytes *input; /* the caller's received bytes; set only during tls_receive() */
     bool input_seen;            /* the peer has sent its first byte */
     bool input_exhausted;       /* OpenSSL has asked for more than `input` holds */
     uint64_t plain_received, key_updates_received;
 
     struct queue output;
     size_t output_len;
-    size_t response_len;   /* see RESPONSE_BYTES_MAX */
-    uint32_t records_sent; /* under the current key */
+    size_t response_len;   /* unsent bytes of responses to TLS messages; see RESPONSE_BYTES_MAX */
+    uint32_t records_sent; /* TLS records sent under the current key */
 };
 
 /* Each reason to refuse a certificate has one alert, so that both sides report the same error. */
@@ -194,8 +194,8 @@ static long bio_control(BIO *bio, int command, long number, void *pointer)
     return command == BIO_CTRL_FLUSH;
 }
 
-/* Each connection has its own BIO_METHOD, which is small. A shared one would be global state that
- * the library could never free. */
+/* Attaches a BIO that uses tls->input and tls->output. Each connection has its own small
+ * BIO_METHOD, because a shared one would be global state that the library could never free. */
 static bool bio_attach(struct tls *tls)
 {
     tls->method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kho");
@@ -266,7 +266,8 @@ static void alert_received(struct tls *tls, uint8_t alert)
     fail(tls, error, SSL_alert_desc_string_long(alert));
 }
 
-/* OpenSSL calls this for each record header and protocol message that it sends or receives. */
+/* Counts sent records, and handles the peer's alerts and key updates. OpenSSL calls this for each
+ * record header and protocol message that it sends or receives. */
 static void message_seen(int sent, int version, int type, const void *message, size_t len, SSL *ssl,
                          void *argument)
 {
@@ -296,7 +297,7 @@ const struct credentials *tls_credentials(const struct tls *tls)
     return tls->credentials;
 }
 
-/* A CA is identified by its name and its key, so a renewed CA certificate is still the same CA. */
+/* Returns true if two CAs have the same name and key, so a renewed certificate still matches. */
 static bool same_ca(const X509 *a, const X509 *b)
 {
     return X509_subject_name_cmp(a, b) == 0 &&
@@ -422,7 +423,7 @@ int tls_receive(struct tls *tls, struct crypto_bytes *input, uint8_t *plain, siz
     if (tls->established)
         len = decrypt(tls, plain, capacity);
     tls->input = NULL;
-    /* What the peer sent before it ended the connection is valid, and may give the reason. */
+    /* Return what the peer sent before it closed. That data is valid, and may give the reason. */
     if (tls->error == -ECONNRESET && len > 0) {
         input->data += input->len;
         input->len = 0;

@@ -18,7 +18,7 @@ enum tls_side { TLS_CLIENT, TLS_NODE };
 /* Creates a connection, which holds a reference to the credentials. Returns NULL if memory runs
  * out. A client starts its handshake with a tls_receive() of no bytes. */
 struct tls *tls_create(struct credentials *credentials, enum tls_side side);
-/* NULL is allowed. */
+/* Frees a connection. NULL is allowed. */
 void tls_destroy(struct tls *tls);
 
 /* Continues the handshake, and decrypts into `plain`. `*input` is advanced past the bytes that were
