@@ -185,7 +185,7 @@ void shard_tick(struct shard *shard, struct kho_now now)
     }
 }
 
-/* Stops the store after the server, and the audit log after the store, whose last map it logs. */
+/* Stops the store after the server. The audit log stops last, so that it can log the last map. */
 static void shard_stop_step(struct shard *shard, struct kho_now now)
 {
     bool start_failed =
@@ -205,7 +205,7 @@ static void shard_stop_step(struct shard *shard, struct kho_now now)
 void shard_step_end(struct shard *shard, struct kho_now now)
 {
     shard->server.shared.now = now;
-    if (shard->audit != NULL) /* first, so that waiting requests get the room that this makes */
+    if (shard->audit != NULL) /* first, so that waiting requests can use the space it frees */
         audit_log_step(shard->audit, now);
     server_step(&shard->server);
     store_step_end(shard->store, now);

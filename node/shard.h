@@ -36,7 +36,7 @@ enum shard_phase {
     SHARD_FAILED   /* the shard cannot start; its log events give the reason */
 };
 
-/* Returns 0, -ENOMEM, or -EINVAL if an option is out of range. */
+/* Creates a shard. Returns 0, -ENOMEM, or -EINVAL if an option is out of range. */
 int shard_create(const struct shard_options *options, struct shard **ret_shard);
 /* Frees the shard. NULL is allowed. Call it in SHARD_STOPPED or SHARD_FAILED. A call in another
  * phase acts like a crash, and the caller must ensure that no op's buffer is accessed
@@ -121,7 +121,7 @@ uint64_t shard_deadline(const struct shard *shard);
 
 /* Fills in the node's HELLO. The driver uses it to refuse a socket, and tests use it too. */
 void shard_hello(const struct shard *shard, struct kho_now now, struct wire_hello_node *ret_hello);
-/* Returns true unless the shard has logged the start of a health condition but not yet its end. */
+/* Returns true if no health condition (health.h) was active at the shard's last check. */
 bool shard_healthy(const struct shard *shard);
 uint64_t shard_stat(const struct shard *shard, enum wire_stat stat);
 

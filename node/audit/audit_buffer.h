@@ -9,15 +9,15 @@
 
 enum {
     AUDIT_BUFFER_BYTES = 1280 << 10,
-    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the most that headers and signatures take in one batch */
-    /* The most that one key or range can take: a CLIENT entry, and a KEYS or RANGE entry. */
+    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the most header and signature bytes in one batch */
+    /* The most bytes that logging one key or range adds: a CLIENT and a KEYS or RANGE entry. */
     AUDIT_KEY_BYTES_MAX = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_RANGE_SIZE,
-    AUDIT_EVENT_MAX = 2048 /* longer texts are cut */
+    AUDIT_EVENT_MAX = 2048 /* the longest text of an event; longer ones are truncated */
 };
 
 /* The frames of one write. */
 struct audit_batch {
-    uint8_t *data; /* AUDIT_BUFFER_BYTES */
+    uint8_t *data; /* a buffer of AUDIT_BUFFER_BYTES */
     uint32_t len;
     uint64_t since_ns; /* the time of its first entry */
 };
@@ -26,8 +26,8 @@ struct audit_buffer {
     struct audit_batch batch;
     uint64_t next;             /* the sequence of the next block to open */
     struct audit_header block; /* the open block; its sequence is 0 if there is none */
-    uint32_t block_offset;     /* where its frame starts */
-    uint16_t clients;          /* its CLIENT entries */
+    uint32_t block_offset;     /* where the open block's frame starts in the batch */
+    uint16_t clients;          /* the number of CLIENT entries in the open block */
     uint16_t next_flags;       /* the flags of the next block to open */
     uint32_t entry_offset;     /* where the last entry starts */
     uint32_t entry_end;        /* the offset up to which that entry may grow; 0 if it may not */

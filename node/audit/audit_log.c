@@ -23,7 +23,7 @@
 enum {
     /* Each write also commits the file system's journal, so a busy log should write seldom. */
     FLUSH_BYTES = 448 << 10,
-    /* The part of the buffer that requests leave to maps, denials and notes. */
+    /* Requests leave this much of the buffer free for logging maps, denials and notes. */
     EVENT_RESERVE_BYTES = 32 << 10,
     EVENT_BYTES_MAX = AUDIT_KEY_BYTES_MAX + AUDIT_EVENT_MAX,
     SETTING_TEXT_SIZE = 96,
@@ -129,7 +129,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 {
     if (audit_log_next(log) >= next)
         return true;
-    /* Wait for the lowest requested sequence. New requests could raise the highest for ever. */
+    /* Await the lowest requested sequence, since new requests could keep raising the highest. */
     if (log->awaited <= log->saved.next || next < log->awaited)
         log->awaited = next;
     if (!retry_failing(&log->write_retry))
@@ -383,8 +383,8 @@ static void map_entry_add(void *arg, const char *changes)
     audit_log_event(entries->log, AUDIT_ACTION_MAP, entries->signer, 0, text, entries->now);
 }
 
-/* Returns a collection's setting in the last map that was logged. A collection that this map lacks
- * counts as audited. */
+/* Returns true if the collection was unaudited in the last map that was logged. A collection that
+ * this map lacks counts as audited. */
 static bool was_unaudited(const struct audit_log *log, uint32_t id)
 {
     struct map_collection before = {0};
@@ -500,7 +500,7 @@ static bool file_is_unnecessary(const struct audit_log *log, const struct audit_
            log->state.file_count > AUDIT_FILES_MAX / 4 * 3;
 }
 
-/* Removes the file before the state is saved, because that also works on a full disk. */
+/* Frees an audit file. It is unlinked before the state is saved, which works on a full disk too. */
 static void file_free(struct audit_log *log, uint32_t index, struct kho_now now)
 {
     struct audit_state *state = &log->state;
@@ -655,7 +655,7 @@ void audit_log_stop(struct audit_log *log, struct kho_now now)
     log->phase = AUDIT_STOPPING;
 }
 
-/* The files count even while the log does not run, because the next start reads them. */
+/* Counts the state file if it may need an old key, even while the log is off: a start reads it. */
 static void encryption_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_saved *saved = &log->saved;

@@ -16,8 +16,8 @@
 
 enum audit_phase {
     AUDIT_LOADING,  /* the state file is being read */
-    AUDIT_SCANNING, /* the blocks that it does not cover are being read */
-    AUDIT_IDLE,     /* it has had no signed map yet */
+    AUDIT_SCANNING, /* the blocks that are newer than the state file are being read */
+    AUDIT_IDLE,     /* recovery is done; the log waits for its first signed map */
     AUDIT_RUNNING,
     AUDIT_STOPPING,
     AUDIT_STOPPED,
@@ -30,7 +30,7 @@ struct audit_retry {
     uint64_t at_ns; /* when the next attempt may begin */
 };
 
-/* A place at which a reader has left off. All blocks before it have a lower sequence. */
+/* Where an earlier search for a block ended. All blocks before `offset` are below `sequence`. */
 struct audit_position {
     uint64_t file, offset, sequence;
 };
@@ -40,7 +40,7 @@ struct audit_log {
     struct shard_env *env;
     uint8_t phase; /* enum audit_phase */
     struct audit_buffer buffer;
-    /* The last map that was logged. Only its cluster and epoch are set if it was not copied. */
+    /* The last map that was logged. If copying it failed, only its cluster and epoch are set. */
     struct map map;
     uint8_t *map_bytes;
 
@@ -59,8 +59,8 @@ struct audit_log {
     bool state_dirty;
     /* Summaries of the state file that is being written, and of the last durable one. */
     struct audit_saved {
-        uint64_t next;      /* auditors may get the blocks below it */
-        uint64_t last_file; /* 0 until the state file shows that this process runs */
+        uint64_t next;      /* auditors may read the blocks below this sequence */
+        uint64_t last_file; /* the last file's id; 0 until the state shows that this process runs */
         /* The master key that the state file may need, or zero. The first write sets this field at
          * its start, because it may replace the file even if it never completes. */
         struct kho_id key_id;
@@ -85,8 +85,8 @@ struct audit_log {
     uint64_t search_sequence, search_offset;
     struct audit_position *search_position;
 
-    uint64_t bytes;       /* of all files */
-    uint64_t freed_bytes; /* since the caller has last reset it */
+    uint64_t bytes;       /* the total size of the audit files */
+    uint64_t freed_bytes; /* the bytes freed since auditing.c last reset this counter */
     uint64_t entries, dropped_blocks;
     /* The files, and the head of the chain after the durable blocks. */
     struct audit_state state;
@@ -94,10 +94,10 @@ struct audit_log {
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
-/* `options` must have credentials, and is borrowed. Returns 0 or -ENOMEM. */
+/* Creates a log. `options` must have credentials, and is borrowed. Returns 0 or -ENOMEM. */
 int audit_log_create(const struct shard_options *options, struct shard_env *env,
                      struct audit_log **ret_log);
-/* NULL is allowed. */
+/* Frees the log without writing anything. NULL is allowed. */
 void audit_log_destroy(struct audit_log *log);
 /* Starts recovery; see shard_start(). It ends in AUDIT_IDLE or AUDIT_UNUSABLE. */
 void audit_log_start(struct audit_log *log, const struct file_found *files, size_t count);

@@ -19,7 +19,7 @@ void audit_log_acknowledge(struct audit_log *log, const char *name, uint64_t seq
         sequence = kho_min(sequence, log->state.next - 1);
     if (sequence >= audit_log_next(log) && !KHO_MUTATION(audit_ack_unbounded))
         return;
-    /* The next write of the state file saves this. After a crash, the auditor sends it again. */
+    /* This is saved with the next state file. After a crash, the auditor acknowledges again. */
     audit_retention_acknowledge(&log->state, name, sequence);
     log->free_due = true;
 }
@@ -62,7 +62,7 @@ static struct audit_position *position_take(struct audit_log *log, const struct 
     return best;
 }
 
-/* Continues the search. Its results are those of audit_reader_next(). */
+/* Continues the search for block log->search_sequence. Returns as audit_reader_next() does. */
 static int search(struct audit_log *log, const struct audit_file *file,
                   struct audit_frame *ret_frame)
 {

@@ -29,7 +29,7 @@ struct audit_reader {
     uint64_t narrow_until; /* a window has failed to load, so read frame by frame up to here */
 };
 
-/* Returns 0 or -ENOMEM. */
+/* Initialises the reader and allocates its window. Returns 0 or -ENOMEM. */
 int audit_reader_init(struct audit_reader *reader, const struct shard_options *options,
                       struct shard_env *env);
 void audit_reader_fini(struct audit_reader *reader);

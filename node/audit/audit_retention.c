@@ -23,8 +23,8 @@ static bool map_lists(const struct map_security *security, const char *name)
     return false;
 }
 
-/* Returns an unused entry. If there is none, it merges two removed auditors into one that holds
- * back all that either did. Evicting one would let an admin free its blocks. */
+/* Returns an unused entry. If there is none, it merges two removed auditors into one entry that
+ * keeps the blocks of both. Dropping an auditor instead would let an admin free its blocks. */
 static struct audit_auditor *auditor_add(struct audit_state *state)
 {
     if (state->auditor_count < AUDIT_AUDITORS_MAX)

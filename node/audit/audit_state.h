@@ -38,7 +38,7 @@
 #include "node/audit/audit_frame.h"
 
 enum {
-    AUDIT_AUDITORS_MAX = 4 * KHO_AUDITORS_MAX, /* listed and removed ones */
+    AUDIT_AUDITORS_MAX = 4 * KHO_AUDITORS_MAX, /* counts both listed and removed auditors */
     AUDIT_FILES_MAX = 1024,
     AUDIT_STATE_HEADER = 40,
     AUDIT_STATE_BODY = 56,

@@ -9,11 +9,11 @@
 
 struct shard_env {
     struct queue outbox; /* ops for the driver, linked by op.link */
-    /* A ring buffer. If it is full, the oldest event is dropped and counted. */
+    /* The pending log events, in a ring. If it is full, the oldest is dropped and counted. */
     struct event events[64];
     uint32_t event_head, event_count;
     uint64_t events_lost;
-    uint64_t memory_bytes; /* in use; updated by env_allocate() and env_release() */
+    uint64_t memory_bytes; /* the memory in use; env_allocate() and env_release() update it */
     uint64_t memory_max;
     /* The part of memory_bytes used by large values being read or written. */
     uint64_t transient_bytes;

@@ -16,11 +16,11 @@ struct shard_options {
     struct kho_id incarnation;
     struct kho_id boot;
     uint64_t seed;
-    /* 32 MiB to 256 MiB, a multiple of 1 MiB. Tests may use as little as 1 MiB if each of their
-     * records fits. */
+    /* The size of a segment file: 32 MiB to 256 MiB, a multiple of 1 MiB. Tests may use as little
+     * as 1 MiB if each of their records fits. */
     uint64_t segment_bytes;
     uint32_t alignment;       /* the alignment for direct I/O: a power of two, 512 to 65,536 */
-    uint64_t memory_max;      /* bytes, including index and buffers; at least 64 MiB */
+    uint64_t memory_max;      /* the limit in bytes, including index and buffers; at least 64 MiB */
     uint32_t connections_max; /* the size of the connection table */
     /* The limit on connections of ordinary clients; the rest of the table is reserved for admins. 0
      * means 7/8 of connections_max, rounded up. */
@@ -51,8 +51,8 @@ struct shard_options {
     /* Asks the kernel for huge pages, for memory that is aligned to them and not yet written. The
      * driver supplies it, because the core makes no system calls. NULL is allowed. */
     void (*advise_huge_pages)(void *memory, size_t bytes);
-    /* Sets the statistics that describe the process among the STAT_COUNT of `stats`. The driver
-     * supplies it for the same reason. NULL is allowed. */
+    /* Sets the process's statistics, such as CPU time, in `stats` (STAT_COUNT entries). The driver
+     * supplies it, because the core makes no system calls. NULL is allowed. */
     void (*process_stats)(uint64_t *stats);
     /* The node's credentials, or NULL if it has no certificate. They are borrowed until
      * shard_set_crypto() replaces them. */

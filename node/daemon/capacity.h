@@ -9,7 +9,7 @@
 
 enum {
     CAPACITY_TEXT_MAX = 800,
-    CAPACITY_ADMIN_CONNECTIONS = 64 /* per shard, in addition to --connections */
+    CAPACITY_ADMIN_CONNECTIONS = 64 /* admin connections per shard, beyond --connections */
 };
 
 struct capacity_limit {
@@ -38,7 +38,7 @@ uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint6
  * remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
 bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
                           uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text);
-/* A shard's directory may be a mount point. Returns true if no earlier shard is on its volume. */
+/* Returns true if no earlier shard is on this shard's volume. Each shard may have its own mount. */
 bool capacity_first_on_volume(const struct datadir *datadir, uint32_t shard);
 /* Like capacity_volume_fits(), for the volume of `shard` and all shards on it. The space that their
  * files already occupy counts as available. `path` is that of the open data directory. */

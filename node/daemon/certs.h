@@ -8,10 +8,10 @@
 enum { CERTS_TEXT_MAX = CREDENTIALS_ERROR_SIZE };
 
 struct certs {
-    const char *directory; /* borrowed */
+    const char *directory; /* the path given with --certs; borrowed */
     struct node_key key;
-    struct credentials *credentials; /* those in use */
-    uint64_t stamp;                  /* of the files at the last attempt to load them */
+    struct credentials *credentials; /* the credentials in use */
+    uint64_t stamp;                  /* credentials_files_stamp() at the last attempt to load */
     enum { CERTS_CURRENT, CERTS_INVALID_ONCE, CERTS_REJECTED } files;
     bool expiry_logged;
 };
@@ -26,7 +26,7 @@ void certs_describe(const struct credentials *credentials, char ret[CERTS_TEXT_M
 /* Loads the directory for a node that starts. It returns what certs_load() does, and logs the
  * outcome. The key is copied. */
 int certs_init(struct certs *certs, const char *directory, const struct node_key *key);
-/* `certs` may also be zeroed, or left from a failed certs_init(). */
+/* Releases the credentials. `certs` may also be zeroed, or left from a failed certs_init(). */
 void certs_fini(struct certs *certs);
 /* Reloads the directory if its files have changed, or if `requested` is set, and publishes the
  * outcome in the mailboxes. Call it about once per second. */

@@ -36,7 +36,7 @@
 enum result { RESULT_OK, RESULT_WARNING, RESULT_FAILURE };
 
 enum {
-    SYNC_SLOW_MS = 10, /* a median above this is slower than a good hard disk */
+    SYNC_SLOW_MS = 10, /* a higher median sync latency is worse than a good hard disk's */
     CLOCK_TOLERANCE_MS = 60000,
     MESSAGE_COLUMN = 24,
     COLUMNS = 80
@@ -48,9 +48,9 @@ struct check {
     uint32_t counts[RESULT_FAILURE + 1];
     bool initialised; /* `datadir` is open */
     struct datadir datadir;
-    long node_pid; /* the node that runs in the directory, or 0 */
+    long node_pid; /* the pid of the node that runs in the directory, or 0 */
     int new_fd;    /* before init: the empty directory or its parent; else -1 */
-    bool absent;   /* new_fd is the parent */
+    bool absent;   /* the directory does not exist, so new_fd is its parent */
     struct keyring keyring;
     struct shard_options shard;
     struct io_engine *engine; /* NULL if it cannot be created */
@@ -177,7 +177,7 @@ static bool key_file_is_beside_data(const struct options *options)
            key.st_dev == data.st_dev;
 }
 
-/* Returns false if the files cannot be decrypted. */
+/* Loads and checks the master keys. Returns false if the files cannot be decrypted. */
 static bool master_keys_report(struct check *check)
 {
     const struct options *options = check->options;
@@ -379,7 +379,7 @@ static void new_directory_check(struct check *check)
     }
 }
 
-/* `status` and `error` are those of datadir_inspect(). */
+/* Reports on the data directory. `status` and `error` are the results of datadir_inspect(). */
 static void directory_check(struct check *check, int status, const char *error)
 {
     const char *path = check->options->data;
@@ -531,7 +531,7 @@ static void volume_check(struct check *check, const char *path, int fd, uint32_t
            path, system->name, warning != NULL ? ": " : "", warning != NULL ? warning : "");
     space_check(check, path, fd, shard);
     if (check->engine == NULL || check->disk_hangs)
-        return; /* that failure has been reported */
+        return; /* an earlier check has reported this failure */
     int code = sync_probe_open(check->engine, fd, &probe);
     if (code == -ETIMEDOUT) {
         check->disk_hangs = true;
@@ -573,10 +573,10 @@ static void volumes_check(struct check *check)
 
 bool check_run(const struct options *options, const char *file_error)
 {
-    static struct check check; /* the engine outlives this call if the disk hangs */
+    static struct check check; /* static, because the engine outlives this call if the disk hangs */
     check = (struct check){.options = options, .lines = json_array(), .new_fd = -1};
     char error[DATADIR_ERROR_MAX], files_warning[CAPACITY_TEXT_MAX];
-    /* --config-only precedes a reload, which must work even if the disk hangs. */
+    /* --config-only skips the disk: it precedes a reload, which must work if the disk hangs. */
     bool complete = !options->config_only && options->data[0] != '\0';
     int status = complete ? datadir_inspect(options->data, &check.datadir, error) : -ENOENT;
     check.initialised = status == 0;

@@ -32,7 +32,7 @@ enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3, EXIT_N
 struct settings {
     int argc;
     char **argv;
-    struct options options; /* those in effect */
+    struct options options; /* the options in effect */
     uint32_t shards;
     struct datadir datadir;
     struct keyring keyring;   /* the master keys loaded at startup, until the shards start */
@@ -151,7 +151,7 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
                      error);
         return false;
     }
-    /* A change of the level is itself logged if the old or the new level allows that. */
+    /* Use the more verbose of the old and the new log level to log the reload itself. */
     logger_configure((enum log_level)kho_min(options->log_level, wanted.log_level),
                      (enum logger_format)wanted.log_format);
     options_update(options, &wanted, applied, deferred);
@@ -171,7 +171,7 @@ static void settings_refresh_credentials(void *argument, bool requested,
     certs_refresh(&settings->certs, requested, mailboxes);
 }
 
-/* Runs in another thread. It uses only those settings that a reload never changes. */
+/* Reloads the master keys. It runs in another thread, so it reads only unchanging settings. */
 static bool settings_reload_keys(void *argument, struct keyring *keyring)
 {
     const struct settings *settings = argument;
@@ -256,7 +256,7 @@ static bool needs_admin(int status)
            status == -EPERM || status == -EROFS || status == -EOPNOTSUPP || status == -EBADMSG;
 }
 
-/* A service manager should try again if a renewal or a corrected clock can cure the error. */
+/* Returns EXIT_FAILED, which asks for a restart, if a renewal or a clock fix may cure the error. */
 static int certs_exit_code(int status)
 {
     if (status == KHO_ECERTEXPIRED || status == -ENOMEM)
@@ -278,8 +278,8 @@ static int credentials_check(const struct options *options)
     return certs_exit_code(status);
 }
 
-/* Returns an exit code. A service manager should try again if a command fails, because the key
- * service may only be unreachable. */
+/* Loads the master keys, and returns an exit code. A failed --key-command gives EXIT_FAILED, so
+ * that a service manager tries again: the key service may only be unreachable. */
 static int keys_load(struct settings *settings)
 {
     char error[MASTER_KEYS_TEXT_MAX];

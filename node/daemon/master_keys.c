@@ -56,7 +56,7 @@ int master_keys_load(const struct options *options, struct keyring *ret_keyring,
     const struct key_source source = {.file = text_or_null(options->key_file),
                                       .credential = text_or_null(options->key_credential),
                                       .command = text_or_null(options->key_command)};
-    /* A core dump would put the keys on a disk. */
+    /* Disable core dumps, which would put the keys on a disk. */
     if (options_encrypted(options))
         prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
     return key_source_load(&source, ret_keyring, error);

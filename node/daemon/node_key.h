@@ -24,11 +24,11 @@ int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id);
  * KHO_EWRONGKEY that the keyring lacks its master key. */
 int node_key_read(const char *path, const struct datadir *datadir, const struct keyring *keyring,
                   struct node_key *ret_key, char *error);
-/* Replaces the file durably, under the first master key. The directory must be locked. */
+/* Stores the node key durably, encrypted with the first master key. Lock the directory first. */
 int node_key_store(const char *path, const struct datadir *datadir, const struct keyring *keyring,
                    const struct node_key *key, char *error);
-/* Like node_key_read(), but it creates a missing key, and stores one again that is not under the
- * first master key. The directory must be locked. */
+/* Like node_key_read(), but it creates a missing key, and re-encrypts the file if it does not use
+ * the first master key. The directory must be locked. */
 int node_key_open(const char *path, const struct datadir *datadir, const struct keyring *keyring,
                   struct node_key *ret_key, char *error);
 

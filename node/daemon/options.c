@@ -33,7 +33,7 @@ enum kind {
 /* Where an option may be given, and whether a reload can change it. */
 enum scope { COMMAND_LINE, FILE_AT_START, FILE_RELOADED };
 
-/* The values of each kind that is a choice. */
+/* The allowed values of --log-format, --io-engine and --log-level. */
 static const char *const formats[] = {[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json", NULL};
 static const char *const engines[] = {
     [IO_ENGINE_AUTO] = "auto", [IO_ENGINE_URING] = "uring", [IO_ENGINE_POSIX] = "posix", NULL};
@@ -56,7 +56,7 @@ struct spec {
 #define DRIVER_BYTES ((uint64_t)2 << 20)
 /* The least memory with which the core of a shard works. */
 #define CORE_BYTES_MIN (64 * MIB)
-/* What a secured shard needs in addition, for its audit log and for encryption. */
+/* The extra memory that a secured shard needs, for its audit log and for encryption. */
 #define SECURED_BYTES (SHARD_AUDIT_MEMORY + 2 * MIB)
 #define FIELD(member) offsetof(struct options, member)
 
@@ -281,7 +281,7 @@ static bool command_line_read(struct args *args, int argc, char **argv)
         return args_fail(args,
                          "unexpected argument '%.200s': the data directory is already '%.200s'",
                          args->words[args->word_count - 1], data != NULL ? data : args->words[0]);
-    /* The environment also reaches the nodes that `kho local up` and kho-bench start. */
+    /* Unlike an option, a variable also reaches nodes started by `kho local up` or kho-bench. */
     return args_add_default(args, "io-engine", args_environment("KHO_IO_ENGINE"), "KHO_IO_ENGINE");
 }
 
@@ -372,7 +372,7 @@ static bool keys_valid(const struct options *options, char *error)
     return false;
 }
 
-/* A node is either secured, with a certificate and a master key, or has neither. */
+/* Returns true if the node is either secured (a certificate and a master key) or has neither. */
 static bool security_valid(const struct options *options, char *error)
 {
     bool certs = options->certs[0] != '\0';
@@ -525,7 +525,7 @@ int options_read_check(int argc, char **argv, struct options *ret_options, char 
     return 0;
 }
 
-/* A key command may contain a secret, so no message shows it. */
+/* Returns a text option as messages show it. A key command is hidden, as it may hold a secret. */
 static const char *text_shown(const struct spec *spec, const char *text)
 {
     return spec->offset == FIELD(key_command) && text[0] != '\0' ? "(a command)" : text;

@@ -18,12 +18,12 @@ struct options {
     /* Options of `run` and `check`. */
     char config[OPTIONS_PATH_MAX];
     char listen[KHO_ADDRESS_SIZE];
-    char certs[OPTIONS_PATH_MAX]; /* empty if not given */
+    char certs[OPTIONS_PATH_MAX]; /* the certificate directory; empty if not given */
     uint64_t insecure;
     uint64_t recluster_rate;
     uint64_t memory_bytes;
     uint64_t init;        /* create the data directory if it does not exist */
-    uint64_t connections; /* 0 if not given */
+    uint64_t connections; /* the limit on clients; 0 if not given */
     uint64_t reserve_bytes;
     uint64_t compact_rate;
     uint64_t scrub_days;

@@ -33,7 +33,7 @@ static void request_ended(struct task *task, int result)
     pending->result = result;
 }
 
-/* Returns the request's result, or -ETIMEDOUT if it is still in flight after KHO_STALL_MS. */
+/* Runs a request and returns its result, or -ETIMEDOUT if it takes longer than KHO_STALL_MS. */
 static int request_run(struct io_engine *engine, struct io_request request)
 {
     uint64_t deadline_ns = clock_ns() + KHO_STALL_MS * 1000000ull;

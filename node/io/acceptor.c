@@ -24,7 +24,7 @@
 
 enum {
     HANDSHAKES_MAX = 1024,
-    SOURCE_SHARE = 64, /* at the limit, a source with this many sockets replaces its own */
+    SOURCE_SHARE = 64, /* when full, an address with this many sockets loses its oldest */
     ACCEPTS_PER_STEP = 48,
     HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
     HANDSHAKE_TIMEOUT_S = 10,
@@ -226,7 +226,7 @@ static void hello_finish(struct handshake *handshake)
         close(arrival.fd);
         return;
     }
-    /* An index that is out of range goes to this shard, whose core then refuses it. */
+    /* If the HELLO names a shard that does not exist, this shard's core gets and refuses it. */
     if (arrival.refusal == 0 && arrival.hello.shard != acceptor->shard &&
         arrival.hello.shard < mailbox_shards(acceptor->mailboxes)) {
         if (mailbox_hand_over(acceptor->mailboxes, arrival.hello.shard, &arrival))

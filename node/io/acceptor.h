@@ -15,11 +15,11 @@ struct acceptor_options {
     struct tls_handshaker *handshaker; /* NULL if the node has no certificate */
 };
 
-/* Returns NULL if there is no memory. All arguments are borrowed until acceptor_destroy(). */
+/* Creates an acceptor, or returns NULL if out of memory. It borrows the arguments for its life. */
 struct acceptor *acceptor_create(struct io_engine *engine, struct sockets *sockets,
                                  struct mailboxes *mailboxes, uint32_t shard,
                                  const struct acceptor_options *options);
-/* NULL is allowed. Destroy the engine first. */
+/* Closes the waiting sockets and frees the acceptor. NULL is allowed. Destroy the engine first. */
 void acceptor_destroy(struct acceptor *acceptor);
 /* Starts accepting. listen_start() must have been called on the socket. */
 void acceptor_start(struct acceptor *acceptor);

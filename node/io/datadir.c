@@ -136,7 +136,7 @@ static bool identity_has_other_format(const char *text, uint64_t *ret_format)
                XXH3_64bits(text, (size_t)(last - text));
 }
 
-/* Returns NULL on success, or a description of what is wrong with the text. */
+/* Parses the text of the identity file. Returns NULL on success, or what is wrong with the text. */
 static const char *identity_parse(const char *text, struct identity *ret_identity)
 {
     struct identity identity = {.shard_count = 0};
@@ -544,7 +544,7 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct file_name name;
     struct stat st;
     if (!datadir_file_parse(text, &name)) {
-        if (inspecting) /* A node inspects its directory before it opens it. */
+        if (inspecting) /* Warn only once: a node inspects its directory, then opens it. */
             logger_write(LEVEL_WARNING, "%s/%s/%s is not a kho file and is ignored", path,
                          shard->name, text);
         return 0;

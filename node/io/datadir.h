@@ -63,7 +63,7 @@ int datadir_check_empty(const char *path, int fd, char *error);
 const char *datadir_create_remedy(int code);
 
 struct file_system {
-    uint32_t magic; /* statfs(2), linux/magic.h */
+    uint32_t magic; /* the f_type that statfs(2) reports; see linux/magic.h */
     const char *name;
     const char *warning; /* why it is a poor choice, or NULL */
     const char *refusal; /* why it is not supported, or NULL */

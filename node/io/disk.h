@@ -15,10 +15,10 @@ enum { DISK_READS_PER_STEP = 12 };
 
 struct disk;
 
-/* Returns NULL if there is no memory. The engine and the directory are borrowed until
+/* Creates the executor, or returns NULL if there is no memory. It borrows `engine` and `dir` until
  * disk_destroy(). Completed ops are appended to `done` by op.link, with their results set. */
 struct disk *disk_create(struct io_engine *engine, const struct shard_dir *dir, struct queue *done);
-/* NULL is allowed. Destroy the engine first, or the kernel could still access buffers in flight. */
+/* Frees `disk`; NULL is allowed. Destroy the engine first, or the kernel may still use buffers. */
 void disk_destroy(struct disk *disk);
 /* Starts a file op (OP_OPEN to OP_SPACE). */
 void disk_start(struct disk *disk, struct op *op, struct kho_now now);

@@ -141,7 +141,7 @@ struct listen_peer listen_peer_of(int fd)
     getpeername(fd, &peer.any, &len);
     if (peer.any.sa_family != AF_INET6 || !IN6_IS_ADDR_V4MAPPED(&peer.ipv6.sin6_addr))
         return peer;
-    /* All IPv4 clients of an IPv6 socket would otherwise be one source. */
+    /* Convert a mapped address to IPv4, or all IPv4 clients would count as one /64 source. */
     struct sockaddr_in ipv4 = {.sin_family = AF_INET, .sin_port = peer.ipv6.sin6_port};
     memcpy(&ipv4.sin_addr, peer.ipv6.sin6_addr.s6_addr + 12, sizeof ipv4.sin_addr);
     peer.ipv4 = ipv4;

@@ -397,8 +397,8 @@ static void advise_huge_pages(void *memory, size_t bytes)
     (void)madvise(memory, bytes, MADV_HUGEPAGE); /* If this fails, the memory is only slower. */
 }
 
-/* The engine's workers are threads of the process, so its clock includes them. The second field of
- * statm is the number of resident pages. A figure that cannot be read stays 0. */
+/* Sets the process's statistics. Its CPU time includes the engine's worker threads. The second
+ * field of statm is the number of resident pages. A figure that cannot be read stays 0. */
 static void process_stats(uint64_t *stats)
 {
     char text[128] = "";

@@ -8,7 +8,7 @@
 
 struct loop_options {
     struct shard_options shard;
-    const struct shard_dir *dir; /* already open; borrowed */
+    const struct shard_dir *dir; /* the shard's open directory; borrowed */
     struct mailboxes *mailboxes; /* borrowed */
     struct io_engine_options engine;
     struct acceptor_options acceptor;

@@ -36,10 +36,10 @@ struct mailboxes {
     uint32_t shards;
     int state_fd;
     struct mailbox_summary summary;
-    uint32_t unhealthy; /* see mailbox_report_health() */
+    uint32_t unhealthy; /* the number of shards and threads that are reported as unhealthy */
     uint8_t *map;
     size_t map_len;
-    _Atomic uint64_t newest_epoch, lowest_epoch; /* epochs; written under the lock */
+    _Atomic uint64_t newest_epoch, lowest_epoch; /* among all shards; written under the lock */
     struct credentials *credentials;
     struct keyring keyring;
     _Atomic bool certificate_rejected;

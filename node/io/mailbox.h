@@ -33,10 +33,10 @@ struct arrival {
     struct wire_hello_client hello;
 };
 
-/* Copies the initial master keys. Returns 0, -ENOMEM, or the -errno of eventfd(). */
+/* Creates the mailboxes, and copies `keyring`. Returns 0, -ENOMEM, or the -errno of eventfd(). */
 int mailbox_create(uint32_t shards, const struct keyring *keyring,
                    struct mailboxes **ret_mailboxes);
-/* NULL is allowed. Sockets that are still in a mailbox are closed. */
+/* Frees the mailboxes, and closes the sockets that are still in them. NULL is allowed. */
 void mailbox_destroy(struct mailboxes *mailboxes);
 uint32_t mailbox_shards(const struct mailboxes *mailboxes);
 
@@ -114,7 +114,7 @@ struct mailbox_summary {
     uint32_t serving; /* shards that have reached MAILBOX_SERVING, even if they ended later */
     uint32_t ended;
     uint64_t records;
-    int result; /* the first result that was not 0, else 0 */
+    int result; /* the enum loop_exit of the first shard that failed, else 0 */
 };
 void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_summary);
 

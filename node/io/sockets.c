@@ -30,8 +30,8 @@
 enum {
     BUFFER_BYTES = KHO_FRAME_MAX,
     RETRIES_MAX = 16,
-    /* A slice is a whole frame while the shard's unsent slices fit into SLICES_BYTES_MAX, and one
-     * TLS record otherwise. */
+    /* TLS encrypts a response in slices. A slice is a whole frame while the shard's unsent slices
+     * fit into SLICES_BYTES_MAX, and one TLS record otherwise. */
     SLICE_LARGE = KHO_FRAME_MAX,
     SLICE_SMALL = 16 << 10,
     SLICES_BYTES_MAX = SOCKETS_TLS_SHARD_BYTES - BUFFER_BYTES
@@ -94,7 +94,7 @@ struct sockets *sockets_create(struct io_engine *engine, struct shard *shard,
     if (sockets == NULL)
         return NULL;
     sockets->table = calloc(connections_max, sizeof *sockets->table);
-    /* A node without TLS never touches the second half, which then takes no memory. */
+    /* The second half is `decrypted`. Without TLS it is never touched, so it takes no memory. */
     sockets->buffer = malloc((size_t)2 * BUFFER_BYTES);
     if (sockets->table == NULL || sockets->buffer == NULL) {
         free(sockets->table);
@@ -159,7 +159,7 @@ static uint64_t tls_expiry_s(const struct tls *tls)
     return credentials_crypto(tls_credentials(tls))->self.not_after_s;
 }
 
-/* Returns why a TLS connection must end. Otherwise it updates `expiry_s`, and returns NULL. */
+/* Returns why a TLS connection must end. If it may stay, updates `expiry_s` and returns NULL. */
 static const char *trust_check(struct sockets *sockets, const struct tls *tls)
 {
     if (sockets->now.wall_ms / 1000 > tls_expiry_s(tls))
@@ -200,7 +200,7 @@ void sockets_tick(struct sockets *sockets)
 
 uint64_t sockets_deadline(const struct sockets *sockets)
 {
-    /* The wall clock can jump, so it is read again at the start of each of its seconds. */
+    /* The wall clock can jump, so wake up at each full second to check for expiry. */
     if (sockets->expiry_s == UINT64_MAX)
         return UINT64_MAX;
     return sockets->now.mono_ns + (1000 - sockets->now.wall_ms % 1000) * (SECOND_NS / 1000);
@@ -238,7 +238,7 @@ static void arrival_refuse(struct sockets *sockets, const struct arrival *arriva
         (void)send(arrival->fd, bytes, sizeof bytes, MSG_DONTWAIT | MSG_NOSIGNAL);
     else if (tls_send(arrival->tls, bytes, sizeof bytes) == 0)
         listen_flush(arrival->fd, arrival->tls);
-    /* Closing with unread bytes would reset the connection, and might discard the response. */
+    /* Discard unread bytes, or close() would reset the connection and might lose the response. */
     (void)recv(arrival->fd, sockets->buffer, BUFFER_BYTES, MSG_DONTWAIT);
     arrival_close(sockets, arrival, kho_error_sentence(status));
 }

@@ -14,12 +14,12 @@ enum { SOCKETS_TLS_CONNECTION_BYTES = 56 << 10, SOCKETS_TLS_SHARD_BYTES = 2 << 2
 
 struct sockets;
 
-/* Returns NULL if there is no memory. All arguments are borrowed until sockets_destroy(). Completed
- * ops are appended to `done`. New connections and received bytes go directly to the shard, from
- * sockets_adopt() and io_engine_reap(). */
+/* Creates the socket table, or returns NULL if there is no memory. All arguments are borrowed until
+ * sockets_destroy(). Completed ops are appended to `done`. New connections and received bytes go
+ * directly to the shard, from sockets_adopt() and io_engine_reap(). */
 struct sockets *sockets_create(struct io_engine *engine, struct shard *shard,
                                uint32_t connections_max, struct queue *done);
-/* NULL is allowed. Destroy the engine first. */
+/* Closes all sockets and frees the table. NULL is allowed. Destroy the engine first. */
 void sockets_destroy(struct sockets *sockets);
 /* Takes ownership of a socket that has sent its HELLO. The socket becomes a connection, or is
  * refused with a reason and closed. */

@@ -13,7 +13,7 @@ struct threads_options {
     int listen_fd;                   /* bound, not listening yet; borrowed */
     const char *address;             /* the address of listen_fd */
     const char *description;         /* a description of the node for the "serving on" log line */
-    struct credentials *credentials; /* those at startup, or NULL; borrowed until a refresh */
+    struct credentials *credentials; /* the initial ones, or NULL; borrowed until a refresh */
     struct keyring *keyring;         /* the master keys at startup, if any; wiped once copied */
     /* Runs in the calling thread when SIGHUP arrives. If it returns true, all shards apply
      * *ret_tuning. */
@@ -24,7 +24,7 @@ struct threads_options {
     /* If there are master keys, this runs after SIGHUP in a thread of its own, so it may block. Two
      * calls never overlap. If it returns true, it has replaced the keys, and all shards switch. */
     bool (*reload_keys)(void *argument, struct keyring *keyring);
-    void *reload_argument; /* for all three functions */
+    void *reload_argument; /* passed as `argument` to the three callbacks above */
 };
 
 /* Recovers the shards and serves until SIGTERM or SIGINT arrives. */

@@ -31,7 +31,7 @@
 
 enum {
     WAITING_MAX = 4096,
-    WAITING_FILES_DIVISOR = 16, /* waiting sockets use at most this part of RLIMIT_NOFILE */
+    WAITING_FILES_DIVISOR = 16, /* waiting sockets use at most 1/16 of RLIMIT_NOFILE */
     STARTED_MAX = 128,
     STARTED_PER_SOURCE_MAX = 32,
     TIMEOUT_S = 10,
@@ -50,7 +50,7 @@ static const int logged_causes[] = {KHO_ECERTEXPIRED, KHO_ECERTISSUER, KHO_ECERT
 struct source {
     struct queue link;
     struct listen_peer peer; /* any peer of this source */
-    struct queue waiting;    /* oldest first */
+    struct queue waiting;    /* its sockets whose handshake has not started, oldest first */
     uint32_t waiting_count, started_count;
 };
 
@@ -60,8 +60,8 @@ struct pending {
     struct listen_peer peer;
     int fd;
     struct tls *tls; /* NULL while waiting, and after a failure */
-    /* Both times start again at the node's first response, so that the client is not charged for
-     * the time that a busy node has taken. */
+    /* The handshake's deadline and start. Both are reset at the node's first response, so that the
+     * delay of a busy node does not count against the client. */
     uint64_t deadline_ns, started_ns;
     bool responded;
     /* These hold the socket's first bytes while it waits, and then the decrypted HELLO. The extra
@@ -75,7 +75,7 @@ struct tls_handshaker {
     pthread_t thread;
     int event_fd;
     uint32_t waiting_max;
-    struct listen_log overflow_log; /* belongs to the thread that submits */
+    struct listen_log overflow_log; /* used only by the caller of tls_handshake_submit() */
 
     pthread_mutex_t lock; /* protects the next fields, the sources and the waiting sockets */
     struct queue sources;
@@ -83,7 +83,7 @@ struct tls_handshaker {
     bool stopping;
 
     /* The rest belongs to the handshake thread. */
-    struct queue started; /* oldest first */
+    struct queue started; /* the handshakes in progress, oldest first */
     uint32_t started_count;
     uint64_t polled_ns; /* the input that had arrived by this time has been handled */
     struct listen_log logs[KHO_COUNT_OF(logged_causes) + 1];
@@ -353,7 +353,7 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
         return;
     eventfd_read(handshaker->event_fd, &wakeups);
     for (size_t i = 0; i < count; i++) {
-        /* A client that has left while it waited must not cost any cryptography. */
+        /* If the client disconnected while it was queued, drop it before any cryptography. */
         if ((watched[i].revents & POLLRDHUP) != 0 && !pendings[i]->responded)
             started_drop(handshaker, pendings[i], -ECONNRESET, "the client closed the connection");
         else if (watched[i].revents != 0)
@@ -361,9 +361,9 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
     }
 }
 
-/* On Linux, the call affects only this thread. SCHED_BATCH keeps it from preempting a shard when
- * it wakes up. It keeps its share of the CPU, because new clients would otherwise miss their
- * deadlines on a busy machine. */
+/* Gives this thread (on Linux, no other) the policy SCHED_BATCH, so that it does not preempt a
+ * shard when it wakes up. It keeps its share of the CPU, because new clients would otherwise miss
+ * their deadlines on a busy machine. */
 static void priority_lower(void)
 {
     if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0)

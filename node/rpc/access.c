@@ -84,10 +84,10 @@ static enum access_kind request_kind(uint8_t type, const uint8_t *body, uint32_t
 {
     if (type == WIRE_STATUS && len > 0)
         return ACCESS_REPORT;
-    /* A relayed map needs no trust, because the node checks its signature (R10). */
+    /* Any client may relay a map, because the node checks the map's signature (R10). */
     if (type == WIRE_MAP_PUSH && len >= WIRE_MAP_PUSH_HEADER && body[16] == KHO_PUSH_RELAY)
         return ACCESS_CONNECT;
-    /* This mode empties the cache that all collections share. */
+    /* Only an admin may list from disk, since that empties the cache that all collections share. */
     if (type == WIRE_LIST && len == WIRE_LIST_REQUEST && body[13] == KHO_LIST_FROM_DISK)
         return ACCESS_ADMIN;
     if (type == WIRE_LIST && len >= WIRE_LIST_REQUEST && body[13] == KHO_LIST_GROUP)

@@ -63,7 +63,7 @@ uint32_t access_request_collection(const struct server *server, uint8_t type, co
 int access_grant(const struct conn *conn, uint32_t collection, enum access_kind kind);
 /* Counts and logs a map that breaks R10 as a denial of the client that has sent it. */
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
-/* Returns false if the client has lost the right to a running LIST, CHANGES, DIGEST or STREAM. */
+/* Returns false if the client may no longer continue a running LIST, CHANGES, DIGEST or STREAM. */
 bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
 /* Returns true if the shard lets the client do this in `collection`, which is KHO_ALL for the whole
  * cluster. It counts and logs nothing. */

@@ -28,7 +28,7 @@ void accounts_fini(struct accounts *accounts, struct shard_env *env)
 
 /* --- Limits ----------------------------------------------------------------------------------- */
 
-/* A bucket whose rate changes is filled, so that an admin can end a long pause. */
+/* Sets a bucket's rate. A new rate also refills the bucket, so an admin can end a long pause. */
 static void bucket_set_rate(struct token_bucket *bucket, uint64_t rate)
 {
     if (bucket->rate != rate)

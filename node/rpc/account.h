@@ -21,18 +21,18 @@ struct token_bucket {
 };
 
 struct account {
-    /* Its fingerprint and validity are those of one of its certificates. */
+    /* The account's owner. The fingerprint and validity come from one of its certificates. */
     struct principal principal;
     uint32_t references;  /* the connections that point to it, including refused ones */
     uint32_t connections; /* of those, the ones that were neither refused nor evicted */
     bool limited;         /* one of the buckets has a rate */
     uint64_t used_ns;     /* when it last connected or was denied something */
     uint64_t denials, denied_ns;
-    uint64_t denials_audited; /* those that the audit log has shown or counted */
+    uint64_t denials_audited; /* the denials that the audit log has recorded or summarised */
     uint64_t next_log_ns;     /* when its next denial may be logged */
     struct token_bucket operations, bytes;
     uint64_t throttled_ns, throttled_until_ns; /* the sum of its pauses, and the last one's end */
-    uint64_t audit_bytes;                      /* its part of the audit log (auditing.c) */
+    uint64_t audit_bytes;                      /* the bytes of audit log it uses (auditing.c) */
     bool collecting;                           /* it has an AUDIT request in flight */
     uint64_t memory_bytes;                     /* scratch space for admission_reclaim_memory() */
 };
@@ -47,7 +47,7 @@ struct accounts {
     uint64_t resume_ns;
 };
 
-/* Returns 0 or -ENOMEM. */
+/* Allocates the table of accounts. Returns 0 or -ENOMEM. */
 int accounts_init(struct accounts *accounts, struct shard_env *env, uint32_t connections_max,
                   uint32_t shard_count);
 void accounts_fini(struct accounts *accounts, struct shard_env *env);

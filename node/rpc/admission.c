@@ -28,7 +28,7 @@ static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
 
 /* How long a connection must have waited for memory before others are closed for it. */
 static const uint64_t RECLAIM_AFTER_NS = SECOND_NS;
-/* A principal loses memory only if half of what it holds exceeds the claimant's by this much. */
+/* A principal loses memory to another only if half of its use exceeds the other's by this much. */
 enum { RECLAIM_MIN_BYTES = 1 << 20 };
 
 /* One search for a connection to evict examines at most this many. */
@@ -73,7 +73,7 @@ static void evict(struct server *server, struct conn *conn)
     log_limit(server);
 }
 
-/* `claimant` is the account that needs the connection, or NULL for the admins' reserve. */
+/* Returns true if `conn` may be evicted for `claimant`. NULL stands for the admins' reserve. */
 static bool may_evict(const struct conn *conn, const struct account *claimant, uint64_t now_ns)
 {
     if (claimant != NULL && conn->account != claimant &&
@@ -101,7 +101,7 @@ static bool evict_idle(struct server *server, const struct account *claimant)
 }
 
 /* Evicts a connection, preferably an idle one, of the restricted principal with the most
- * connections. That principal must keep more than `claimed`. Returns true if it evicted one. */
+ * connections, if that leaves it more than `claimed` of them. Returns true if it evicted one. */
 static bool evict_from_largest(struct server *server, uint32_t claimed)
 {
     struct conn *victim = NULL;

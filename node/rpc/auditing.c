@@ -11,7 +11,7 @@
 
 #include <stdio.h>
 
-/* A principal is refused once it has used this many times the space that is left. */
+/* A principal is refused once its use of the log exceeds this multiple of the remaining space. */
 enum { SHARE_FACTOR = 8 };
 
 /* AS_EVENT is 0, so that a type which the table lacks is logged. */
@@ -19,7 +19,7 @@ enum treatment { AS_EVENT = 0, EXEMPT, BY_KEY, BY_RANGE };
 
 static const struct request_type {
     enum treatment treatment;
-    const char *name; /* for AS_EVENT */
+    const char *name; /* the request's name in the log; only for AS_EVENT */
 } TYPES[WIRE_TYPE_END] = {
     [WIRE_PROBE] = {BY_KEY, NULL},
     [WIRE_PREPARE] = {BY_KEY, NULL},
@@ -97,8 +97,8 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
            (account->audit_bytes / SHARE_FACTOR > space - reserve && !KHO_MUTATION(audit_unfair));
 }
 
-/* Decides on work that may log this many keys. Returns 0, -EAGAIN or KHO_EAUDIT. A node without a
- * certificate has no log, but its driver does not let it serve a signed map. */
+/* Returns 0 if work that logs up to `keys` keys may run, -EAGAIN if it must wait, or KHO_EAUDIT. A
+ * node without a certificate has no log, but its driver does not let it serve a signed map. */
 static int admit(struct conn *conn, uint32_t keys)
 {
     struct server *server = server_of(conn);

@@ -24,7 +24,7 @@ void auditing_apply_map(struct server *server);
 /* Returns 0 if an allowed frame may be handled now, -EAGAIN if it must wait, or KHO_EAUDIT. */
 int auditing_frame_begin(struct conn *conn, const struct wire_header *header, const uint8_t *body,
                          uint32_t len);
-/* Call it after the frame's handler has consumed it. */
+/* Logs the frame as an event if its type needs that. Call it after the handler has consumed it. */
 void auditing_frame_end(struct conn *conn, const struct wire_header *header);
 /* Returns true if a frame of this many entries would no longer have to wait. */
 bool auditing_may_resume(const struct server *server, uint32_t entries);
@@ -32,14 +32,14 @@ bool auditing_may_resume(const struct server *server, uint32_t entries);
 int auditing_job_begin(struct request *request);
 /* Logs the range that the job has passed in this run. request_end() calls it too. */
 void auditing_job_end(struct request *request);
-/* Logs how many denials of each principal were left out. Call it periodically. */
+/* Logs, per principal, how many denials got no entry of their own. Call it periodically. */
 void auditing_count_denials(struct server *server);
 /* Sets the statistics of the audit log. */
 void auditing_stats(const struct server *server, uint64_t *stats);
 
 /* --- Handlers --------------------------------------------------------------------------------- */
 
-/* Returns a key as the log has it. `has_key` is false if the request has only its hash. */
+/* Returns a key in the audit log's form. `has_key` is false if the request has only its hash. */
 static inline struct audit_key auditing_key_of(const struct access_policy *policy,
                                                uint32_t partition, struct key_hash hash,
                                                bool has_key, enum audit_outcome outcome)
@@ -60,7 +60,7 @@ static inline enum audit_outcome auditing_outcome(int status, uint8_t state)
     return state == WIRE_ABSENT || state == WIRE_TOMBSTONE ? AUDIT_ABSENT : AUDIT_OK;
 }
 
-/* Returns true if a key that got this status from access_policy() or later must be logged. */
+/* Returns true if a key must be logged, given its status from access_policy() or a later step. */
 static inline bool auditing_wants(const struct access_policy *policy, int status)
 {
     return policy->audited && status != KHO_ENOCOLLECTION && status != KHO_EAUDIT;

@@ -42,13 +42,13 @@ struct buffer_budget {
     uint32_t cached_count[RESPONSE_BUFFER_KINDS];
 };
 
-/* Returns 0, or -ENOMEM if the shard's memory cannot hold the buffer budget. */
+/* Reserves the buffer budget from the shard's memory. Returns 0, or -ENOMEM if it does not fit. */
 int buffers_init(struct buffer_budget *budget, struct shard_env *env);
 void buffers_fini(struct buffer_budget *budget);
 /* Returns true if `bytes` more fit into the budget. One eighth of the budget is a reserve for
  * write-backs, repairs and admin requests, and counts only if `may_use_reserve` is set. */
 bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool may_use_reserve);
-/* Returns NULL if the budget would be exceeded or the heap is exhausted. */
+/* Allocates from the budget. Returns NULL if it would be exceeded or the heap is exhausted. */
 void *buffers_allocate(struct buffer_budget *budget, size_t size);
 /* Allocates memory for work that has already been admitted, even if that exceeds the budget.
  * Returns NULL if the heap is exhausted. */

@@ -387,7 +387,7 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     if (conn->unsent_bytes == 0)
         conn->last_progress_ns = shared->now.mono_ns;
     conn->unsent_bytes += header.length;
-    /* The entries of other responses were charged with their requests. */
+    /* Charge only a listing's entries to the rate limit; others were charged with the request. */
     bool listing = header.type == WIRE_LIST || header.type == WIRE_CHANGES ||
                    header.type == WIRE_STREAM || header.type == WIRE_DIGEST;
     conn_charge(conn, listing ? header.count : 0, header.length);

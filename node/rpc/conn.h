@@ -62,20 +62,20 @@ struct conn_shared {
     uint64_t sweep_at_ns; /* when conn_sweep() is due; UINT64_MAX: no connection needs it */
 };
 
-/* The client's rights (KHO_RIGHT_*) on a few collections, in one epoch and one second. */
+/* Caches the client's rights (KHO_RIGHT_*) on a few collections, for one epoch and one second. */
 struct conn_rights {
     uint64_t epoch, time_s;
     uint32_t collections[CONN_RIGHTS_CACHED];
     uint8_t rights[CONN_RIGHTS_CACHED];
 };
 
-/* The client's CLIENT entries in one block of the audit log, in one epoch and one second. */
+/* Caches the connection's CLIENT entries. It is valid for one audit block, epoch and second. */
 struct conn_audit {
     uint64_t block, epoch, time_s;
     uint32_t added;
     struct conn_audit_use {
         uint32_t collection;
-        int32_t grant; /* its index in the map, or -1 */
+        int32_t grant; /* the index in the map of the grant that allows the access, or -1 */
         uint16_t client;
         uint8_t kind; /* enum access_kind */
     } uses[CONN_AUDIT_CACHED];
@@ -100,16 +100,16 @@ struct conn {
     bool admin;           /* it connected as an admin, and has sent no user put or get since */
     /* Its jobs (job.h) wait for a read slot or for memory, so `work_link` is in server->starved. */
     bool starved;
-    bool awaits_audit; /* one of those jobs waits for the audit log instead */
+    bool awaits_audit; /* a job waits for the audit log, rather than for a slot or memory */
     /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
     struct principal peer; /* its role is KHO_ROLE_NONE without TLS */
-    uint64_t purpose;      /* from the HELLO */
+    uint64_t purpose;      /* the id of the purpose that the client stated in its HELLO */
     struct account *account;
     struct conn_rights rights;
     struct conn_audit audit;
-    bool map_served;          /* it has had the one map that a rate limit does not delay */
+    bool map_served;          /* its first MAP request, which no rate limit delays, was served */
     struct queue lru_link;    /* in shared->lru */
     struct queue dirty_link;  /* in shared->dirty */
     struct queue closed_link; /* in shared->closed */
@@ -258,7 +258,7 @@ static inline void conn_charge(struct conn *conn, uint64_t operations, uint64_t 
     struct conn_shared *shared = conn->shared;
     account_charge(&shared->accounts, conn->account, operations, bytes, shared->now.mono_ns);
 }
-/* Returns true if that limit is exceeded, so that the connection's work must pause. */
+/* Returns true if the principal has exceeded its rate limit, so the connection must pause. */
 static inline bool conn_throttled(const struct conn *conn)
 {
     struct conn_shared *shared = conn->shared;

@@ -112,8 +112,8 @@ struct server {
     struct queue awaiting_mark;     /* requests that wait for the promise mark to be durable (R8) */
     struct queue awaiting_boundary; /* ERASE requests whose boundary is not durable yet (R14) */
     struct queue awaiting_fence;    /* CHANGES requests that may not list yet (R9) */
-    uint64_t promises_given, promises_refused, writes_outbid; /* the statistics of these names */
-    uint64_t attestations;                                    /* likewise */
+    uint64_t promises_given, promises_refused, writes_outbid; /* counters that STATUS reports */
+    uint64_t attestations;                                    /* attestations signed or checked */
 
     struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */
     uint64_t propagated_epoch; /* the highest epoch that all shards have stored */
@@ -140,12 +140,12 @@ struct server {
     uint64_t evictions, refusals, limit_log_ns;
     uint64_t reclaim_log_ns; /* when the next line about reclaimed memory may be written */
 
-    uint64_t handshakes_failed; /* this and the next are from shard_report_tls() */
+    uint64_t handshakes_failed; /* shard_report_tls() sets this and certificate_rejected */
     bool certificate_rejected;
 
     uint64_t access_epoch; /* the epoch of the map that access_apply_map() has applied */
     bool frame_denied;     /* a denial has been counted for the current frame */
-    uint64_t requests_denied, writes_over_quota; /* the statistics of these names */
+    uint64_t requests_denied, writes_over_quota; /* counters that STATUS reports */
     struct quota_shares quota_shares;
 
     bool stopping;

@@ -39,7 +39,7 @@ struct request {
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t page_batches; /* CHANGES: the calls of store_changes(); a group's LIST: the reads */
+    uint32_t page_batches; /* CHANGES: this page's batches, each at most one store_changes() */
     uint64_t last_high;    /* a group's LIST: the highest fingerprint_high of its range */
     uint64_t after;        /* CHANGES: the counter above which versions are listed */
     bool audited;          /* READ: an accepted entry is in an audited collection */

@@ -218,7 +218,7 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     return FRAME_MALFORMED;
 }
 
-/* Signatures are slow, so an attested request is small and may have to wait for its turn. */
+/* Handles an attested request. Signatures are slow, so it must be small and may have to wait. */
 static enum frame_result serve_attested(struct server *server, struct conn *conn,
                                         const struct wire_header *header, const uint8_t *body,
                                         uint32_t len)
@@ -248,7 +248,7 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
     }
     if (status == KHO_EBEHIND && access_permits(conn, KHO_ALL, ACCESS_REPORT))
         health_epoch_seen(server, header->epoch);
-    /* The epoch comes first, so that a client which lacks the map with its grant gets that map. */
+    /* Check access after the epoch, so that a client whose map lacks its grant gets the new map. */
     if (status == 0)
         status = access_check_request(conn, header, body, len);
     if (status == 0)
@@ -298,7 +298,7 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
         conn_charge(conn, frame_operations(&header), header.length);
     if (result == FRAME_MALFORMED)
         metrics_note_error(&metrics->frame, KHO_EMALFORMED);
-    /* DATA frames are part of a WRITE_LARGE request. */
+    /* DATA frames are not counted, because they are part of a WRITE_LARGE request. */
     if (result != FRAME_WAIT && !metrics->frame_has_request && header.type != WIRE_DATA)
         metrics_count(metrics, &metrics->frame, server->shared.now.mono_ns);
     return result;

@@ -138,7 +138,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
     *ret_hello = hello;
 }
 
-/* Returns 0 if a client that may connect is served, or the status of its HELLO. */
+/* Checks a permitted client's shard, cluster and limits. Returns 0, or the error for its HELLO. */
 static int server_admit(struct server *server, const struct wire_hello_client *hello,
                         const struct account *account, bool admin)
 {

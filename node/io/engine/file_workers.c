@@ -55,7 +55,7 @@ static ssize_t request_execute(const struct io_request *request)
     }
 }
 
-/* Waits for a signal, with the lock held. Returns false if this worker is no longer needed. */
+/* Waits on `has_work`; the caller holds the lock. Returns false if this worker should exit. */
 static bool worker_idle(struct file_workers *workers)
 {
     if (workers->thread_count == 1) {

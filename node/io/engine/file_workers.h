@@ -10,7 +10,7 @@ struct file_workers;
 /* Creates a pool with one thread. `name` is the name of its threads, has at most 15 bytes, and is
  * borrowed until file_workers_destroy(). Returns 0 or -errno. */
 int file_workers_create(const char *name, struct file_workers **ret_workers);
-/* NULL is allowed. It waits for the system calls that have begun, and drops the other tasks. */
+/* Waits for running system calls, drops the other tasks and frees the pool. NULL is allowed. */
 void file_workers_destroy(struct file_workers *workers);
 /* Starts a request of the kinds IO_OPEN to IO_WRITE. Requests may complete in any order. */
 void file_workers_start(struct file_workers *workers, struct task *task);

@@ -10,7 +10,7 @@ struct io_engine {
     /* Exactly one of these is set. */
     struct uring *uring;
     struct posix *posix;
-    char fallback[IO_ENGINE_ERROR_MAX]; /* empty unless IO_ENGINE_AUTO has fallen back */
+    char fallback[IO_ENGINE_ERROR_MAX]; /* the warning if IO_ENGINE_AUTO fell back, else "" */
 };
 
 static int engine_open(struct io_engine *engine, const struct io_engine_options *options,

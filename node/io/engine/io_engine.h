@@ -24,12 +24,12 @@ struct io_engine_options {
 
 struct io_engine;
 
-/* Returns 0, or -errno with the cause and the remedy in `error` (IO_ENGINE_ERROR_MAX bytes).
- * -ENOSYS means that the kind is IO_ENGINE_URING, and that the kernel refuses io_uring. */
+/* Creates an engine. Returns 0, or -errno with cause and remedy in `error` (IO_ENGINE_ERROR_MAX
+ * bytes). -ENOSYS means that the kind is IO_ENGINE_URING, and that the kernel refuses io_uring. */
 int io_engine_create(const struct io_engine_options *options, struct io_engine **ret_engine,
                      char *error);
-/* NULL is allowed. No request for a file may be in flight. Other requests are dropped without their
- * callbacks. */
+/* Frees the engine. NULL is allowed. No request for a file may be in flight. Other requests are
+ * dropped without their callbacks. */
 void io_engine_destroy(struct io_engine *engine);
 /* Returns the engine in use, which is never IO_ENGINE_AUTO. */
 enum io_engine_kind io_engine_kind(const struct io_engine *engine);

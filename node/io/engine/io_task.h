@@ -15,8 +15,8 @@ enum io_kind {
     /* pwritev2() of the `len` bytes of `from` at `offset`. If `flags` is RWF_DSYNC, the request
      * completes only when the bytes are on stable storage. */
     IO_WRITE,
-    /* A descriptor may have only one IO_SEND in flight, and one of the three other kinds below. To
-     * end these requests early, call shutdown(). */
+    /* A descriptor may have at most one IO_SEND in flight, plus one IO_RECEIVE, IO_ACCEPT or
+     * IO_READABLE. To end these requests early, call shutdown(). */
     IO_SEND,    /* send() of up to `len` bytes of `from`, without SIGPIPE */
     IO_RECEIVE, /* recv() of up to `len` bytes into `to` */
     IO_ACCEPT,  /* accept4() with SOCK_CLOEXEC; no other thread may accept on `fd` */

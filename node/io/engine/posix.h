@@ -7,7 +7,7 @@
 
 struct posix;
 
-/* Returns 0 or -errno. */
+/* Creates the engine and starts its first worker threads. Returns 0 or -errno. */
 int posix_create(struct posix **ret_posix);
 void posix_destroy(struct posix *posix);
 void posix_start(struct posix *posix, struct task *task);

@@ -9,8 +9,8 @@ struct uring;
 
 enum { URING_ERROR_MAX = 384 };
 
-/* Returns 0, or -errno with the cause and the remedy in `error` (URING_ERROR_MAX bytes). The result
- * is -ENOSYS if this machine does not allow io_uring at all. */
+/* Creates the ring. Returns 0, or -errno with the cause and the remedy in `error` (URING_ERROR_MAX
+ * bytes). The result is -ENOSYS if this machine does not allow io_uring at all. */
 int uring_create(uint32_t tasks_max, uint64_t busy_poll_ns, struct uring **ret_uring, char *error);
 void uring_destroy(struct uring *uring);
 const char *uring_description(const struct uring *uring);

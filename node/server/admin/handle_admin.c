@@ -178,8 +178,8 @@ static int map_check_first(const struct conn *conn, const char **ret_reason)
     return KHO_EDENIED;
 }
 
-/* Returns true if a map may be dated far ahead, because someone other than its signer relays it.
- * The other nodes may have accepted it while all clocks were wrong (R10). */
+/* Returns true if a map dated far in the future is acceptable, because someone other than its
+ * signer relays it. The other nodes may have accepted it while all clocks were wrong (R10). */
 static bool map_date_excused(const struct conn *conn, const struct map *held,
                              const struct map *next, const struct principal *signer,
                              uint64_t now_ms)
@@ -273,7 +273,7 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
     if (len < WIRE_MAP_PUSH_HEADER || body[16] > KHO_PUSH_RELAY ||
         memcmp(body + 17, reserved, 7) != 0)
         return FRAME_MALFORMED;
-    /* Every client may relay a map, and checking its certificates can take milliseconds. */
+    /* Any client may relay a map, and checking it can take milliseconds, so relays take turns. */
     bool takes_turn = access_restricted(conn) && !KHO_MUTATION(relays_unbounded);
     if (takes_turn && !backpressure_check_signatures(conn))
         return FRAME_WAIT;

@@ -1,4 +1,4 @@
-/* handle_principals.h: handles PRINCIPALS. */
+/* handle_principals.h: handles PRINCIPALS, which lists who uses the shard. */
 #ifndef KHO_NODE_SERVER_ADMIN_HANDLE_PRINCIPALS_H
 #define KHO_NODE_SERVER_ADMIN_HANDLE_PRINCIPALS_H
 

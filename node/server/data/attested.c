@@ -119,13 +119,13 @@ int attested_check_clocks(struct conn *conn, const uint8_t statement[WIRE_CLOCK_
     return clock_statement_verify(server_of(conn)->options->crypto, map, statement);
 }
 
-/* The promises among the replicas of one placement. */
+/* How many replicas of one placement have signed a promise. */
 struct promise_count {
     uint32_t signers;
     uint32_t votes; /* the signers that are not suspect */
 };
 
-/* Counts a replica once, however many of the attestations are its own. */
+/* Adds `node` to the count if it has signed in `proof`. Several signatures count only once. */
 static void promise_count_add(struct promise_count *count, struct attestations proof, uint32_t node)
 {
     for (uint32_t i = 0; i < proof.count; i++) {

@@ -24,7 +24,7 @@
 #include <lz4.h>
 
 enum {
-    BLOCKS_MAX = 64,                       /* per frame */
+    BLOCKS_MAX = 64,                       /* the most blocks in one frame */
     BLOCK_RAW_MIN = KHO_BLOCK_RAW_MAX / 4, /* smaller blocks are repacked with other records */
 };
 

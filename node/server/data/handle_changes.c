@@ -16,8 +16,8 @@
 
 #include <errno.h>
 
-/* A page ends after this many batches even if it has few entries, so that the client sees the
- * progress of a long sweep. They are about 2 million index entries. */
+/* A page ends after this many batches (about 2 million index entries) even if it lists few changes,
+ * so that the client sees the progress of a long listing. */
 enum { CHANGES_BATCHES_MAX = 1 << 16 };
 /* Allows for the difference between this node's clock and the time that a client has derived. */
 enum { CHANGES_LEAD_MARGIN_MS = 1000 };

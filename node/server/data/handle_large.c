@@ -43,8 +43,8 @@ static uint32_t large_in_flight(const struct conn *conn)
     return count;
 }
 
-/* The buffer holds the whole record, an aligned struct value_check, and then what preceded the
- * record in its frame. Returns the offset of that preamble. */
+/* Returns the offset of the preamble (what preceded the record in its frame) in the request's
+ * buffer. The buffer holds the whole record, an aligned struct value_check, then the preamble. */
 static uint32_t large_preamble_offset(const struct record *record)
 {
     return (uint32_t)(record_size(record) + alignof(struct value_check) - 1 +

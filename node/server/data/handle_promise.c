@@ -50,8 +50,8 @@ static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count, boo
     return true;
 }
 
-/* Decides on at most STORE_LOOKUP_BATCH entries, and encodes their responses. Returns the promise
- * mark that they need. */
+/* Promises or refuses the ballots of at most STORE_LOOKUP_BATCH entries, and encodes their
+ * responses. Returns the promise mark that must be durable before those are sent. */
 static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
                               uint32_t count, uint8_t *to)
 {
@@ -85,7 +85,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     return mark;
 }
 
-/* Does the same for one entry of an attested PREPARE, and signs its promise. */
+/* Like prepare_group(), for one entry of an attested PREPARE. It also signs the promise. */
 static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy,
                                  const uint8_t *from, uint8_t *to)
 {
@@ -113,14 +113,14 @@ static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy
     return 0;
 }
 
-/* Decides on all entries, and encodes their responses. Returns the promise mark that they need. */
+/* Promises or refuses each ballot, and encodes the responses. Returns the promise mark needed. */
 static uint64_t prepare_entries(struct conn *conn, const struct wire_header *header,
                                 const uint8_t *body, uint8_t *to)
 {
     struct access_policy policy = {0};
     uint64_t mark = 0;
     if ((header->flags & KHO_FRAME_ATTESTED) != 0) {
-        attested_charge(conn, 2u * header->count); /* one is checked, and one is made */
+        attested_charge(conn, 2u * header->count); /* each entry: one check, one signing */
         for (size_t i = 0; i < header->count; i++)
             mark = kho_max(mark,
                            prepare_attested(conn, &policy, body + i * WIRE_ATTESTED_PREPARE_REQUEST,
@@ -263,7 +263,7 @@ static void clock_report(struct conn *conn, const struct wire_header *header)
     conn_frame_end(conn, 0, 0);
 }
 
-/* A statement that is not ahead is ignored, so that correct clocks cost no check of a signature. */
+/* Raises the logical clocks to a statement's. If it is not ahead, no signature is checked. */
 static int clock_adopt(struct conn *conn, const uint8_t *statement)
 {
     struct store *store = server_of(conn)->store;

@@ -30,7 +30,7 @@
 /* The limit on unsent bytes while a large value is being sent. */
 enum { LARGE_UNSENT_MAX = 512 << 10 };
 enum { READ_DATA_MAX = KHO_FRAME_MAX - KHO_FRAME_HEADER };
-enum { RECORD_HASH_OFFSET = 32 }; /* see record.h */
+enum { RECORD_HASH_OFFSET = 32 }; /* the content hash's offset in a record (record.h) */
 
 /* --- Responses -------------------------------------------------------------------------------- */
 
@@ -43,7 +43,7 @@ static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
     return mode == KHO_READ_HEADER ? ACCESS_HEADER : ACCESS_READ;
 }
 
-/* Logs an entry that has been located, if its collection is audited. `policy` is only a cache. */
+/* Logs a key after read_locate(), if its collection is audited. `policy` is only a cache. */
 static void read_audit(struct conn *conn, struct access_policy *policy,
                        const struct wire_read_request *query, enum audit_outcome outcome)
 {
@@ -578,7 +578,7 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
     if (attested)
         attested_charge(conn, header->count);
     if (!read_serve_cached(request, body, len)) {
-        /* The client reconnects and retries. */
+        /* Memory ran out, so close the connection. The client reconnects and retries. */
         conn_abort(conn);
         metrics_note_error(&request->tally, -ENOMEM);
         request->pending_count = 0;

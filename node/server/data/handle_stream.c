@@ -19,7 +19,7 @@ enum { STREAM_FRAME_BLOCKS = 64 };
 /* The maximum number of records that a stream examines per step. They take about 0.2 ms, during
  * which all other requests wait. */
 enum { STREAM_UNITS = 1024 };
-/* How long the page of a restricted principal may keep those of others waiting. */
+/* How long a restricted principal's STREAM request may keep other principals' requests waiting. */
 static const uint64_t STREAM_TURN_NS = 2ull * 1000 * 1000 * 1000;
 
 /* Restricts `wanted` to the data of which this node is a replica, because the node may still have

@@ -136,7 +136,7 @@ int handle_write_record(struct conn *conn, struct access_policy *policy,
     return status;
 }
 
-/* Does for the entries of an attested frame what handle_write_entries() does for others. */
+/* Like handle_write_entries(): checks and stores the records of an attested frame. */
 static uint32_t write_attested(struct conn *conn, const struct wire_header *header,
                                const struct write_preamble *preambles, uint64_t *highest_sequence)
 {

@@ -21,9 +21,9 @@ struct write_preamble {
     /* With KHO_FRAME_COPY: the purge generation that this node reported before the source replica
      * was read (R7). */
     uint64_t purge_generation;
-    struct attestations proof; /* with KHO_FRAME_ATTESTED */
+    struct attestations proof; /* with KHO_FRAME_ATTESTED: the signed promises for the record */
 };
-/* Decodes it for a frame with these flags. Returns its size, or KHO_EMALFORMED. */
+/* Decodes a record's preamble in a frame with these flags. Returns its size, or KHO_EMALFORMED. */
 int handle_write_preamble(const uint8_t *from, uint32_t len, uint8_t flags,
                           struct write_preamble *ret_preamble);
 

@@ -14,7 +14,7 @@
 
 /* Rewrites are accepted up to twice the shard's share, or twice this size if that is more. */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
-/* The share of tombstones is at least this size. */
+/* However small its quota is, a collection may have this many bytes of tombstones per shard. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
 
 /* Returns the number of partitions for which this shard holds a collection with `replicas`. */
@@ -46,8 +46,8 @@ static struct wire_probe_response stored_state(const struct server *server,
     return stored;
 }
 
-/* Returns true if `used` bytes are too many for this record. The node cannot verify that a record
- * is a rewrite, so it bounds what a writer can gain by lying. */
+/* Returns true if `used` leaves no room in `share` for this record. A rewrite gets a higher limit,
+ * but still has one, because the node cannot verify that a record is a rewrite. */
 static bool exceeds(uint64_t used, uint64_t share, const struct record *record)
 {
     return used >= share &&

@@ -79,7 +79,7 @@ static int statement_sign(const struct request *request, uint8_t to[ERASURE_STAT
     return erasure_statement_sign(server->options->crypto, &statement, to);
 }
 
-/* Responds with `status`, or with the statement if that is 0, and ends the request. */
+/* Responds with the signed statement if `status` is 0, else with `status`, and ends the request. */
 static void erase_finish(struct request *request, int status)
 {
     struct conn *conn = request->conn;

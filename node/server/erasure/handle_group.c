@@ -15,8 +15,8 @@
 
 #include <errno.h>
 
-/* Restricts the query to the group's partition and fingerprints, and returns the highest of those.
- * A cursor that has left the range makes it empty. */
+/* Restricts the query to the group's partition and fingerprints, and returns the group's highest
+ * fingerprint.high. If the cursor is already past the group, the query becomes empty. */
 static uint64_t restrict_range(struct wire_list_request *query, const struct key_scheme *keys,
                                const uint8_t *group, uint32_t group_len)
 {
@@ -145,7 +145,7 @@ static void group_deliver(struct request *request, const struct read_slot *slot)
     }
 }
 
-/* Returns 0, or -ENOMEM if a record that the page needs was not read. */
+/* Delivers completed reads in order. Returns 0, or -ENOMEM if a needed read lacked memory. */
 static int group_deliver_completed(struct request *request)
 {
     while (!queue_empty(&request->queued_slots)) {

@@ -6,7 +6,7 @@
 #include "node/rpc/backpressure.h"
 #include "node/rpc/job.h"
 
-/* The body must be at least as long as a plain LIST's. */
+/* Starts listing the keys of one group. `len` must be at least WIRE_LIST_REQUEST. */
 enum frame_result handle_group(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len);
 enum job_result handle_group_run(struct request *request);
