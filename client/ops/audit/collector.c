@@ -41,7 +41,7 @@ struct source {
     uint64_t goal, goal_ms;
     uint64_t asked_ms;
     double due_s;
-    int error;           /* of the latest request */
+    int error;           /* the error of the latest request, or 0 */
     uint32_t unreadable; /* how often the shard has failed to read since its last block arrived */
     bool skipping;       /* the next response without blocks moves the cursor past one block */
     bool in_flight, done;
@@ -131,7 +131,7 @@ static void blocks_add(struct source *source, const struct kho_audit_result *res
 {
     struct collector *collector = source->collector;
     struct item item;
-    uint16_t logged = 0; /* so that a hostile node cannot flood the log */
+    uint16_t logged = 0; /* flaws already logged, so that a hostile node cannot flood the log */
     for (size_t at = 0; at < result->len; at += item.header.length) {
         item.block = result->blocks + at;
         int status = audit_header_decode(item.block, result->len - at, &item.header);

@@ -41,8 +41,8 @@ struct collector {
     bool other_auditor; /* the files now have another auditor's certificate */
     int lock_fd;
     struct writer writer;
-    int error;               /* of the writer. Nothing more is collected after it */
-    struct source **sources; /* parallel to the writer's chains */
+    int error;               /* the writer's error, which ends the collecting */
+    struct source **sources; /* one per chain of the writer, in the same order */
     uint32_t source_count, in_flight;
     uint64_t map_hash;
     double committed_s, remind_s;

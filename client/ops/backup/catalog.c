@@ -38,7 +38,7 @@ static int fail_errno(const char *action, const char *path, struct ops_error *er
 
 /* --- The directory ---------------------------------------------------------------------------- */
 
-/* Returns true if `name` is exactly the name of a point followed by `suffix`. */
+/* Parses `name` into `entry`. Returns true if it is exactly a point's name plus `suffix`. */
 static bool name_parse(const char *name, const char *suffix, struct catalog_entry *entry)
 {
     size_t len = strlen(name) - kho_min(strlen(name), strlen(suffix));
@@ -95,7 +95,7 @@ int catalog_init(struct catalog *catalog, const char *dir, const struct keyring 
     return list_points(catalog, error);
 }
 
-/* The lock is on a file and not on the directory, because NFS locks only writable files. */
+/* Locks the directory through a lock file in it, because NFS locks only writable files. */
 static int lock_directory(struct catalog *catalog, struct ops_error *error)
 {
     char *path = ops_format("%s/%s", catalog->dir, LOCK_FILE);
@@ -180,7 +180,7 @@ static ssize_t read_stored(void *arg, uint8_t *to, size_t space)
     return ferror(stored) ? -EIO : (ssize_t)got;
 }
 
-/* describe_read() gets the cause of a failure from the decrypter. */
+/* Reads decrypted bytes. After a failure, describe_read() gets the cause from the decrypter. */
 static ssize_t read_decrypted(void *decrypter, char *to, size_t space)
 {
     ssize_t got = encrypted_reader_read(decrypter, (uint8_t *)to, space);

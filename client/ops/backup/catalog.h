@@ -19,7 +19,7 @@ struct catalog_entry {
     uint32_t number;
     bool full;
     char *path;
-    const struct keyring *keyring; /* that of the catalog */
+    const struct keyring *keyring; /* the catalog's master keys */
 };
 
 struct catalog {
@@ -76,7 +76,7 @@ struct point_chain {
     const struct catalog_entry *first, *last; /* `first` is a full point */
     struct point point;                       /* the header of `last` */
     uint64_t full_started_ms;                 /* when `first` began */
-    uint64_t records;                         /* in all points */
+    uint64_t records;                         /* the total of the records in all points */
     bool encrypted;                           /* all points are encrypted */
 };
 /* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does

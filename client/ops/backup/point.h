@@ -82,7 +82,7 @@ struct point_writer {
     FILE *out;
     struct point point; /* the caller sets `to` before point_writer_end() */
     struct point_buffer raw, stored;
-    uint32_t pending; /* the records in `raw` */
+    uint32_t pending; /* the number of records in `raw` */
 };
 
 /* These three return 0, -ENOMEM, or the -errno of a failed write. `out` is borrowed, and must be an
@@ -104,7 +104,7 @@ void point_block_fini(struct point_block *block);
 struct point_reader {
     FILE *in;
     struct point point;
-    uint64_t offset, records; /* of the next block; the records before it */
+    uint64_t offset, records; /* the next block's offset, and the number of records before it */
     struct point_buffer stored;
     const char *problem; /* after KHO_ECHECKSUM or KHO_EVERSION: what is wrong at `offset` */
 };

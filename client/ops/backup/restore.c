@@ -24,8 +24,8 @@ struct restore {
     struct restore_result result;
     struct remote remote;
     char staging[COLLECTION_NAME_SIZE];
-    struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring */
-    uint64_t blocks;                     /* sent so far */
+    struct slot slots[BLOCKS_IN_FLIGHT]; /* a ring buffer of the blocks in flight */
+    uint64_t blocks;                     /* the number of blocks sent so far */
     struct ops_progress progress;
 };
 
@@ -117,7 +117,7 @@ static int copy_point(struct restore *restore, const struct catalog_entry *entry
     return rc;
 }
 
-/* The order matters although the records have versions. If a restore took longer than a day, the
+/* Copies the points, oldest first. Versions alone are not enough: in a restore of over a day, the
  * collection could purge a deletion before the older record of the same key arrived. */
 static int copy_chain(struct restore *restore)
 {

@@ -26,8 +26,8 @@ struct restore_options {
 };
 
 struct restore_result {
-    uint64_t records;                    /* applied, including deletions */
-    uint64_t erased;                     /* left out */
+    uint64_t records;                    /* records applied, including deletions */
+    uint64_t erased;                     /* records left out because they were erased */
     char replaced[COLLECTION_NAME_SIZE]; /* the new name of the previous collection, or "" */
 };
 

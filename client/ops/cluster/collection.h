@@ -7,13 +7,13 @@
 
 #include "client/ops/cluster/connection.h"
 
-/* With `if_missing`, it also succeeds if the collection is known to exist. */
+/* Creates a collection. With `if_missing`, it also succeeds if that is known to exist. */
 int collection_create(struct connection *connection, const struct kho_collection_info *settings,
                       bool if_missing, struct ops_error *error);
-/* `which` selects the settings to change, as in kho_collection_set(). */
+/* Changes the settings of a collection that `which` selects, as in kho_collection_set(). */
 int collection_set(struct connection *connection, const struct kho_collection_info *settings,
                    unsigned which, struct ops_error *error);
-/* Returns -EALREADY if the collection appears to have been renamed before. */
+/* Renames a collection. Returns -EALREADY if it appears to have been renamed already. */
 int collection_rename(struct connection *connection, const char *name, const char *to,
                       bool take_over, struct ops_error *error);
 

@@ -83,7 +83,7 @@ int connection_final_status(const struct connection *connection, int status);
 int connection_plan_status(const struct connection *connection,
                            const struct ops_observer *observer);
 
-/* Returns a collection of the client's map, or NULL. It is valid as long as kho_cluster() says. */
+/* Returns a collection of the client's map, or NULL. See kho_cluster() for its lifetime. */
 const struct kho_collection_info *connection_collection(const struct connection *connection,
                                                         const char *name);
 /* Returns true if the client's map has a collection of that name. */

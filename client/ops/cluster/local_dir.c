@@ -28,7 +28,7 @@ const char *local_path(const struct local *local, const struct local_node *node,
     int len = snprintf(path, PATH_MAX, "%s/%s%s%s", local->dir, node != NULL ? node->name : "",
                        node != NULL ? "/" : "", file);
     if (len < 0 || len >= PATH_MAX)
-        path[0] = '\0'; /* Opening an empty path fails. */
+        path[0] = '\0'; /* The path is too long. An empty one makes its later use fail. */
     return path;
 }
 
@@ -325,8 +325,7 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
     return 0;
 }
 
-/* Returns a free port above all that the cluster has, since those of stopped processes look free.
- */
+/* Returns a free port above all of the cluster's, because a stopped process's port looks free. */
 static uint16_t next_port(const struct local *local)
 {
     uint64_t port =

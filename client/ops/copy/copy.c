@@ -56,7 +56,7 @@ void copy_start(struct copy *copy)
     free(items);
 }
 
-/* KHO_ECHANGED means that the copy already has this version or a newer one. */
+/* Returns a write's first error, or 0. KHO_ECHANGED (the copy is at least as new) is no error. */
 static int written_status(const struct kho_completion *written)
 {
     for (size_t i = 0; written->status > 0 && i < written->count; i++)

@@ -15,7 +15,7 @@ struct copy {
     size_t count;
     double read_s; /* when the records were read, by copy_now_s() */
 
-    uint64_t tags[2]; /* of the puts and of the deletes in flight, or 0 */
+    uint64_t tags[2]; /* the tags of the put and delete requests in flight, or 0 */
     int status;
 };
 

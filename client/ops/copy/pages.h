@@ -9,17 +9,17 @@ struct pages {
     struct remote *remote;
     struct kho_request request;
     struct kho_feed_cursor cursor; /* the position after the last page that was returned */
-    uint64_t tag;                  /* of the page in flight, or 0 */
+    uint64_t tag;                  /* the tag of the page request in flight, or 0 */
     double requested_s;            /* when that page was requested */
 };
 
 struct page {
     /* The records. `done` is set on the last page of a round of the feed. */
     struct kho_completion completion;
-    double requested_s; /* by copy_now_s() */
+    double requested_s; /* when the page was requested, by copy_now_s() */
 };
 
-/* `collection` is borrowed until pages_fini(). `from` is the feed's cursor, and is copied. */
+/* Prepares to read the feed from a copy of `from`. `collection` is borrowed until pages_fini(). */
 void pages_init(struct pages *pages, struct remote *remote, const char *collection,
                 const struct kho_feed_cursor *from);
 /* Waits at most `timeout_ms` for the next page. Returns 1 with a page whose completion the caller

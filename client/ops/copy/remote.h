@@ -21,7 +21,7 @@ struct remote {
 
 /* Connects like connection_create(). After an error, the remote is closed. */
 int remote_init(struct remote *remote, const struct target *target, struct ops_error *error);
-/* A closed or zeroed remote is allowed. */
+/* Closes the remote's queue and connection. A closed or zeroed remote is allowed. */
 void remote_fini(struct remote *remote);
 
 /* Like ops_strerror(), but names the missing right if a request was denied. */
@@ -40,11 +40,11 @@ int remote_find(struct remote *remote, const char *name, struct kho_collection_i
 /* Returns the epoch of the map in which the queue looks up names. It contacts no node. */
 int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 
-/* Fails if `name` is invalid or reserved, so that no copy may have it. */
+/* Checks the name for a copy of a collection. Fails if it is invalid or reserved. */
 int remote_check_name(const char *name, struct ops_error *error);
 /* Returns random bits for a name or an id that must differ from those of other processes. */
 uint64_t remote_random_id(void);
-/* The purposes in the names of staging collections. */
+/* The values for `purpose` in remote_staging_name(), which become part of the name. */
 #define MIRROR_STAGING  "mirroring"
 #define RESTORE_STAGING "restoring"
 /* Makes up the name of a collection that will become `name` once it is complete. */

@@ -53,8 +53,8 @@ struct encrypted_writer {
     FILE *file, *stream;
     enum encrypted_order order;
     int error;
-    uint64_t number; /* of the chunk that is being filled */
-    size_t len;      /* of its contents so far */
+    uint64_t number; /* the number of the chunk that is being filled */
+    size_t len;      /* the bytes of contents in that chunk so far */
     bool rewound;    /* after a seek: writes overwrite chunk 0 at the offset `rewound_len` */
     size_t rewound_len;
     uint8_t chunk[ENCRYPTED_CHUNK];
@@ -199,7 +199,7 @@ struct encrypted_reader {
     void *read_arg;
     bool have_key;     /* the header has been read */
     bool ended;        /* the last chunk has been read */
-    uint64_t number;   /* of the next chunk */
+    uint64_t number;   /* the number of the next chunk */
     size_t filled;     /* bytes of the header or of the next chunk that are in `chunk` */
     size_t begin, end; /* the contents in `chunk` that have not been returned yet */
     int error;

@@ -21,7 +21,7 @@
 
 enum {
     ENCRYPTED_HEADER = 8 + ENVELOPE_HEADER + CIPHER_KEY_SIZE,
-    ENCRYPTED_CONTENTS = 64 << 10, /* of each chunk but the last */
+    ENCRYPTED_CONTENTS = 64 << 10, /* bytes of contents in each chunk but the last */
     ENCRYPTED_CHUNK = ENCRYPTED_CONTENTS + CIPHER_TAG_SIZE
 };
 
@@ -53,10 +53,10 @@ typedef ssize_t (*encrypted_read_fn)(void *arg, uint8_t *to, size_t space);
 
 struct encrypted_reader;
 
-/* `keyring` is borrowed until the reader is destroyed. Returns 0 or -errno. */
+/* Creates a reader, which borrows `keyring` until it is destroyed. Returns 0 or -errno. */
 int encrypted_reader_create(const struct keyring *keyring, encrypted_read_fn read, void *read_arg,
                             struct encrypted_reader **ret_reader);
-/* NULL is allowed. */
+/* Frees the reader. NULL is allowed. */
 void encrypted_reader_destroy(struct encrypted_reader *reader);
 
 /* Reads up to `space` bytes of the contents, all of which are authentic. Returns their number, 0

@@ -22,7 +22,7 @@ enum { KEY_LINE_SIZE = 2 * CIPHER_KEY_SIZE + 1 };
 
 /* All secrets of one change, which are wiped together. */
 struct change {
-    const struct cipher_key *removed; /* NULL if a key is added */
+    const struct cipher_key *removed; /* the key to remove; NULL if a key is added */
     struct ops_error *error;
     struct keyring old;
     struct cipher_key key;

@@ -30,8 +30,8 @@ void erase_fini(struct erase *erase)
     erase->items = NULL;
 }
 
-/* A UUID may name a text key or a key of 16 bytes, and an erasure must miss neither. `separator` is
- * -1 unless groups are erased. If the 16 bytes contain it, they would select an unrelated group. */
+/* Adds the 16-byte form of each UUID key, since a UUID may name either form. `separator` is -1
+ * unless groups are erased. Bytes that contain it are skipped: they would select another group. */
 static void add_binary_uuids(struct erase *erase, int separator)
 {
     for (size_t i = 0, count = erase->count; i < count; i++) {
@@ -215,8 +215,8 @@ static int repeat_receipt(struct erase *erase, const struct receipt_file *file, 
     return rc;
 }
 
-/* Only a name in the receipt's map has an admin's signature. The name of a dropped collection is
- * whatever the client that requested the erasure has written, so the user must confirm its id. */
+/* Returns true if the receipt is for `source`. An admin has signed only the names in its map. The
+ * erasing client could give a dropped collection any name, so the user must confirm its id. */
 static bool is_of_source(const struct erase *erase, const struct receipt_file *file,
                          const char *source, uint64_t dropped_id)
 {
@@ -268,7 +268,7 @@ int erase_repeat(struct erase *erase, const struct erase_source *source, struct 
     return rc;
 }
 
-/* A majority is required because one compromised node could sign a receipt with any keys. */
+/* Returns true if most nodes have signed. One compromised node could sign for any keys. */
 static bool majority_has_signed(const struct kho_receipt *receipt)
 {
     size_t nodes = 0, signers = 0;

@@ -11,16 +11,16 @@ struct erase {
     /* The caller sets these, and zeroes the rest. */
     struct connection *connection;
     const char *collection;
-    const char *directory; /* for the receipts; it is created if necessary */
+    const char *directory; /* where receipts are stored; created if necessary */
     bool now;              /* see KHO_ERASE_NOW */
     const struct ops_observer *observer;
     /* Receives each receipt once it is durable. The arguments are borrowed. */
     void (*stored)(const char *path, const struct kho_receipt *receipt, void *arg);
     void *arg;
 
-    struct kho_item *items; /* each owns its key */
+    struct kho_item *items; /* the keys or groups to erase; each item owns its key */
     size_t count;
-    struct ops_error *error; /* of the running call */
+    struct ops_error *error; /* receives the failure of the running call */
 };
 
 /* Adds a copy of a key. */
@@ -47,7 +47,7 @@ int erase_repeat(struct erase *erase, const struct erase_source *source, struct 
  * end. Afterwards `call->updated` says whether the file holds `call->receipt`. */
 int erase_advance(struct connection *connection, const struct receipt_file *file, unsigned flags,
                   struct receipt_call *call, struct ops_error *error);
-/* Returns false for NULL, and for the receipt of a node. */
+/* Returns true if the receipt's collection was dropped; false for NULL or a node's receipt. */
 bool receipt_collection_is_dropped(const struct kho_receipt *receipt);
 
 #endif

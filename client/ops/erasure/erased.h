@@ -13,7 +13,7 @@
 /* The collection whose receipts are used. It matches by name, or by cluster and id. */
 struct erased_collection {
     const char *name;
-    const uint8_t *cluster; /* 16 bytes, or NULL if it and the id are unknown */
+    const uint8_t *cluster; /* the cluster's 16-byte id, or NULL if both ids are unknown */
     uint32_t id;
     bool has_versions; /* the versions of its records are known, so later ones should be kept */
 };

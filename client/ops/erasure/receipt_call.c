@@ -10,7 +10,7 @@
 
 enum { PARTS_MAX = 1 << 15 };
 
-/* A call takes up to six steps, one after the other, and --deadline is the limit for one. */
+/* Returns the deadline of a whole call: up to six steps in turn, each limited by --deadline. */
 static uint32_t call_deadline_ms(const struct connection *connection)
 {
     return 6 * connection->deadline_ms;

@@ -121,7 +121,7 @@ struct splitter_options {
     bool no_header;         /* csv: the first row is a record */
     bool force_header;      /* csv: the first row is the header, even if it looks like a record */
     struct csv_dialect csv; /* what is known in advance; the rest is detected */
-    size_t value_max;       /* 0: 16 MiB */
+    size_t value_max;       /* the size limit of a value; 0: 16 MiB */
 };
 
 enum splitter_stage {
@@ -191,7 +191,7 @@ struct splitter {
     char message[FORMAT_MESSAGE_MAX];
 };
 
-/* Borrows the strings of `options` until splitter_fini. */
+/* Initialises a splitter, which borrows the strings of `options` until splitter_fini(). */
 void splitter_init(struct splitter *s, const struct splitter_options *options);
 void splitter_fini(struct splitter *s);
 /* Returns the splitter to its initial state, but keeps its buffer. */

@@ -478,7 +478,7 @@ static bool looks_like_data(struct splitter *s, size_t len)
 /* What a field holds. FIELD_FORMATTED is a date, a time, an email address or the like. */
 enum field_kind { FIELD_EMPTY, FIELD_TEXT, FIELD_NUMBER, FIELD_FORMATTED };
 
-/* Sets *ret_number for FIELD_NUMBER. */
+/* Returns what kind of data a field holds. For FIELD_NUMBER, it also sets *ret_number. */
 static enum field_kind classify_field(struct splitter *s, struct field field, double *ret_number)
 {
     size_t len = decode_field(s, trim_field(s, field));

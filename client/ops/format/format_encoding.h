@@ -19,7 +19,7 @@ bool detect_sample(const uint8_t *bytes, size_t len, bool ended, size_t *ret_len
  * order mark; else NULL. */
 const char *detect_utf16(const uint8_t *sample, size_t len);
 
-/* Returns true if a sample that is not UTF-16 is no text in any 8-bit encoding either. */
+/* Returns true if a sample, which must not be UTF-16, is binary data rather than 8-bit text. */
 bool detect_binary(const uint8_t *sample, size_t len);
 
 #endif

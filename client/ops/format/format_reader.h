@@ -26,7 +26,7 @@ struct format_reader {
     format_reader_read_fn read;
     void *read_arg;
     const char *read_problem;   /* the callback may set this to describe its error */
-    struct reader_buffer file;  /* as read */
+    struct reader_buffer file;  /* the bytes as read from the file */
     struct reader_buffer plain; /* decompressed, in the file's encoding */
     enum { READER_UNKNOWN, READER_UNCOMPRESSED, READER_GZIP } compression;
     z_stream gzip;
@@ -43,8 +43,8 @@ struct format_reader {
 /* Returns true if `encoding` is "binary" or a name that iconv knows. */
 bool format_reader_knows_encoding(const char *encoding);
 
-/* `encoding` is NULL to detect UTF-8 or UTF-16, "binary" to take the bytes unchecked, or a name for
- * iconv. It is borrowed until format_reader_fini, as are the strings in `options`. */
+/* Initialises a reader. `encoding` is NULL to detect UTF-8 or UTF-16, "binary" for unchecked bytes,
+ * or an iconv name. It and the strings in `options` are borrowed until format_reader_fini(). */
 void format_reader_init(struct format_reader *reader, const struct splitter_options *options,
                         const char *encoding, format_reader_read_fn read, void *read_arg);
 void format_reader_fini(struct format_reader *reader);

@@ -10,7 +10,7 @@
 
 #include "client/ops/health/snapshot.h"
 
-/* An older observation is ignored, because a node may have started and stopped again since. */
+/* An observation older than this is ignored: the node may have started and stopped again since. */
 enum { DOWNTIME_GAP_MS = 5 * 60 * 1000 };
 
 /* Sets down_since_at_ms of the nodes from this process's previous snapshot, which may be NULL, and

@@ -27,12 +27,12 @@ struct finding {
         const struct snapshot_collection *quota;
         const struct snapshot_directory *directory;
     };
-    size_t others; /* further subjects to which the warning applies */
+    size_t others; /* how many further subjects the warning applies to */
     struct {
-        const char *code; /* by which the status page translates the text; NULL without advice */
+        const char *code; /* the status page's key for translating the text; NULL without advice */
         char *text;
         char *command;    /* may be NULL */
-        uint64_t seconds; /* how long it takes, or 0 if that is unknown */
+        uint64_t seconds; /* how long the advised step takes, or 0 if that is unknown */
     } advice;
 };
 

@@ -32,7 +32,7 @@ static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at
                                                {NUMBER(mirror_record, copied_until_ms)},
                                                {.name = NULL}};
 
-/* Takes ownership of `json`, which has the members that are not numbers. */
+/* Adds the record's numbers to its other members in `json`, frees `json` and returns its text. */
 static char *encode(json_t *json, const struct number *numbers, const void *record)
 {
     for (; numbers->name != NULL; numbers++) {

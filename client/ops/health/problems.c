@@ -12,7 +12,7 @@
 
 enum { COPY_BYTES_PER_SECOND = 64 << 20 }; /* the default of --max-rate */
 
-/* Takes ownership of `message`. The result is valid until the next problem is added. */
+/* Adds a problem, which owns `message`. The result is valid until the next one is added. */
 static struct finding *add(struct snapshot *snapshot, const char *code,
                            const struct snapshot_node *node, char *message)
 {
@@ -78,7 +78,7 @@ static void advise_on_no_response(const struct snapshot *snapshot, struct findin
 static uint64_t replacement_seconds(const struct snapshot *snapshot,
                                     const struct snapshot_node *node)
 {
-    double bytes = 0; /* in all replicas */
+    double bytes = 0; /* the total size of all replicas */
     LIST_EACH (collection, snapshot->collections)
         bytes += (double)collection->contents.bytes * collection->replicas;
     double share = (double)node->health.partitions / snapshot->partitions / snapshot->replicas;
@@ -157,7 +157,7 @@ static void advise_on_moved(const struct snapshot *snapshot, struct finding *pro
     }
 }
 
-/* A readmission changes the map, which an authority without its data directory cannot do. */
+/* Advises on a wiped node. A wiped authority cannot change the map to readmit itself. */
 static void advise_on_wiped(const struct snapshot *snapshot, struct finding *problem)
 {
     const struct snapshot_node *successor = NULL;

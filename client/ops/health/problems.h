@@ -7,7 +7,7 @@
 /* Lists the problems and the warnings (warnings.h), and chooses the next step. Any problem makes
  * the verdict at best degraded, and a failed probe makes it unavailable. */
 void problems_conclude(struct snapshot *snapshot);
-/* Does the same for a snapshot without a map. `status` says why none of the seeds returned one. */
+/* Like problems_conclude(), for a snapshot without a map. `status` is why no seed returned one. */
 void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status);
 
 #endif

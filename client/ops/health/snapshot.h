@@ -2,7 +2,7 @@
  * JSON of `kho status`, the metrics and the status page are all rendered from this struct, so they
  * cannot disagree.
  *
- * collect.h takes a snapshot. Members named *_at_ms are milliseconds since 1970. */
+ * snapshot_take.h takes a snapshot. Members named *_at_ms are milliseconds since 1970. */
 #ifndef KHO_CLIENT_OPS_HEALTH_SNAPSHOT_H
 #define KHO_CLIENT_OPS_HEALTH_SNAPSHOT_H
 
@@ -37,7 +37,7 @@ struct snapshot_node {
     int cause;                       /* the connection's error, such as -ECONNREFUSED */
     char moved_to[KHO_ADDRESS_SIZE]; /* where the node was found instead, or "" */
     uint64_t down_since_at_ms;       /* 0 if it is unknown; see downtime.h */
-    /* These are zero if it did not. */
+    /* These are zero if the node did not respond. */
     char incarnation[33];
     char key_id[9]; /* the start of its master key's id in hex, or "" */
     uint64_t epoch;
@@ -60,7 +60,7 @@ struct snapshot_collection {
 struct snapshot_rebalance {
     bool measured; /* a rebalance is in progress, and the other members describe it */
     struct kho_rebalance_status status; /* without its strings */
-    double measured_s;                  /* seconds_now() at that time */
+    double measured_s;                  /* seconds_now() when `status` was measured */
     /* These compare two measurements, and are zero without an earlier one. */
     bool idle; /* nothing was copied */
     double seconds_left;
@@ -95,7 +95,7 @@ struct snapshot_directory {
 struct snapshot_security {
     bool enforced;
     LIST_OF(struct snapshot_principal) principals; /* empty if they could not be listed */
-    LIST_OF(struct snapshot_grant) grants;         /* those in effect */
+    LIST_OF(struct snapshot_grant) grants;         /* the grants in effect */
     LIST_OF(struct kho_limit) limits;
     LIST_OF(struct { char name[KHO_PRINCIPAL_NAME_MAX + 1]; }) auditors;
     LIST_OF(struct snapshot_directory) lost_directories;
@@ -177,7 +177,7 @@ bool snapshot_finds_other_cluster(const struct snapshot *snapshot);
 /* Returns the view of a node that the functions of node_conditions.h need. */
 struct kho_node_status snapshot_node_status(const struct snapshot_node *node);
 bool snapshot_node_has(const struct snapshot_node *node, const struct node_condition *condition);
-/* Returns node_state(), or "moved". */
+/* Returns the label of node_state(), or "moved" if the node was found at another address. */
 const char *snapshot_node_state(const struct snapshot_node *node);
 /* Returns the version of kho-node, or "unknown". */
 const char *snapshot_node_version(const struct snapshot_node *node);

@@ -155,8 +155,8 @@ static void probe(struct collector *collector)
 
 /* --- The contents of the collections ---------------------------------------------------------- */
 
-/* The figures are discarded if they may lack partitions: if some partition has no working replica,
- * or if more partitions were unreached than the nodes that are down can explain. */
+/* Stores the collections' contents, unless they may be incomplete: if some partition has no working
+ * replica, or if more partitions were unreached than the nodes that are down explain. */
 static void digests_cb(struct kho *client, int status, const struct kho_verify_result *results,
                        size_t count, void *arg)
 {

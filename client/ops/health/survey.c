@@ -96,7 +96,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
     }
 }
 
-/* Times come from certificates and grants, so they can be too large for milliseconds. */
+/* Converts to milliseconds, capped at the year 9999: a certificate or grant may have any time. */
 static uint64_t time_ms(uint64_t time_s)
 {
     const uint64_t end_of_9999_s = 253402300799;

@@ -16,7 +16,7 @@ enum {
     AUDIT_BACKLOG_PERCENT = 25
 };
 
-/* Takes ownership of `message`. The result is valid until the next warning is added. */
+/* Adds a warning, which owns `message`. The result is valid until the next one is added. */
 static struct finding *warn(struct snapshot *snapshot, const char *code,
                             const struct snapshot_node *node, char *message)
 {
@@ -67,8 +67,8 @@ static struct finding *warn_nodes(struct snapshot *snapshot, const char *code, e
 
 /* --- Replicas and nodes ----------------------------------------------------------------------- */
 
-/* Writes in flight make replicas differ, so a busy cluster always has some differences. They need
- * an admin's attention only if no daemon repairs the lasting ones. */
+/* Warns of differing replicas, but only if no daemon repairs them. Writes in flight make replicas
+ * differ, so a busy cluster always has some differences. */
 static void warn_replicas_differ(struct snapshot *snapshot)
 {
     uint64_t differing = snapshot_partitions_differing(snapshot);
@@ -153,7 +153,7 @@ static void warn_scrub_overdue(struct snapshot *snapshot)
     }
 }
 
-/* The version clock never goes back (R15), so there is nothing to advise. */
+/* Warns if a version clock is ahead. It never goes back (R15), so there is nothing to advise. */
 static void warn_version_lead(struct snapshot *snapshot)
 {
     uint64_t lead_ms = snapshot_max(snapshot, STAT_version_lead_ms);

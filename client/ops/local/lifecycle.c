@@ -47,7 +47,7 @@ static int create_master_keys(const struct local *local, struct ops_error *error
     return rc;
 }
 
-/* The target borrows `seeds`, which has LOCAL_SEEDS_SIZE bytes. */
+/* Returns the local cluster's target, which borrows the buffer `seeds` (LOCAL_SEEDS_SIZE). */
 static struct target target_of(const struct local *local, char *seeds)
 {
     return (struct target){.seeds = local_seeds(local, seeds),

@@ -259,14 +259,14 @@ static int write_pid(const struct start *start)
     return atomic_file_write(local_path(start->local, start->node, "pid", path), text, (size_t)len);
 }
 
-/* Delays signals until the pid file is written. If one ended this program before that, `local
- * down` could not stop the new process. For the same reason, it kills the process if the file
- * cannot be written. uv_spawn() clears the mask in the child. */
+/* Starts a daemon, and delays signals until its pid file is written. If a signal ended this program
+ * before that, `local down` could not stop the daemon. For the same reason, it kills the daemon if
+ * the file cannot be written. uv_spawn() clears the mask in the child. */
 static int spawn_daemon(uv_loop_t *loop, struct start *start, const char **argv, int log)
 {
     sigset_t all, previous;
     sigfillset(&all);
-    sigdelset(&all, SIGCHLD); /* It tells the loop that a process has exited. */
+    sigdelset(&all, SIGCHLD); /* The loop needs SIGCHLD to learn that a process has exited. */
     sigprocmask(SIG_BLOCK, &all, &previous);
     int rc = spawn(loop, start, argv, log, UV_PROCESS_DETACHED);
     start->spawned = true;
@@ -402,7 +402,7 @@ int local_start(const struct local *local, const struct local_node *const *nodes
      * notifications and the journal. */
     unsetenv("NOTIFY_SOCKET");
     unsetenv("JOURNAL_STREAM");
-    unsetenv("KHO_CERTS"); /* it may belong to another cluster */
+    unsetenv("KHO_CERTS"); /* the caller's certificate may belong to another cluster */
     int rc = uv_loop_init(&loop);
     if (rc < 0)
         return ops_fail(error, rc, "cannot start the nodes: %s", kho_strerror(rc));

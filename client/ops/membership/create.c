@@ -10,7 +10,7 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 
-/* `message` is the library's explanation, which may be NULL or empty. */
+/* Returns the library's explanation `message`, or the status's text if that is NULL or empty. */
 static const char *cause(int status, const char *message)
 {
     return message != NULL && *message != '\0' ? message : kho_strerror(status);
@@ -105,7 +105,7 @@ static unsigned zone_failures_tolerated(const struct preview *preview,
     }
 }
 
-/* The caller frees the result's nodes. */
+/* Computes the map's load per node and the failures it tolerates. The caller frees the nodes. */
 static struct preview measure_preview(const struct kho_map *map)
 {
     unsigned spare = (map->replicas - 1) / 2;

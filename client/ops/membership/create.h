@@ -17,12 +17,11 @@ struct preview {
     struct kho_map map;         /* valid until the next call of cluster_preview() */
     struct preview_node *nodes; /* in the order of the map; the owner of the struct frees them */
     unsigned zones;
-    /* Every record stays readable and writable if any nodes, or any zones, up to this number fail.
-     */
+    /* How many nodes, or how many zones, may fail with every record still readable and writable. */
     unsigned node_failures, zone_failures;
 };
 
-/* Both functions take the addresses and the options from `target`, and the rest from `plan`. */
+/* The next two functions take the addresses and options from `target`, the rest from `plan`. */
 
 /* Computes the first map without contacting a node. Returns 0 or an error of kho_cluster_preview().
  */

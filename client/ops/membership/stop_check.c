@@ -38,7 +38,7 @@ static bool keeps_quorums(const struct snapshot *snapshot)
            snapshot->availability.partitions_unavailable == 0;
 }
 
-/* A node counts a write as successful once it is durable. */
+/* Returns how many writes the node counts as successful, which means that they are durable. */
 static uint64_t writes_committed(const struct snapshot_node *node)
 {
     return node != NULL ? node->metrics.operations[WIRE_OPERATION_WRITE].requests[KHO_REQUEST_OK]

@@ -25,7 +25,7 @@ struct stop_check {
  * stop_check_fini(). */
 int stop_check_run(struct stop_check *check, struct connection *connection,
                    const char *const *names, size_t count, bool probe, struct ops_error *error);
-/* Returns true if the node, which may be NULL, is one of the named ones. */
+/* Returns true if the node, which may be NULL, is one of those passed to stop_check_run(). */
 bool stop_check_names(const struct stop_check *check, const struct snapshot_node *node);
 void stop_check_fini(struct stop_check *check);
 

@@ -41,10 +41,10 @@ struct mirror {
     struct side source, target;
     struct mirror_claim claim;
     bool holding;                        /* this process has stored the state */
-    struct kho_collection_info settings; /* of the source */
-    uint32_t named_id;           /* of the collection that has the name in the target, or 0 */
-    uint32_t empty_id;           /* of the staging collection while it is known to be empty */
-    uint64_t checked_epoch;      /* of the target's map when check_target() last passed */
+    struct kho_collection_info settings; /* the settings of the source collection */
+    uint32_t named_id;           /* id of the target's collection with the mirrored name, or 0 */
+    uint32_t empty_id;           /* id of the staging collection while it is known to be empty */
+    uint64_t checked_epoch;      /* epoch of the target's map when check_target() last passed */
     double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
     /* The side of the latest call, which a failure is blamed on. */
     const struct side *calling;
@@ -287,8 +287,8 @@ static int heartbeat(struct mirror *mirror)
     return rc == 0 && copy_now_s() - mirror->inspected_s >= INSPECT_S ? inspect_source(mirror) : rc;
 }
 
-/* The target is checked after the write too, so that the cursor never passes a page that went to
- * another collection. */
+/* Writes a page to the copy. It checks the target before and after the write, so that the cursor
+ * never passes a page that went to another collection. */
 static int copy_page(struct mirror *mirror, const struct page *page)
 {
     int rc = check_target(mirror);
@@ -417,7 +417,7 @@ static int follow_feed(struct mirror *mirror)
     return rc;
 }
 
-/* Returns 0 if --once is given and the copy has caught up, and otherwise why the mirror ends. */
+/* Follows the feed. Returns 0 if the copy has caught up with --once, else why the mirror ends. */
 static int follow(struct mirror *mirror)
 {
     int rc;

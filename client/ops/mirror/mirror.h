@@ -22,7 +22,7 @@ struct mirror_event {
 };
 
 struct mirror_options {
-    const char *name; /* of the collection in both clusters; see remote_check_name() */
+    const char *name; /* the collection's name in both clusters; see remote_check_name() */
     struct target source, target;
     bool once;      /* end when the copy has caught up, and do not wait long for a cluster */
     bool take_over; /* replace a collection in the target that is not this mirror's copy */

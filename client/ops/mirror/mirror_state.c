@@ -26,7 +26,7 @@ enum { STATE_FORMAT = 2, WATCH_MS = 100, HOST_SIZE = 65 };
 
 /* --- The record ------------------------------------------------------------------------------- */
 
-/* The caller frees the text. */
+/* Returns the state as JSON text, with `holder` as its holder. The caller frees the text. */
 static char *state_encode(const struct mirror_state *state, const char *holder)
 {
     char source[2 * sizeof state->source + 1], cursor[2 * sizeof state->cursor + 1];
@@ -45,8 +45,8 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     return text;
 }
 
-/* A node that holds the record can forge it. The mirror drops and fills the staging collection with
- * an admin's rights, so it accepts only a name that it could have generated itself. */
+/* Decodes the state's record, which a node could forge. The mirror drops and fills the staging
+ * collection with an admin's rights, so it accepts only a name that it could have generated. */
 static int state_decode(const struct kho_result *record, const char *name,
                         struct mirror_state *ret_state)
 {

@@ -24,7 +24,7 @@ struct mirror_state {
     char staging[COLLECTION_NAME_SIZE];
     uint32_t staging_id;
     uint64_t staging_since_ms;
-    struct kho_feed_cursor cursor; /* of `staging` if there is one, else of the named collection */
+    struct kho_feed_cursor cursor; /* how far `staging`, or else the named collection, is copied */
     /* The source's retention_s, keep_deletes_s, expiry and held, which apply after a promotion. */
     struct kho_collection_info settings;
 };
@@ -35,13 +35,13 @@ struct mirror_claim {
     const char *name;
     char self[MIRROR_HOLDER_SIZE];
     struct mirror_state state;
-    struct kho_version version; /* of the stored state; zero if there is none */
-    /* The caller may set these. While a load waits, it is canceled if this returns false. */
+    struct kho_version version; /* the version of the stored state; zero if there is none */
+    /* The caller may set these. mirror_claim_load() stops waiting if proceed() returns false. */
     bool (*proceed)(void *arg);
     void *arg;
 };
 
-/* Both pointers are borrowed. */
+/* Prepares access to the state of the collection `name`. `target` and `name` are borrowed. */
 void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const char *name);
 /* Reads the state, which is zero if none is stored, and writes nothing. If it has another holder,
  * this waits until that one proves to be alive (-EBUSY) or has been silent for too long. Returns 0,

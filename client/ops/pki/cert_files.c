@@ -54,7 +54,7 @@ int cert_file_read_key(const char *path, EVP_PKEY **ret_key, struct ops_error *e
     return status != 0 ? ops_fail(error, status, "%s", cause) : 0;
 }
 
-/* The requester must not choose its own role, so the subject and the extensions are ignored. */
+/* Reads only the key, not the subject or extensions: a requester must not choose its own role. */
 int cert_file_read_request(const char *path, EVP_PKEY **ret_key, struct ops_error *error)
 {
     char cause[PEM_ERROR_SIZE];

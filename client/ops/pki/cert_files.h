@@ -32,7 +32,7 @@ int cert_file_read_request(const char *path, EVP_PKEY **ret_key, struct ops_erro
 /* Creates a directory with mode 0700, unless it exists. It refuses one that all users can write. */
 int cert_directory_make(const char *directory, struct ops_error *error);
 
-/* A PEM file, which consists of those of the three parts that are not NULL. */
+/* A PEM file to write. It holds the key, the certificate and the bundle, each unless NULL. */
 struct cert_file {
     const char *name;
     const EVP_PKEY *key;

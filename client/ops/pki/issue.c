@@ -42,7 +42,7 @@ static bool add_to_subject(X509 *certificate, int nid, const char *text)
                                       (const unsigned char *)text, -1, -1, 0) == 1;
 }
 
-/* `value` has the syntax of x509v3_config(5). */
+/* Adds the X.509 extension `nid` to a certificate. `value` has the syntax of x509v3_config(5). */
 static bool add_extension(X509 *certificate, X509 *issuer, int nid, const char *value)
 {
     X509V3_CTX context;
@@ -62,8 +62,8 @@ static bool sign(X509 *certificate, const struct issuer *issuer)
            X509_sign(certificate, issuer->key, NULL) > 0;
 }
 
-/* The name includes the start of the key's fingerprint, so that the old and the new root of a
- * rotation have different names. */
+/* Sets a root's subject name. It includes the start of the key's fingerprint, so that the old and
+ * the new root of a rotation have different names. */
 static bool name_root(X509 *root, const char *domain)
 {
     uint8_t id[KHO_FINGERPRINT_SIZE];

@@ -15,8 +15,8 @@ struct expiry_result {
     uint64_t records;     /* records that were read */
     uint64_t bytes;       /* the size of their keys and values */
     uint64_t expired;     /* records that were found to be expired */
-    uint64_t deleted;     /* of those, how many were deleted */
-    uint64_t changed;     /* and how many stayed, because they had been written again */
+    uint64_t deleted;     /* expired records that were deleted */
+    uint64_t changed;     /* expired records that stayed, because they were written again */
     uint64_t failed;      /* records that could not be read or deleted */
     double seconds;
 };
@@ -31,7 +31,7 @@ struct expiry {
     void *owner;
 
     bool idle;                   /* no pass is running */
-    struct expiry_result result; /* of the running pass, or else of the last one */
+    struct expiry_result result; /* the result of the running pass, or else of the last one */
 
     /* Private to expiry.c. */
     struct connection *connection;

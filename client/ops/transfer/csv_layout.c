@@ -51,7 +51,7 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
     return 0;
 }
 
-/* Returns FIXED_LEN + header_len bytes, which the caller frees. */
+/* Encodes a layout into FIXED_LEN + header_len bytes, which the caller frees. */
 static uint8_t *encode(const struct csv_layout *layout)
 {
     const struct csv_dialect *dialect = &layout->dialect;
@@ -93,7 +93,7 @@ static int call_and_wait(struct connection *connection, const char *collection,
     return connection_await(connection, rc, &call.waited);
 }
 
-/* Returns 0 or a negative error code. */
+/* Reads the stored layout of a collection. Returns 0 or a negative error code. */
 static int load(struct connection *connection, const char *collection,
                 struct csv_layout *ret_layout)
 {
@@ -117,7 +117,7 @@ int csv_layout_load(struct connection *connection, const char *collection,
                           : kho_strerror(rc));
 }
 
-/* The collection is reserved, so only an admin's import can create it. */
+/* Returns advice for a denied access. Only an admin's import can create LAYOUT_COLLECTION. */
 static const char *denial_remedy(const struct connection *connection)
 {
     if (connection_collection(connection, LAYOUT_COLLECTION) != NULL)
@@ -126,7 +126,7 @@ static const char *denial_remedy(const struct connection *connection)
            "then to grant write on it";
 }
 
-/* Returns 0 or a negative error code. */
+/* Writes the layout of a collection to the cluster. Returns 0 or a negative error code. */
 static int store(struct connection *connection, const char *collection,
                  const struct csv_layout *layout)
 {

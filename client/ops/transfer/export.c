@@ -28,7 +28,7 @@ struct exporting {
     bool header_due; /* the CSV header has yet to be written */
     struct waited_status page;
     bool end;
-    int status;      /* of the latest page */
+    int status;      /* the status of the latest page */
     int write_error; /* 0 or -errno */
 };
 

@@ -9,12 +9,12 @@ struct export_options {
     const char *collection;
     const char *file; /* replaced only by a complete export; NULL to write to `stream` */
     FILE *stream;
-    const char *stream_name; /* for messages */
+    const char *stream_name; /* the name of `stream` in messages */
     const struct format *format;
     const char *key_field; /* the field from which an import will take the keys, or NULL */
     const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
-    uint8_t delimiter;     /* csv: that of the stored rows, or 0 */
-    bool allow_ragged, no_header; /* csv */
+    uint8_t delimiter;     /* csv: the delimiter of the stored rows, or 0 */
+    bool allow_ragged, no_header; /* these apply only to csv */
     bool ordered;                 /* use a listing, whose order is repeatable, instead of a scan */
     uint64_t memory;              /* the memory limit of the scan; 0 for the default */
     struct keyring keyring;       /* if it is not empty, the output is encrypted */
@@ -26,7 +26,7 @@ struct export_options {
 };
 
 struct export_counts {
-    uint64_t records, bytes; /* written */
+    uint64_t records, bytes; /* how much was written */
     uint64_t invalid;        /* records omitted because the format cannot hold their values */
     uint64_t failed;         /* records omitted because they could not be read */
     uint64_t other_keys;     /* records that an import would store under a different key */

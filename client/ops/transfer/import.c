@@ -42,7 +42,7 @@ struct import {
     struct import_counts counts;
     struct encrypted_reader *decrypter; /* NULL without a master key */
     struct format_reader reader;
-    uint64_t size; /* of the input; 0 if it is unknown */
+    uint64_t size; /* the input's size in bytes; 0 if it is unknown */
     struct key_set key_set;
     bool looked_ahead;
     uint64_t expected;           /* number of records found by the look-ahead */

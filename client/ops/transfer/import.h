@@ -45,7 +45,7 @@ enum { IMPORT_PREVIEW_KEYS = 10 };
 
 struct import_result {
     struct import_counts counts;
-    struct csv_layout layout; /* of a CSV or TSV file; the caller frees its header */
+    struct csv_layout layout; /* a CSV or TSV file's layout; the caller frees its header */
     /* The first keys of a dry run. */
     struct {
         uint8_t bytes[KHO_KEY_MAX];

@@ -18,7 +18,7 @@
 
 enum {
     SAME_ACCESS_MS = 2000,
-    SAME_ACTIVITY_MS = 60000, /* for the entries of one write, or of one feed */
+    SAME_ACTIVITY_MS = 60000, /* how far apart the entries of one write or feed may be */
     NEIGHBOURS_MAX = 64       /* bounds the work for a key that is read very often */
 };
 

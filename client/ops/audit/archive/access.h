@@ -11,7 +11,7 @@ enum { ACCESS_SOURCES_MAX = 16 };
 
 /* One entry about a key, a range or an event, or several that have been merged. */
 struct access {
-    uint64_t time_ms, until_ms; /* of the first and the last entry */
+    uint64_t time_ms, until_ms; /* the times of the first and the last entry */
     uint64_t place;             /* the position of the first entry in the archive */
     uint64_t entries;
     /* These are interned, so equal contents have equal addresses. `client` is the body of a CLIENT

@@ -140,7 +140,7 @@ static void row_consider(const struct index_row *row, void *arg)
             candidate_add(search, row, i);
 }
 
-/* Returns false, and selects nothing, if the volume has no usable index. */
+/* Selects candidates via the volume's index. If that is unusable, adds none and returns false. */
 static bool index_select(struct search *search, size_t volume_len)
 {
     struct path path;
@@ -333,7 +333,7 @@ static void gap_add(struct search *search, struct gap gap)
     *ARRAY_PUSH(search->gaps, search->gap_count) = gap;
 }
 
-/* Returns false if the volume does not have what the row points to. */
+/* Reads the entry or gap that a candidate points to. Returns false if the volume lacks it. */
 static bool candidate_read(struct search *search, const struct candidate *candidate,
                            struct crypto_bytes volume)
 {

@@ -22,7 +22,7 @@ struct search {
     /* The unaudited periods that overlap the search. Unlike `notes`, they never expire. */
     struct unaudited_period *unaudited;
     size_t unaudited_count;
-    struct gap *gaps; /* those that overlap the period */
+    struct gap *gaps; /* the gaps that overlap the period */
     size_t gap_count;
     uint32_t damaged_volumes; /* missing or not fully readable, so entries may be missing */
     bool key_names_group;     /* a key of search_add() lacks its collection's separator */
@@ -34,7 +34,7 @@ struct search {
     size_t target_count;
     struct candidate *candidates;
     size_t candidate_count;
-    uint32_t volume; /* the one that is being read */
+    uint32_t volume; /* the number of the volume that is being read */
     bool wanted[INDEX_BUCKETS];
     void *texts; /* a tree of tsearch() with the clients and the texts */
 };

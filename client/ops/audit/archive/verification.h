@@ -14,7 +14,7 @@ struct change {
     char file[16];                         /* the name within the directory */
     char node[KHO_PRINCIPAL_NAME_MAX + 1]; /* empty unless the change breaks a chain */
     uint16_t shard;
-    uint64_t sequence; /* of the first block that is affected */
+    uint64_t sequence; /* the number of the first affected block */
     struct gap_text message;
 };
 
@@ -25,7 +25,7 @@ struct verification {
     const struct ops_observer *observer; /* gets the progress after each volume */
 
     struct checkpoint head;
-    struct principal signer;    /* of the head; zero if its signature is invalid */
+    struct principal signer;    /* who signed the head; zero if the signature is invalid */
     struct archive_owner owner; /* refers to `signer` */
     uint64_t volumes, blocks, bytes;
     struct change *changes;

@@ -36,7 +36,7 @@ static int failed(struct writer *writer, int status, const char *problem)
     return status;
 }
 
-/* Compares names instead of keys, because the auditor's certificate may have been renewed. */
+/* Returns true if this auditor is the signer. It compares names, as a renewal changes the key. */
 static bool is_own(const struct writer *writer, const struct principal *signer)
 {
     return strcmp(signer->name, writer->crypto->self.name) == 0;
@@ -227,7 +227,7 @@ static int volume_resume(struct writer *writer)
     return sync_fd(writer->volume_fd);
 }
 
-/* Returns true if the volume existed. */
+/* Removes a volume and its index. Returns true if the volume existed. */
 static bool volume_remove(const struct writer *writer, uint32_t number)
 {
     struct path path;

@@ -13,15 +13,15 @@
 struct writer {
     /* The caller sets these, and may change the last three between two calls. */
     const char *dir;
-    const struct crypto *crypto; /* an auditor's */
+    const struct crypto *crypto; /* signs with the auditor's certificate */
     uint64_t now_ms;
-    uint32_t volume_max; /* at most VOLUME_MAX */
+    uint32_t volume_max; /* the size limit of a volume; at most VOLUME_MAX */
 
     /* The state that the next commit signs. The caller may set the chains' collected_ms. */
     struct checkpoint head;
     struct maps maps;
     int dir_fd, volume_fd; /* -1 if not open */
-    uint32_t start_length; /* of the checkpoint with which the last volume starts */
+    uint32_t start_length; /* the size of the checkpoint with which the last volume starts */
     uint64_t started_ms;   /* the time of that checkpoint */
     bool dirty;            /* blocks or maps wait for a commit */
     bool truncated;        /* writer_open() has found that the last volume is incomplete */
