@@ -36,9 +36,9 @@ struct cluster_init {
     struct call call;
     uint32_t deadline_ms;
     struct plan plan;
-    bool has_names, has_zones; /* the caller has given them, so they are not the defaults */
+    bool has_names, has_zones; /* the caller has given node names, or zones; else defaults apply */
     struct init_node *nodes;   /* one per node of the plan; NULL if the plan is invalid */
-    /* Number of nodes whose HELLO has been accepted, and that have stored the map. */
+    /* How many nodes have sent an accepted HELLO, and how many have stored the map. */
     uint32_t identified_count, stored_count;
     uint8_t *body; /* the MAP_PUSH body: a header, then the map; NULL until the map is built */
     size_t map_len;
@@ -388,7 +388,7 @@ static void init_cancel(struct client *client, struct call *call, struct kho_now
     init_end(client, init, KHO_ECANCELED, now);
 }
 
-/* If the call has not ended, its ad hoc connections are freed with the client. */
+/* Frees the call. If it has not ended, its ad hoc connections are freed with the client. */
 static void init_release(struct client *client, struct call *call)
 {
     struct cluster_init *init = init_of(call);

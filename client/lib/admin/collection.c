@@ -24,7 +24,7 @@ enum {
 struct collection {
     struct admin_call base;
     char name[KHO_NAME_MAX + 1];
-    struct map_collection settings; /* to create, or to set; it has no name and no id */
+    struct map_collection settings; /* the requested settings; `name` and `id` are unset */
     unsigned which;                 /* the settings to set: enum kho_collection_setting */
     map_update_edit_fn edit;
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
@@ -261,7 +261,7 @@ int client_collection_check(const struct kho_collection_info *settings)
     return 0;
 }
 
-/* Converts settings that have been checked. */
+/* Converts settings that have passed client_collection_check() to their form in the map. */
 static struct map_collection settings_convert(const struct kho_collection_info *settings)
 {
     return (struct map_collection){

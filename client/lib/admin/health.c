@@ -39,7 +39,7 @@ struct damage_query {
 struct health {
     struct status status;
     uint32_t patience_ms; /* see struct kho_health_options */
-    uint64_t map_hash;    /* of the map that the arrays below describe */
+    uint64_t map_hash;    /* hash of the map that the arrays below describe */
     /* When to stop waiting for slow shards. It is CLIENT_NEVER until the shards that have responded
      * can serve every partition. */
     uint64_t patience_end_ns;
@@ -201,8 +201,8 @@ static int damage_send(struct client *client, struct damage_query *query, uint8_
     return request_send(client, &query->request, query->shard->node, query->shard->shard, now);
 }
 
-/* A response reports a partition's marker whichever collection is requested. Requesting only one
- * keeps the response small. */
+/* Asks the shard which partitions have a damage marker. It requests the digests of only one
+ * collection, which keeps the response small and still reports every marked partition. */
 static int damage_send_digest(struct client *client, struct damage_query *query, struct kho_now now)
 {
     memset(query->marked, 0, sizeof query->marked);
@@ -355,7 +355,7 @@ static int health_begin(struct client *client, struct health *health, struct kho
     return health_mark_stopping(health);
 }
 
-/* Runs at the beginning, after a new map, and when the timer of health_advance() fires. */
+/* Starts or resumes the queries: at first, after a new map, and on health_advance()'s timer. */
 static void health_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct health *health = health_of(base);

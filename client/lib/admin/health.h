@@ -4,7 +4,7 @@
 
 #include "client/lib/base/result.h"
 
-/* `options` is copied; NULL is allowed. */
+/* Submits CLIENT_HEALTH. `options` is copied; NULL is allowed. */
 int client_health(struct client *client, const struct kho_health_options *options,
                   uint32_t deadline_ms, void *context, struct kho_now now, kho_call_id *ret_call);
 

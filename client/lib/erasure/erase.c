@@ -309,7 +309,7 @@ static void shard_send(struct client *client, struct erasure_call *call,
 {
     if (!shard_is_asked(client, call, shard) || !shard_request(call, shard))
         return;
-    /* A shard that hangs must leave time for the later steps. */
+    /* The request gets half of the remaining time, so a hung shard leaves time for later steps. */
     uint64_t deadline_ns = call->base.call.deadline_ns;
     shard->request.deadline_ns =
         deadline_ns - (deadline_ns - kho_min(now.mono_ns, deadline_ns)) / 2;
@@ -327,7 +327,7 @@ static void shard_ended(struct client *client, struct request *request, int stat
     struct erasure_shard *shard = KHO_CONTAINER_OF(request, struct erasure_shard, request);
     struct erasure_call *call = request->owner;
     if (client->map.hash != call->map_hash)
-        return; /* erasure_map_changed() follows */
+        return; /* erasure_map_changed() will start a new attempt */
     if (shard->status == 0)
         shard->status = status == 0 && !shard->answered ? KHO_EMALFORMED : status;
     if (shard->status == 0 && call->step == ERASE_LIST) {
@@ -568,7 +568,7 @@ static void erasure_stop(struct client *client, struct admin_call *base)
     attempt_stop(client, erasure_of(base));
 }
 
-/* A delete continues under the new map, because its tombstones belong in the receipt. */
+/* Restarts the attempt. A running delete finishes first, since the receipt needs its tombstones. */
 static void erasure_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct erasure_call *call = erasure_of(base);
@@ -579,7 +579,7 @@ static void erasure_map_changed(struct client *client, struct admin_call *base, 
     admin_call_retry(client, base, now.mono_ns);
 }
 
-/* If the receipt cannot be verified for lack of memory, it is returned unverified. */
+/* Sets the call's result. A receipt that cannot be verified for lack of memory stays unverified. */
 static void erasure_finish(struct client *client, struct admin_call *base, int status,
                            struct kho_now now)
 {

@@ -39,7 +39,7 @@ static uint32_t group_partition(const struct receipt_claim *claim, uint32_t grou
                       &hash);
 }
 
-/* Returns zeros if the collection has been dropped. */
+/* Returns the receipt's collection from its map, or zeros if the collection has been dropped. */
 static struct map_collection collection_of(const struct receipt *receipt)
 {
     struct map_collection collection = {0};

@@ -21,13 +21,13 @@ enum erasure_step {
 struct erasure_shard {
     struct request request;
     uint32_t node, shard;
-    int status; /* after an error, the shard is left out of the remaining steps */
+    int status; /* 0, or an error that excludes the shard from the remaining steps */
     bool needs_boundary;
-    bool has_new_boundary; /* it has signed one in this attempt */
+    bool has_new_boundary; /* the shard has signed a boundary in this attempt */
     bool answered;         /* the request has had the response that it needs */
 
-    /* The listing. */
-    uint32_t group;              /* the index in the claim's groups */
+    /* How far the shard has listed the keys of the groups. */
+    uint32_t group;              /* the group being listed, as an index in the claim's groups */
     struct key_fingerprint from; /* where the requested page starts */
     struct wire_list_header next;
     uint8_t body[WIRE_LIST_REQUEST + KHO_KEY_MAX];
@@ -55,17 +55,17 @@ struct erasure_call {
     /* During this call, all shards have listed the groups while the receipt had no boundary. */
     bool all_listed;
 
-    struct key_list keys;  /* to be deleted, and then added to the receipt */
+    struct key_list keys;  /* the keys to delete and then add to the receipt */
     struct call *deleting; /* the delete in flight, or NULL */
     bool has_deleted;
 
     enum erasure_step step;
     unsigned retries;
-    uint64_t map_hash;            /* of the attempt's map */
+    uint64_t map_hash;            /* hash of the map that this attempt uses */
     bool outdated;                /* the map has changed during the attempt */
     struct erasure_shard *shards; /* in the order of the receipt's slots */
     uint32_t shard_count, waiting;
-    int error; /* ends the call when the step ends */
+    int error; /* if not 0, the call fails with this error when the step ends */
 };
 
 /* --- erase.c ---------------------------------------------------------------------------------- */

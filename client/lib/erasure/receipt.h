@@ -84,7 +84,7 @@ int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len
                    struct receipt **ret_receipt);
 int receipt_create(const struct kho_heap *heap, const struct receipt_claim *claim,
                    const struct map *map, struct receipt **ret_receipt);
-/* NULL is allowed. */
+/* Frees a receipt that was allocated from `heap`. NULL is allowed. */
 void receipt_destroy(const struct kho_heap *heap, struct receipt *receipt);
 
 /* Computes the requests and their subjects from the claim and the present boundaries. Returns 0 or

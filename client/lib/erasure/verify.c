@@ -32,7 +32,7 @@ int receipt_check_drained(const struct map *map, const struct kho_id *incarnatio
     return 0;
 }
 
-/* The nodes see only the hashes of the keys, so the claim must hash them as the cluster does. */
+/* Returns true if the claim matches the map. Nodes see only key hashes, so both must hash alike. */
 static bool claim_fits_map(const struct receipt_claim *claim, const struct map *map)
 {
     if (!kho_id_equal(&claim->cluster, &map->cluster))

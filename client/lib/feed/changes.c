@@ -13,7 +13,7 @@
 #include "client/lib/feed/changes.h"
 
 #define CHANGES_TIMEOUT_NS (3000 * CLIENT_MS_NS)
-#define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* for the retry of a timed-out request */
+#define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
 #define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS)    /* the wait for a replica that no quorum needs */
 #define CHANGES_RETRY_NS   (50 * CLIENT_MS_NS)
 
@@ -403,7 +403,7 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
         if (changes->sources[i].state == SOURCE_IDLE)
             source_request(client, changes, &changes->sources[i], now);
     while (!changes_finished(changes)) {
-        /* This comes first, so that the next responses arrive while a full batch is read. */
+        /* Gather before checking for a full batch, so that responses arrive while it is read. */
         replicas_gather(client, changes, &replicas, now);
         if (batch_full(batch))
             break;

@@ -11,7 +11,7 @@
 /* One changed key. */
 struct change {
     struct position position;
-    struct version version; /* the highest that a replica has listed */
+    struct version version; /* the key's highest version that any replica has listed */
     uint32_t size;          /* an upper bound on the record's header and value */
     replica_mask_t holders; /* the replicas that have this version and its value */
     bool chosen;            /* a get could return this version (R8) */
@@ -22,14 +22,14 @@ struct changes_query {
     uint32_t collection;
     uint8_t replicas;
     struct position from;
-    uint32_t partition_to; /* exclusive */
+    uint32_t partition_to; /* end of the partition range, exclusive */
     uint64_t after, fence; /* as in the CHANGES request */
 };
 
 struct changes_source;
 
 struct changes {
-    /* The owner zeroes the struct and sets this member. It must only schedule the next pull. */
+    /* Runs on a response, and must only schedule a pull. The owner sets it in a zeroed struct. */
     void (*wake)(struct client *client, struct changes *changes, struct kho_now now);
 
     struct changes_query query;
@@ -41,7 +41,7 @@ struct changes {
     uint64_t epoch, map_hash;
     struct changes_source *sources; /* one per shard of every node */
     uint32_t source_count;
-    uint32_t first_source[KHO_MAP_NODES_MAX]; /* by node */
+    uint32_t first_source[KHO_MAP_NODES_MAX]; /* per node: its first index in `sources` */
     uint32_t limit;                           /* entries per response */
 };
 

@@ -20,7 +20,7 @@ struct cursor {
     /* These are zero until the first page binds the cursor to a collection. */
     uint32_t collection;
     uint32_t cluster_tag;
-    uint32_t epoch; /* of the latest page */
+    uint32_t epoch; /* the map's epoch when the latest page was delivered */
 };
 
 static inline bool cursor_in_round(const struct cursor *cursor)

@@ -15,7 +15,7 @@
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
 
-#define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* from the start of one round to that of the next */
+#define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
 #define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often a call checks on a refresh of the map */
 #define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 

@@ -26,7 +26,7 @@ enum {
 
 enum entry_state {
     ENTRY_UNREAD,
-    ENTRY_QUEUED, /* a replica has been chosen */
+    ENTRY_QUEUED, /* a replica is selected, but the read is not sent yet */
     ENTRY_FETCHING,
     ENTRY_UNSETTLED, /* the result has only the key */
     ENTRY_READ,

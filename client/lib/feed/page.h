@@ -27,7 +27,7 @@ struct page {
     uint32_t count;
     struct page_entry *entries; /* one per change */
     struct kho_result *results; /* one per change, until page_results() */
-    struct page_chunk *chunks;  /* the keys and values */
+    struct page_chunk *chunks;  /* memory for the keys and values of the results */
     uint64_t bytes;
     struct fetch *fetches;
     uint32_t fetch_count;

@@ -88,8 +88,8 @@ static bool can_vote(const struct replica_set *set, replica_mask_t up)
     return placements_voted(set->placements, set->vote & up, set->respond & up, set->quorum);
 }
 
-/* A get needs votes, a source for the value, and Q replicas that have the record or accept its
- * write-back. A joining replica may not have received the record yet. */
+/* Returns true if a get has votes, a source for the value, and Q replicas that have the record or
+ * accept its write-back. A joining replica may not have received the record yet. */
 static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
@@ -104,8 +104,8 @@ static replica_mask_t intact_sources(const struct replica_set *set, replica_mask
     return set->supply & set->intact & set->placements.previous & up;
 }
 
-/* Damaged replicas may all have lost the same value, so an intact one must remain. A suspect
- * replica is trusted as in R3, that is, if all replicas respond. */
+/* Returns true if a get can succeed. That needs an intact replica, since damaged ones may all have
+ * lost the same value. A suspect replica is trusted if all replicas respond (R3). */
 static bool can_read(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
@@ -114,7 +114,7 @@ static bool can_read(const struct replica_set *set, replica_mask_t up)
     return has_read_quorum(set, up) && (intact_sources(set, up) != 0 || trusted_suspect);
 }
 
-/* A put needs the promises of a quorum, and then Q acknowledgements. */
+/* Returns true if a put can get the promises of a quorum, and then Q acknowledgements. */
 static bool can_write(const struct replica_set *set, replica_mask_t up)
 {
     return can_vote(set, set->promise & up) &&

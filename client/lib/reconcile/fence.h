@@ -24,7 +24,7 @@ struct fence {
      * node that fails gets the error as its status. The targets of a partition have the promises of
      * all its replicas whose status is still 0 at the end. */
     int *statuses;
-    uint64_t timeout_ns; /* of each request */
+    uint64_t timeout_ns; /* timeout of each request */
     fence_end_fn end;
     void *owner;
 

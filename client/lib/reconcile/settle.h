@@ -34,7 +34,7 @@ typedef void (*settle_end_fn)(struct client *client, struct settle *settle, stru
 struct settle {
     /* The owner zeroes the struct and sets these members. */
     uint32_t collection;     /* the id of a collection in the current map */
-    struct settle_key *keys; /* borrowed until the settle ends; any partitions */
+    struct settle_key *keys; /* keys of any partitions; borrowed until the settle ends */
     uint32_t count;
     uint64_t deadline_ns;
     settle_end_fn end;

@@ -31,7 +31,7 @@ struct throttle {
 
 #define THROTTLE_PROBE_NS (10000000ull) /* interval between probes */
 
-/* `max_rate` is the maximum rate in bytes per second, or 0 for no limit. */
+/* Initialises the throttle. `max_rate` is its limit in bytes per second, or 0 for no limit. */
 void throttle_init(struct throttle *throttle, uint64_t max_rate, struct kho_now now);
 /* Updates the balance, and returns true if copying may continue. */
 bool throttle_allows(struct throttle *throttle, struct kho_now now);

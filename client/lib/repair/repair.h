@@ -4,7 +4,7 @@
 
 #include "client/lib/base/result.h"
 
-/* If `options` is NULL, all collections are repaired at the default rate. */
+/* Submits CLIENT_REPAIR. If `options` is NULL, all collections are repaired at the default rate. */
 int client_repair(struct client *client, const struct kho_repair_options *options, void *context,
                   struct kho_now now, kho_call_id *ret_call);
 

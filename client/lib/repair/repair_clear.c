@@ -201,8 +201,8 @@ static void fence_ended(struct client *client, struct fence *fence, int status, 
     clear_markers(client, repair, now);
 }
 
-/* The targets are the replicas whose marker is about to be cleared, and the whole new placement if
- * the partition has moved. */
+/* Returns the replicas that must receive the promises: those whose marker is about to be cleared,
+ * and the whole new placement if the partition has moved. */
 static replica_mask_t fence_targets(const struct fence *fence, uint32_t partition,
                                     const uint16_t *nodes, struct placements placements)
 {

@@ -47,7 +47,7 @@
 #define LIST_BUFFERED_BYTES_MAX    (8u << 20)
 #define LIST_SKIPPED_MAX           65536u /* a page ends after this many skipped entries */
 #define LIST_PART_LIMIT            4096u  /* maximum number of results in a page for a scan */
-#define LIST_GROUP_ENTRIES         16u    /* the entries of a group that are requested first */
+#define LIST_GROUP_ENTRIES         16u    /* entries in the first request for a group */
 #define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
 #define LIST_TIMEOUT_DOUBLINGS_MAX 10u

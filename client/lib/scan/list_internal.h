@@ -19,8 +19,7 @@ struct list_part {
     uint32_t collection;    /* id of the collection that `name` must refer to */
     bool collection_fixed;  /* a range has been listed, so `collection` is fixed from now on */
     struct position cursor; /* where the next page begins; it advances when a page succeeds */
-    /* An enum list_mode per partition; INDEX changes to RECORDS if the values turn out to be
-     * large. */
+    /* An enum list_mode per partition. INDEX changes to RECORDS if the values prove large. */
     uint8_t *modes;
     /* Returns true if the entry must not produce a result. `settled` means that Q replicas have its
      * version, and that it is not a tombstone. After a failed attempt, the callback runs again for

@@ -37,7 +37,7 @@ static void member_disconnect(struct client *client, struct member *member, stru
     member->adhoc = NULL;
 }
 
-/* If the call has not ended, its ad hoc connection is freed with the client. */
+/* Cancels all requests. If the call never ends, its ad hoc connection is freed with the client. */
 static void member_stop(struct client *client, struct admin_call *base)
 {
     struct member *member = member_of(base);

@@ -26,7 +26,7 @@ struct member {
     bool requested, identified;
     bool loopback; /* the address resolves to loopback */
     struct wire_hello_node hello;
-    struct principal peer; /* the certificate of that node */
+    struct principal peer; /* the certificate of the node at the new address */
 
     struct digest_set digest_set;
     bool has_digests;

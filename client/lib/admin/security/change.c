@@ -56,7 +56,7 @@ static int entries_delete(uint8_t *entries, uint16_t *count, const uint8_t *key,
     return -EALREADY;
 }
 
-/* Records the keys of the connected nodes. */
+/* Writes the id of each connected node's key into the new map. Returns 0 or -ENOMEM. */
 static int security_record_keys(struct client *client, struct map_update_parts *parts,
                                 struct kho_now now)
 {

@@ -12,12 +12,12 @@
 
 #include <internal/proto/map_signature.h>
 
-/* Further principals are omitted, so that a faulty node cannot exhaust the client's memory. */
+/* The limit on result entries, so that a faulty node cannot exhaust the client's memory. */
 enum { PRINCIPALS_MAX = 1 << 16 };
 
 struct principals {
     struct admin_call base;
-    uint64_t epoch; /* of the map whose nodes are queried */
+    uint64_t epoch; /* epoch of the map whose nodes are queried */
     struct request *queries;
     uint32_t query_count, waiting;
     struct kho_principal *entries;
@@ -53,7 +53,7 @@ static size_t entry_position(const struct principals *call, const struct kho_pri
     return low;
 }
 
-/* A certificate that is connected somewhere takes precedence over one that was only denied. */
+/* Adds `entry` to `sum`. A connected certificate's dates override those of one only denied. */
 static void entry_merge(struct kho_principal *sum, const struct kho_principal *entry)
 {
     bool connected = entry->connections > 0;
@@ -98,7 +98,7 @@ static void entry_add(struct client *client, struct principals *call,
     call->entries[at] = *entry;
 }
 
-/* The signer is omitted if the client cannot verify it, for example without a certificate. */
+/* Adds the map's signer to the result, if the client has a certificate and can verify it. */
 static void signer_add(struct client *client, struct principals *call)
 {
     struct principal signer;
@@ -144,7 +144,7 @@ static void query_ended(struct client *client, struct request *request, int stat
 {
     struct principals *call = request->owner;
     if (client->map.epoch != call->epoch)
-        return; /* principals_map_changed() follows */
+        return; /* principals_map_changed() will restart the call */
     call->waiting--;
     if (status == KHO_EDENIED)
         call->error = status;
@@ -201,7 +201,7 @@ static void principals_finish(struct client *client, struct admin_call *base, in
     base->call.done.principals.count = status == 0 ? call->count : 0;
 }
 
-/* Once the requests have been sent, the call succeeds with the responses so far. */
+/* Returns the status at the deadline. If requests were sent, the responses so far suffice. */
 static int principals_timeout_status(struct admin_call *base, int status)
 {
     return base->waiting ? status : principals_of(base)->error;

@@ -4,8 +4,8 @@
 
 #include "client/lib/base/result.h"
 
-/* `verb` is CLIENT_DIGESTS or CLIENT_VERIFY. If `collection` is NULL, all collections are
- * included. */
+/* Submits the call that `verb` names: CLIENT_DIGESTS or CLIENT_VERIFY. If `collection` is NULL, all
+ * collections are included. */
 int client_verify(struct client *client, enum client_verb verb, const char *collection,
                   uint32_t deadline_ms, void *context, struct kho_now now, kho_call_id *ret_call);
 

@@ -17,14 +17,14 @@
 
 #define DEEP_RATE_DEFAULT (UINT64_C(64) << 20)
 #define DEEP_STALL_NS     (30000 * CLIENT_MS_NS)
-#define DEEP_PAUSE_NS     (200 * CLIENT_MS_NS) /* before a failed request is repeated */
+#define DEEP_PAUSE_NS     (200 * CLIENT_MS_NS) /* pause before a failed request is repeated */
 #define DEEP_PROGRESS_NS  (500 * CLIENT_MS_NS)
 enum {
-    DEEP_PAGE_MIN = 16, /* entries per page, which depend on the rate */
+    DEEP_PAGE_MIN = 16, /* fewest entries requested per page; a higher rate requests more */
     DEEP_PAGE_MAX = 1024,
     DEEP_FETCH_MAX = 4,         /* records per READ; each may have 16 MiB */
-    DEEP_ATTEMPTS_BUSY = 25,    /* consecutive failures of a node that is busy or behind */
-    DEEP_ATTEMPTS_OTHERWISE = 2 /* consecutive failures of any other kind */
+    DEEP_ATTEMPTS_BUSY = 25,    /* limit on consecutive failures if the node is busy or behind */
+    DEEP_ATTEMPTS_OTHERWISE = 2 /* limit on consecutive failures of any other kind */
 };
 
 struct page {
@@ -39,7 +39,7 @@ struct page {
 
 struct checker {
     struct deep *deep;
-    struct kho_replica_check *checks; /* this node's, one per collection */
+    struct kho_replica_check *checks; /* this node's results, one per collection */
     uint32_t collection;              /* index in `checks`; deep->collection_count at the end */
     uint32_t shard;
     struct position from;
@@ -56,7 +56,7 @@ struct checker {
 
 struct deep {
     struct admin_call base;
-    char name[KHO_NAME_MAX + 1]; /* empty for all collections */
+    char name[KHO_NAME_MAX + 1]; /* the collection to check; empty for all collections */
     uint64_t bytes_per_second;
     uint64_t throttled_until_ns, progress_ns;
     uint32_t *collection_ids;
@@ -184,9 +184,8 @@ static void checker_list_frame(struct client *client, struct request *request,
     checker->page.shard_end = list.done;
 }
 
-/* A fetch reports KHO_EDAMAGED both for a hash mismatch and for a block that the node found
- * corrupt. The state distinguishes them: it is WIRE_PRESENT only if the node has sent the record.
- */
+/* Counts a fetched record. KHO_EDAMAGED means a hash mismatch if the node has sent the record (the
+ * state is WIRE_PRESENT), and otherwise a block that the node found corrupt. */
 static void checker_fetched(struct client *client, struct fetch *fetch, uint32_t tag, int status,
                             uint8_t state, const struct record *record, struct kho_now now)
 {

@@ -21,12 +21,12 @@
 
 #define VALUES_RATE_DEFAULT (UINT64_C(64) << 20)
 #define VALUES_STALL_NS     (30000 * CLIENT_MS_NS)
-#define VALUES_PAUSE_NS     (200 * CLIENT_MS_NS) /* before a page is repeated */
+#define VALUES_PAUSE_NS     (200 * CLIENT_MS_NS) /* pause before a page is repeated */
 #define VALUES_PROGRESS_NS  (500 * CLIENT_MS_NS)
 #define VALUES_KEPT_MAX     (4u << 20) /* bytes of references; the last one may exceed it */
 enum { VALUES_PAGE_MAX = 1024, VALUES_ATTEMPTS_MAX = 25 };
 
-/* What has been requested last. */
+/* What the call requested last: nothing, a listing, the references, or the other copies. */
 enum values_phase { VALUES_IDLE, VALUES_LISTING, VALUES_REFERENCES, VALUES_OTHERS };
 
 /* One key of a batch. */
@@ -39,27 +39,27 @@ struct reference {
 
 struct values {
     struct admin_call base;
-    char name[KHO_NAME_MAX + 1]; /* empty for all collections */
+    char name[KHO_NAME_MAX + 1]; /* the collection to check; empty for all collections */
     uint64_t bytes_per_second;
     uint64_t paused_until_ns, progress_ns;
     struct kho_value_conflict conflicts[KHO_VALUE_CONFLICTS_MAX];
 
-    /* The position. Collections are visited in the order of their ids, which no new map changes. */
+    /* Where the call continues. It visits collections in id order, which no new map changes. */
     uint32_t collection;
-    bool named_found; /* `collection` is the one that has `name` */
+    bool named_found; /* `name` has been resolved to the id in `collection` */
     struct position from;
     bool partition_incomplete;
 
-    /* The page. */
+    /* The state of the current page of the listing. */
     enum values_phase phase;
-    uint64_t map_hash; /* of the map under which it was listed */
+    uint64_t map_hash; /* hash of the map under which the page was listed */
     struct kho_verify_values_result before_page;
     uint32_t attempts;
     bool repeat;
-    int error; /* ends the call */
+    int error; /* if not 0, the next step ends the call with this error */
     struct merge merge;
 
-    /* The batch. */
+    /* The batch: those keys of the page whose records are being compared now. */
     uint32_t source; /* the replica index of the references */
     uint32_t count, count_max;
     uint64_t kept_bytes;
@@ -153,7 +153,7 @@ static void values_listed(struct client *client, struct merge *merge, int status
     admin_call_retry(client, &values->base, now.mono_ns);
 }
 
-/* Keeps a reference. Returns 0 or -ENOMEM. */
+/* Copies `record` into `reference`, for comparison with other replicas. Returns 0 or -ENOMEM. */
 static int values_keep(struct client *client, struct values *values, struct reference *reference,
                        const struct record *record)
 {
@@ -192,7 +192,7 @@ static void values_fetched(struct client *client, struct fetch *fetch, uint32_t 
     if (k == values->source && values->kept_bytes >= VALUES_KEPT_MAX)
         return; /* a later batch reads it again */
     reference->entry->have_value &= (replica_mask_t)~replica_bit(k);
-    /* A fetch omits the value only if the node did, which a correct node does not. */
+    /* The value was requested, so only a faulty node sends the record without it. */
     if (record != NULL && record->value == NULL && record->stored_len > 0)
         status = KHO_EMALFORMED;
     values_note_failure(values, status);
@@ -391,7 +391,7 @@ static int values_advance(struct client *client, struct values *values, struct k
     return values_fetch(client, values, values->source, now);
 }
 
-/* Runs at the start, after every request, after every pause, and under a new map. */
+/* Advances the call. It runs at the start, and after every request, pause and new map. */
 static void values_step(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct values *values = values_of(base);
