@@ -5,8 +5,7 @@
 #include "node/io/loop.h"
 
 struct threads_options {
-    /* A template: the index, count, alignment, seed, secret, keyring and cipher are set per shard.
-     */
+    /* A template: the index, count, alignment, seed, keyring and cipher are set per shard. */
     struct shard_options shard;
     const struct datadir *datadir; /* opened and locked; borrowed */
     struct io_engine_options engine;

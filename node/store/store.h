@@ -135,7 +135,7 @@ void store_probe(const struct store *store, const struct wire_probe_request *req
 
 /* Starts a read. Returns true if it completed immediately (index miss, cache hit or damage marker).
  * Otherwise store_next_done() returns it later. In both cases, call store_read_end() when the bytes
- * are no longer needed. A read never fails for lack of memory; it waits for a buffer. The reads of
+ * are no longer needed. Only a sequential read fails for lack of memory; others wait. The reads of
  * a step are submitted at its end, sorted by location, and adjacent ones are merged. */
 bool store_read(struct store *store, struct store_read *read, struct kho_now now);
 /* Looks up at most STORE_LOOKUP_BATCH reads in the index and sets their `record_len`, without

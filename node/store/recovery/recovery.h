@@ -1,6 +1,6 @@
 /* recovery.h: rebuilds a shard's state from the files in its directory at startup.
  *
- * Recovery removes temporary files, reads the manifest and the map, opens the segments and replays
+ * Recovery reads the manifest and the map, removes temporary files, opens the segments and replays
  * the log. Before the replay it syncs the unsealed segments and the directory, because data that
  * the shard has served must not vanish later (R1). Only one op is in flight at a time, except
  * during the replay. */
