@@ -128,7 +128,8 @@ stage_asan() {
 
 stage_system_long() {
     build_release
-    run_pytest "$release" 'unsanitized and not guard and not quick'
+    run_pytest "$release" 'unsanitized and not guard and not quick and not alone'
+    KHO_BIN=$release/bin tests/system/run tests/system -m alone
 }
 
 stage_asan_system() {

@@ -144,7 +144,7 @@ def agree(site, name, health, faulty=(), phrase=""):
     assert browser.page_size() == DESKTOP, "the page fits on one screen"
     browser.click("[data-language=vi]")
     text = browser.text("body")
-    assert not re.search(r"\b(the|is|of|to|node|and)\b", re.sub(r"kho node", "", text), re.I), \
+    assert not re.search(r"\b(the|is|of|to|node|and)\b", re.sub(r"kho[ -]node", "", text), re.I), \
         "no English message is needed in Vietnamese: " + text
     browser.click("[data-language=en]")
     if site.screenshots:

@@ -51,6 +51,7 @@ def test_default_options_serve_thousands_of_clients(clusters, opts, secure, burs
 
 
 @pytest.mark.unsanitized
+@pytest.mark.alone
 def test_500_secured_clients_connect_at_once(clusters, settings):
     """The setting `deadline_ms` is each call's deadline."""
     limit = raise_file_limit()
