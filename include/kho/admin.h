@@ -521,8 +521,8 @@ enum kho_collection_setting {
     KHO_SET_COMPRESSION = 64  /* compression */
 };
 
-/* Changes settings of the collection settings->name. `which` combines the enum
- * kho_collection_setting of the members to take from `settings`; the others keep their values. The
+/* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and
+ * selects the members of `settings` to apply. The other settings keep their values. The
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
  * It can fail like kho_collection_rename. */

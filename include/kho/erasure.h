@@ -126,11 +126,12 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
  * some records may have been deleted; repeat the call. `cb` must not be NULL.
  *
- * Errors of the call: KHO_EKEYSIZE and KHO_ECOLLECTIONNAME. The status can be that of a failed
- * delete, or one of these, before anything is deleted: KHO_EUNSIGNED (the cluster is not secured),
- * KHO_EHELD, KHO_EDENIED, KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (no such
- * node) or -EBUSY (the node still has partitions). If too few nodes sign after the deletion, it is
- * KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE. */
+ * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
+ * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,
+ *   KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (the node to erase does not
+ *   exist) or -EBUSY (it still has partitions);
+ * - the status of a failed delete;
+ * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED or KHO_EUNAVAILABLE. */
 KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
                       kho_receipt_cb cb, void *arg, kho_call_id *ret_call);
 

@@ -98,7 +98,7 @@ struct kho_request {
     size_t count;
     struct kho_cursor cursor;
     uint64_t scan;                             /* the caller's nonzero id for a scan or feed */
-    const char *separator;                     /* points to the separator byte; NULL for none */
+    const char *separator;                     /* the byte that ends a key's group, or NULL */
     const struct kho_feed_cursor *feed_cursor; /* where a feed resumes; NULL is the start */
     int expiry; /* this and the next six are as in struct kho_collection_info */
     uint32_t retention_s;

@@ -19,7 +19,7 @@ int input_value(const char *argument, struct input *ret_input);
 /* Parses a key argument. A UUID stands for its 16 bytes, unless --literal is given. With --escaped,
  * %XX stands for one byte. Returns 0, or an exit code after printing an error.
  *
- * For a UUID argument, records/record.c first looks up the text form in the collection. If a
+ * For a UUID argument, put_get_del.c first looks up the text form in the collection. If a
  * record has that text as its key, the command uses the text instead of the 16 bytes. */
 int input_key(const struct args *args, const char *argument, struct input *ret_input);
 void input_fini(struct input *input);

@@ -88,7 +88,7 @@ void erasure_list_frame(struct client *client, struct erasure_call *call,
                         const uint8_t *body, size_t len);
 /* Moves the shard to its next page, after a complete response. */
 void erasure_list_continue(struct erasure_shard *shard);
-/* Keeps in call->keys only the listed keys that must be added to the receipt. Returns 0, -E2BIG,
+/* Ends the listing, and sets the conditions for deleting call->keys. Returns 0, -E2BIG,
  * or KHO_EUNAVAILABLE if too few replicas of some group have responded. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
 /* Returns true if later writes to the groups will have versions above the receipt's time. If that

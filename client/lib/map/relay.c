@@ -238,10 +238,10 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
          * all nodes, so connect to them, and wait two rounds before deciding. */
         for (uint32_t i = 0; i < client->endpoint_count && !relay->draining; i++)
             (void)routing_session(client, i, 0, now);
-        /* `adopted` is true if this is the current map and no admin call forces the client to use
-         * it. The client then uses it because at least half of the nodes hold it, and will not
-         * return to the older map. It therefore relays this map even if the nodes on the older one
-         * still form a quorum for every partition. */
+        /* An adopted map is relayed even if the nodes on the older one still form every quorum,
+         * because the client will not go back. The client adopts a map if at least half of the
+         * nodes hold it. While an admin call needs the newest map, the current one may have fewer
+         * holders, so it does not count as adopted. */
         bool adopted = map == &client->map && client->newest_map_calls == 0;
         if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))

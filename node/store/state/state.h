@@ -143,7 +143,7 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
  * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
-/* If the map changes the compression of a collection of the current map, marks all
+/* If the new `map` changes the compression of an existing collection, marks all
  * segments as loose (usage.h), because it is not known which of them hold that collection. */
 void state_handle_compression(struct store_state *shared, const struct map *map);
 /* Raises the erasure generation if the map gives this shard a partition that the generation does

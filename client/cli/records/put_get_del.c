@@ -1,4 +1,4 @@
-/* record.c: the commands `put`, `get`, `stat`, `del` and `append`.
+/* put_get_del.c: the commands `put`, `get`, `stat`, `del` and `append`.
  *
  * Each command prints the results in the callback of its call, because they are valid only
  * there. For a write in doubt it prints the token and the command that retries the write. */
