@@ -70,6 +70,8 @@ static bool ballot_expects(const struct client *client, const struct replica_op 
     uint64_t wait_ns = CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns;
     if (!proposer->rewriting && (key_op->responded & replica_op_bit(replica_op)) != 0)
         wait_ns += BALLOT_COMMIT_WAIT_NS;
+    if (key_op->call->is_catch_up) /* it needs even the slowest replica, so its wait doubles */
+        wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - proposer->losses);
     /* Half of the call's remaining time is kept for another ballot. */
     wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - proposer->drawn_ns) / 2);
     return reader_session_healthy(client, replica_op->session, now) ||
@@ -405,12 +407,17 @@ static bool ballot_is_outdated(const struct client *client, const struct key_op 
     return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(client, key_op, now);
 }
 
-/* Waits or backs off, for a catch-up's ballot that lacks a promise. It needs all replicas. */
+/* Handles a catch-up's ballot that lacks a promise. It needs those of all replicas. */
 static void ballot_await_all(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
     proposer->contended = true; /* this limits the wait, during which the ballot holds the key */
-    if (ballot_summarise(client, key_op, now).awaited != 0) {
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (view.able != placements_all(key_op->placements)) {
+        ballot_fail(client, key_op, now);
+        return;
+    }
+    if (view.awaited != 0) {
         ballot_wait(client, key_op, now);
         return;
     }

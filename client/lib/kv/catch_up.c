@@ -7,8 +7,7 @@
  * (R8.7), under a ballot that all replicas have promised. The rewrite is retained like any write,
  * so it may get a catch-up of its own.
  *
- * The write is abandoned if the stat fails, a replica cannot answer, or too many ballots are lost.
- */
+ * The write is abandoned if the stat fails, or if a replica cannot answer or promise. */
 #include "client/lib/base/flush.h"
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/kv_call.h"
@@ -119,7 +118,7 @@ bool catch_up_needs_rewrite(struct client *client, struct key_op *key_op, struct
         key_op_end_read(client, key_op, 0);
     else if (pending && !hopeless)
         key_queue_leave(client, key_op); /* a slow replica must not block this client's writes */
-    else if (hopeless || key_op->acks == 0 || proposer->losses == BALLOT_LOSSES_MAX)
+    else if (hopeless || key_op->acks == 0)
         key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
     else
         return true;

@@ -84,6 +84,21 @@ static void test_replica_out_of_reach(void **state)
     story_end(s);
 }
 
+/* A catch-up goes on until its deadline, however many ballots it loses. */
+static void test_many_lost_ballots(void **state)
+{
+    (void)state;
+    struct story *s = services_begin();
+    fence(s, 2, counter_in(s, 2000));
+    story_put(s, "k", "v");
+    for (unsigned i = 0; i < 5000 && observed(s, 0)->cas_retries < 12; i++)
+        fence(s, 2, counter_in(s, 3000 + UINT64_C(1000) * i));
+    assert_int_equal(flush_status(s, 0), 0);
+    assert_true(observed(s, 0)->cas_retries > BALLOT_LOSSES_MAX);
+    expect_on_all_replicas(s, "k");
+    story_end(s);
+}
+
 /* Two of the largest batches would overflow the table of promises. They lose few ballots. */
 static void test_largest_batches(void **state)
 {
@@ -119,9 +134,8 @@ static void test_largest_batches(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_higher_promise),
-        cmocka_unit_test(test_superseded_write),
-        cmocka_unit_test(test_replica_out_of_reach),
+        cmocka_unit_test(test_higher_promise),       cmocka_unit_test(test_superseded_write),
+        cmocka_unit_test(test_replica_out_of_reach), cmocka_unit_test(test_many_lost_ballots),
         cmocka_unit_test(test_largest_batches),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
