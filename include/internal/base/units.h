@@ -145,7 +145,7 @@ static inline const char *units_format_size(uint64_t bytes, char *ret_text)
 /* Formats a rounded duration: "0.5 s", "42 s", "1 h 02 min", "3 d 04 h". */
 static inline const char *units_format_duration(double seconds, char *ret_text)
 {
-    unsigned long whole = seconds < 0 ? 0 : (unsigned long)seconds;
+    unsigned long whole = seconds > 0 ? (unsigned long)(seconds < 1e18 ? seconds : 1e18) : 0;
     if (whole < 60)
         snprintf(ret_text, UNITS_TEXT_SIZE, "%.*f s", seconds < 10 ? 1 : 0, seconds);
     else if (whole < 3600)

@@ -42,6 +42,8 @@ static void durations(void **state)
         units_format_duration((double)printed_ms[i] / 1000, text);
         assert_int_equal(parsed(units_parse_duration, text), printed_ms[i]);
     }
+    /* A node can report any number. */
+    assert_string_equal(units_format_duration((double)UINT64_MAX, text), "11574074074074 d 01 h");
 }
 
 /* Malformed and overflowing numbers are refused, and the output is unchanged. */
