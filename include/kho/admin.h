@@ -674,8 +674,8 @@ enum kho_security_action {
     KHO_SECURITY_REVOKE,       /* adds `revocation` */
     /* Signs the map again if this client's certificate should take over: the signer is no longer
      * valid, or is in the last third of its life and expires earlier, or this client's certificate
-     * has been renewed. If none of that applies, or if the map is unsigned, the call sends nothing
-     * and ends with -EALREADY. */
+     * has been renewed, or wrong clocks have dated the map over a day ahead. Otherwise, or if the
+     * map is unsigned, the call sends nothing and ends with -EALREADY. */
     KHO_SECURITY_RENEW,
     /* Lists `auditor`, so that the nodes keep their audit logs until it has collected them. */
     KHO_SECURITY_ADD_AUDITOR,

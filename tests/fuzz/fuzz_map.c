@@ -177,7 +177,7 @@ static void check_succession(const struct map *map)
     KHO_ASSERT((status == 0) == (judgement.reason == NULL));
     if (status == 0 && next.epoch > held.epoch)
         KHO_ASSERT(next.security.level == KHO_SECURITY_ENFORCED &&
-                   next.changed_ms >= held.changed_ms &&
+                   judgement.signer.not_after_s >= held.changed_ms / 1000 &&
                    map_revocation_find(&next.security, held.security.revocations) >= 0);
 }
 

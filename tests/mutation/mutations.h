@@ -91,7 +91,7 @@
     X(map_signer_revokes_itself, "a map may revoke its own signer")                                \
     X(map_signer_expired, "a node accepts a backdated map from an expired admin")                  \
     X(map_signer_forgotten, "a client accepts a rival map from an admin that expired long ago")    \
-    X(map_time_decreases, "the time of a signed map may decrease")                                 \
+    X(map_backdated, "an expired admin can backdate the next map")                                 \
     X(map_time_unbounded, "a node accepts a signed map with any time")                             \
     X(map_revocation_dropped, "a map may drop the revocation of a valid certificate")              \
     X(map_any_shard, "every shard accepts signed maps, although it may lack a revocation")         \

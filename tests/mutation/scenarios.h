@@ -62,7 +62,7 @@ static const struct known_scenario {
     {MUTATION_map_signer_revokes_itself, "signed_map_test"},
     {MUTATION_map_signer_expired, "signed_map_test"},
     {MUTATION_map_signer_forgotten, "signed_map_test"},
-    {MUTATION_map_time_decreases, "signed_map_test"},
+    {MUTATION_map_backdated, "signed_map_test"},
     {MUTATION_map_time_unbounded, "signed_map_test"},
     {MUTATION_map_revocation_dropped, "signed_map_test"},
     {MUTATION_map_any_shard, "signed_map_test"},

@@ -151,8 +151,8 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-/* Returns the time of a signed first map. The slowest clock supplies it, because later maps cannot
- * have an earlier time. It is never before the signer's certificate became valid. */
+/* Returns the time of a signed first map. The slowest clock supplies it, because a time that is
+ * too early does no harm. It is never before the signer's certificate became valid. */
 static uint64_t init_signing_time_ms(const struct client *client, const struct cluster_init *init,
                                      struct kho_now now)
 {

@@ -9,6 +9,8 @@
  * The call fails like the status call, and also if a node to stop is not in the map. */
 #include "client/lib/admin/health.h"
 
+#include <internal/proto/map_signature.h>
+
 #include "client/lib/admin/status.h"
 #include "client/lib/placement/availability.h"
 
@@ -40,6 +42,7 @@ struct health {
     struct status status;
     uint32_t patience_ms; /* see struct kho_health_options */
     uint64_t map_hash;    /* hash of the map that the arrays below describe */
+    bool map_refused;     /* nodes that lack it refuse it because of its signer or its time (R10) */
     /* When to stop waiting for slow shards. It is CLIENT_NEVER until the shards that have responded
      * can serve every partition. */
     uint64_t patience_end_ns;
@@ -69,9 +72,9 @@ static bool needs_damage_query(const struct status_query *shard)
 }
 
 /* Returns what a shard can do, apart from the effects of damage to single partitions. An outdated
- * map is no obstacle, because clients relay the current one. The exception is a shard that has been
- * behind for a while and whose disk may keep it from storing the map. */
-static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch,
+ * map is no obstacle, because clients relay the current one. The exceptions are a map that nodes
+ * refuse, and a shard that has been behind for a while and has a bad disk. */
+static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch, bool map_refused,
                                 uint64_t clock_behind_ms)
 {
     const uint64_t *stats = shard->stats;
@@ -79,7 +82,8 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
     bool bad_disk =
         stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 || stats[STAT_disk_full] != 0;
     if (!shard->served || stats[STAT_audit_full] != 0 ||
-        (stats[STAT_epoch] < epoch && stats[STAT_epochs_behind] != 0 && bad_disk))
+        (stats[STAT_epoch] < epoch &&
+         (map_refused || (stats[STAT_epochs_behind] != 0 && bad_disk))))
         return 0;
     if (stats[STAT_suspect] != 0)
         lacks |= ABILITY_VOTE | ABILITY_INTACT;
@@ -106,8 +110,9 @@ static void health_update_shards(const struct client *client, struct health *hea
     for (uint32_t i = 0; i < status->shard_query_count; i++) {
         const struct status_query *query = &status->shard_queries[i];
         const struct damage_query *damage = health->damage[i];
-        unsigned abilities = shard_abilities(
-            query, client->map.epoch, status->results[query->node].stats[STAT_clock_behind_ms]);
+        unsigned abilities =
+            shard_abilities(query, client->map.epoch, health->map_refused,
+                            status->results[query->node].stats[STAT_clock_behind_ms]);
         bool known = damage != NULL && damage->phase == DAMAGE_KNOWN;
         if (needs_damage_query(query) && !known)
             abilities &= ~(unsigned)(ABILITY_RESPOND | ABILITY_INTACT);
@@ -351,8 +356,12 @@ static int health_begin(struct client *client, struct health *health, struct kho
     }
     health->patience_end_ns = health->retry_ns = CLIENT_NEVER;
     health->map_hash = client->map.hash;
+    struct map_judgement judgement;
+    if (client->crypto != NULL)
+        rc = map_may_follow(client->crypto, NULL, &client->map, now.wall_ms / 1000, &judgement);
+    health->map_refused = rc != 0;
     health->collection = widest_collection(&client->map);
-    return health_mark_stopping(health);
+    return rc == -ENOMEM ? rc : health_mark_stopping(health);
 }
 
 /* Starts or resumes the queries: at first, after a new map, and on health_advance()'s timer. */

@@ -4,11 +4,11 @@
  * it, dates the map, signs it, and applies the nodes' own rule to the result. That last step
  * matters because etcd commits whatever it is given, and a committed map cannot be taken back.
  *
- * The admin needs the nodes for two reasons. First, the time of a signed map never decreases, so
- * wrong clocks on the admin's machine and on a minority of the nodes must not decide it. Second, a
- * client accepts a map whose signer has expired since, so the holder of an expired key can forge a
- * map by backdating it. A new signature would make such a map valid, so the admin builds on it only
- * if a majority of the nodes holds it. */
+ * The admin needs the nodes for two reasons. First, a map's time limits who may sign the next one,
+ * so wrong clocks on the admin's machine and on a minority of the nodes must not decide it. Second,
+ * a client accepts a map whose signer has expired since, so the holder of an expired key can forge
+ * a map by backdating it. A new signature would make such a map valid, so the admin builds on it
+ * only if a majority of the nodes holds it. */
 #include "client/lib/map/signing.h"
 
 #include "client/lib/rpc/epoch.h"
@@ -62,6 +62,16 @@ static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
     return count >= majority ? sorted[count - majority] : 0;
 }
 
+/* Returns true if the current map was dated by clocks that have been corrected since: a majority of
+ * the nodes has reported its time, and the map is far ahead of every clock that is known. */
+static bool signing_date_is_wrong(const struct client *client, struct kho_now now)
+{
+    uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
+    uint32_t count = signing_add_node_times(client, sorted, 1, UINT64_MAX, now);
+    return count - 1 > client->map.node_count / 2u &&
+           map_time_is_ahead(client->map.changed_ms, sorted[count - 1] / 1000);
+}
+
 /* Returns 0 if a node would accept the signature of the current map at `time_s`, else an error. */
 static int signing_check_current(const struct client *client, uint64_t time_s,
                                  struct principal *ret_signer)
@@ -74,7 +84,8 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
     const struct principal *self = &client->crypto->self;
     uint64_t time_s = signing_time_ms(client, now) / 1000;
     struct principal signer;
-    if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed)
+    if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed ||
+        signing_date_is_wrong(client, now))
         return true;
     /* Renew in the last third of the signer's validity; `kho status` warns in the last fifth. */
     bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
@@ -282,7 +293,9 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     const struct map *current = &client->map;
     const struct principal *self = &client->crypto->self;
     uint64_t time_ms = signing_time_ms(client, now);
-    uint64_t earliest_ms = kho_max(self->not_before_s * 1000, current->changed_ms);
+    uint64_t earliest_ms =
+        kho_max(self->not_before_s * 1000,
+                signing_date_is_wrong(client, now) ? time_ms : current->changed_ms);
     /* If all nodes' clocks are far ahead, the nodes would refuse a map with that date once their
      * clocks are corrected. This client's clock therefore limits the date, unless it is itself well
      * behind the current map or the start of its certificate. */

@@ -23,7 +23,7 @@
  *    70   2 flags        bit 5: the map is signed. All other bits are 0
  *    72   4 reserved
  *    76   4 length       of the whole map
- *    80   8 changed_ms   the wall time of this change. It never decreases in a signed map
+ *    80   8 changed_ms   the wall time of this change; R10 limits it in a signed map
  *    88   4 previous_count  the number of previous rows; 0 unless the cluster is rebalancing
  *    92   8 etcd_id      the id of the etcd cluster if etcd commits map changes, else 0
  *   100   8 etcd_since   the epoch in which etcd took over, which is that of the last map that a

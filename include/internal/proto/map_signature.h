@@ -81,8 +81,13 @@ static inline bool map_time_outlives(uint64_t changed_ms, uint64_t until_s)
     return time_s > MAP_TIME_AHEAD_S && until_s < time_s - MAP_TIME_AHEAD_S;
 }
 
-static inline bool map_keeps_revocations(const struct map *held, const struct map *next,
-                                         uint64_t time_ms)
+/* Returns true if a node whose clock shows `now_s` refuses a map with the time `changed_ms`. */
+static inline bool map_time_is_ahead(uint64_t changed_ms, uint64_t now_s)
+{
+    return now_s != MAP_NO_CLOCK && changed_ms / 1000 > now_s + MAP_TIME_AHEAD_S;
+}
+
+static inline bool map_keeps_revocations(const struct map *held, const struct map *next)
 {
     for (uint32_t i = 0; i < held->security.revocation_count; i++) {
         struct kho_revocation before, after = {0};
@@ -90,7 +95,7 @@ static inline bool map_keeps_revocations(const struct map *held, const struct ma
         int index = map_revocation_find(&next->security, before.fingerprint);
         if (index >= 0)
             map_revocation(&next->security, (uint32_t)index, &after);
-        if (after.until_s < before.until_s && !map_time_outlives(time_ms, before.until_s))
+        if (after.until_s < before.until_s && !map_time_outlives(next->changed_ms, before.until_s))
             return false;
     }
     return true;
@@ -131,19 +136,20 @@ static inline const char *map_signer_refusal(const struct principal *signer, con
     return NULL;
 }
 
-static inline const char *map_succession_refusal(const struct map *held, const struct map *next,
+static inline const char *map_succession_refusal(const struct principal *signer,
+                                                 const struct map *held, const struct map *next,
                                                  uint64_t now_s)
 {
     bool time_rises = held == NULL || next->changed_ms > held->changed_ms;
-    if (now_s != MAP_NO_CLOCK && time_rises && next->changed_ms / 1000 > now_s + MAP_TIME_AHEAD_S &&
+    if (time_rises && map_time_is_ahead(next->changed_ms, now_s) &&
         !KHO_MUTATION(map_time_unbounded))
         return "its time is more than a day ahead";
     if (held == NULL || next->epoch <= held->epoch)
         return NULL;
-    if (next->changed_ms < held->changed_ms && !KHO_MUTATION(map_time_decreases))
-        return "its time is before that of the current map";
-    if (!map_keeps_revocations(held, next, next->changed_ms) &&
-        !KHO_MUTATION(map_revocation_dropped))
+    /* This check needs no clock, so it also protects clients, and nodes whose clock is behind. */
+    if (signer->not_after_s < held->changed_ms / 1000 && !KHO_MUTATION(map_backdated))
+        return "its signer's certificate ends before the time of the current map";
+    if (!map_keeps_revocations(held, next) && !KHO_MUTATION(map_revocation_dropped))
         return "it drops the revocation of a certificate that is still valid";
     return NULL;
 }
@@ -158,7 +164,8 @@ struct map_judgement {
  * not newer (R5), and only the signer of such a map is judged.
  *
  * Returns 0, -ENOMEM, KHO_EUNSIGNED (no valid admin has signed `next`) or KHO_EMAPLIMIT (`next`
- * lowers the time, drops a revocation, or is dated too far ahead). */
+ * drops a revocation, is dated too far ahead, or has a signer that ends before the time of `held`).
+ */
 static inline int map_may_follow(const struct crypto *crypto, const struct map *held,
                                  const struct map *next, uint64_t now_s, struct map_judgement *ret)
 {
@@ -180,7 +187,7 @@ static inline int map_may_follow(const struct crypto *crypto, const struct map *
         ret->reason = map_signer_refusal(&ret->signer, held, next, now_s);
     if (ret->reason != NULL)
         return KHO_EUNSIGNED;
-    ret->reason = map_succession_refusal(held, next, now_s);
+    ret->reason = map_succession_refusal(&ret->signer, held, next, now_s);
     return ret->reason != NULL ? KHO_EMAPLIMIT : 0;
 }
 

@@ -178,17 +178,6 @@ static int map_check_first(const struct conn *conn, const char **ret_reason)
     return KHO_EDENIED;
 }
 
-/* Returns true if a map dated far in the future is acceptable, because someone other than its
- * signer relays it. The other nodes may have accepted it while all clocks were wrong (R10). */
-static bool map_date_excused(const struct conn *conn, const struct map *held,
-                             const struct map *next, const struct principal *signer,
-                             uint64_t now_ms)
-{
-    return held != NULL && next->changed_ms >= kho_max(held->changed_ms, now_ms) &&
-           memcmp(conn->peer.fingerprint, signer->fingerprint, KHO_FINGERPRINT_SIZE) != 0 &&
-           map_keeps_revocations(held, next, now_ms);
-}
-
 /* Checks the signature of a pushed map (R10), and logs a refusal. A map that is not newer passes,
  * because store_map_set() never installs it. */
 static int map_authenticate(struct conn *conn, const struct map *next)
@@ -214,9 +203,6 @@ static int map_authenticate(struct conn *conn, const struct map *next)
         status = map_check_first(conn, &judgement.reason);
     if (status == 0)
         status = map_may_follow(crypto, map, next, server->shared.now.wall_ms / 1000, &judgement);
-    if (status == KHO_EMAPLIMIT &&
-        map_date_excused(conn, map, next, &judgement.signer, server->shared.now.wall_ms))
-        return 0;
     if (judgement.reason != NULL)
         access_map_refused(conn, next->epoch, judgement.reason);
     return status;

@@ -79,6 +79,12 @@ static int sign(struct sim_client *client)
     return story_security_change(client, (struct kho_security_change){.action = KHO_SECURITY_SIGN});
 }
 
+static int renew(struct sim_client *client)
+{
+    return story_security_change(client,
+                                 (struct kho_security_change){.action = KHO_SECURITY_RENEW});
+}
+
 static struct kho_revocation revocation_of(const struct fake_crypto *fake)
 {
     struct kho_revocation revocation = {.until_s = fake->crypto.self.not_after_s};
@@ -230,7 +236,7 @@ static void test_node_checks_signer(void **state)
     story_end(s);
 }
 
-/* Not even an admin can take back a revocation, the level or the time. */
+/* Not even an admin can take back a revocation, or date a map far ahead, whoever relays it. */
 static void test_node_checks_succession(void **state)
 {
     (void)state;
@@ -240,11 +246,26 @@ static void test_node_checks_succession(void **state)
     const struct fake_crypto *admin = &s->cluster->admin;
     assert_int_equal(revoke_key(s->client, &other), 0);
     expect_refused(s, (struct forgery){.signer = admin, .drops_revocations = true}, KHO_EMAPLIMIT);
-    expect_refused(s, (struct forgery){.signer = admin, .later_ms = -1}, KHO_EMAPLIMIT);
     expect_refused(s, (struct forgery){.signer = admin, .later_ms = 2 * DAY_MS}, KHO_EMAPLIMIT);
     const struct map *genuine =
         forge(node_map(s, 0), (struct forgery){.signer = admin, .epochs = 1});
     assert_int_equal(push(&s->nodes[0], 1, KHO_PUSH_RELAY, genuine), KHO_ESHARD);
+    s->cluster->raw_crypto = &service.crypto;
+    struct forgery ahead = {.signer = admin, .epochs = 1, .later_ms = 2 * DAY_MS};
+    assert_int_equal(push(&s->nodes[0], 0, KHO_PUSH_RELAY, forge(node_map(s, 0), ahead)),
+                     KHO_EMAPLIMIT);
+    story_end(s);
+}
+
+/* A node's clock is so far behind that an expired admin seems valid. The time of the node's map
+ * shows that it is not. */
+static void test_node_with_clock_behind(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 4);
+    fake_crypto_set_period(&other, 0, now_s(s) - 3600);
+    s->nodes[0].skew_ms = -DAY_MS / 2;
+    expect_refused(s, (struct forgery){.signer = &other, .later_ms = -DAY_MS / 2}, KHO_EMAPLIMIT);
     story_end(s);
 }
 
@@ -438,7 +459,8 @@ static void test_revocation_expires(void **state)
 }
 
 /* All clocks are three days ahead during one change. After their correction, the revocations of
- * certificates that last a day still hold, and new ones take effect. */
+ * certificates that last a day still hold. The repair daemon's renewal corrects the map's time, so
+ * an admin whose certificate lasts a day can change the map again. */
 static void test_map_dated_ahead(void **state)
 {
     (void)state;
@@ -452,31 +474,47 @@ static void test_map_dated_ahead(void **state)
     assert_true(node_map(s, 0)->changed_ms / 1000 > now_s(s) + 2 * DAY_S);
     assert_true(map_is_revoked(&node_map(s, 0)->security, &service.crypto.self));
     assert_int_equal(create(second_client(s, &other), "new"), KHO_EMAPLIMIT);
+    story_put(s, "key", "value");
+    assert_int_equal(renew(s->client), 0);
+    assert_int_equal(renew(s->client), -EALREADY);
+    assert_in_range(node_map(s, 0)->changed_ms / 1000, now_s(s) - 60, now_s(s));
+    assert_true(map_is_revoked(&node_map(s, 0)->security, &service.crypto.self));
+    assert_int_equal(create(second_client(s, &other), "new"), 0);
     assert_int_equal(revoke_key(s->client, &other), 0);
     assert_true(map_is_revoked(&node_map(s, 0)->security, &other.crypto.self));
     story_end(s);
 }
 
-/* A node that has missed a map with a wrong date takes it from a service, unless that date would
- * end a revocation early. */
+static enum kho_verdict verdict(struct sim_client *client)
+{
+    struct call_result r = {0};
+    assert_int_equal(submit_health(&r, client, NULL, 10000), 0);
+    assert_true(call_result_wait(&r, client, 60 * SIM_S));
+    assert_int_equal(r.status, 0);
+    enum kho_verdict result = r.health.verdict;
+    call_result_fini(&r);
+    return result;
+}
+
+/* A node that has missed a map with a wrong time refuses it, and does not count as a copy. It
+ * takes the map that the repair daemon's renewal makes, and services can then rely on it. */
 static void test_missed_map_dated_ahead(void **state)
 {
     (void)state;
     struct story *s = begin_with(enforcing(), 42);
-    fake_crypto_set_period(&other, 0, now_s(s) + DAY_S);
-    assert_int_equal(revoke_key(s->client, &other), 0);
     story_run_ms(s, 1000);
     node_kill(&s->nodes[2]);
     skip_days(s, 3);
     assert_int_equal(create(s->client, "ahead"), 0);
     skip_days(s, -3);
     story_start(s, 2);
-    s->cluster->raw_crypto = &service.crypto;
-    struct forgery how = {.signer = &s->cluster->admin, .drops_revocations = true};
-    assert_int_equal(push(&s->nodes[2], 0, KHO_PUSH_RELAY, forge(node_map(s, 0), how)),
-                     KHO_EMAPLIMIT);
-    node_kill(&s->nodes[1]);
     expect_put(s, second_client(s, &service));
+    story_run_ms(s, 5000);
+    node_kill(&s->nodes[1]);
+    assert_int_equal(verdict(s->client), KHO_UNAVAILABLE);
+    assert_int_equal(renew(s->client), 0);
+    expect_put(s, second_client(s, &service));
+    assert_int_equal(verdict(s->client), KHO_DEGRADED);
     story_end(s);
 }
 
@@ -540,12 +578,6 @@ static void test_signer_expires(void **state)
     story_run_ms(s, 5000);
     assert_int_equal(node_map(s, 2)->hash, node_map(s, 0)->hash);
     story_end(s);
-}
-
-static int renew(struct sim_client *client)
-{
-    return story_security_change(client,
-                                 (struct kho_security_change){.action = KHO_SECURITY_RENEW});
 }
 
 /* A renewal signs once when the signer nears its end, and once after the own certificate changes.
@@ -859,6 +891,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_node_checks_signer),
         cmocka_unit_test(test_node_checks_succession),
+        cmocka_unit_test(test_node_with_clock_behind),
         cmocka_unit_test(test_first_map),
         cmocka_unit_test(test_forged_map_from_node),
         cmocka_unit_test(test_forged_map_from_seed),

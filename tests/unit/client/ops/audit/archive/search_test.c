@@ -261,6 +261,23 @@ static void the_maps_show_when_auditing_was_off(void **state)
     assert_int_equal(search.unaudited_count, 1);
 }
 
+/* The map that turned auditing off was dated by clocks that were ahead. */
+static void a_wrong_time_hides_no_period_without_auditing(void **state)
+{
+    (void)state;
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    uint64_t now_ms = site.writer.now_ms;
+    site.writer.now_ms += 3 * UINT64_C(86400000);
+    site.collections[2].unaudited = true;
+    site_map(&site);
+    site.writer.now_ms = now_ms + 2000;
+    site.collections[2].unaudited = false;
+    site_map(&site);
+    period = (struct period){now_ms, now_ms + 1000};
+    who("notes", "x", false);
+    assert_int_equal(search.unaudited_count, 1);
+}
+
 static void log_directory(const char *node, struct kho_id incarnation)
 {
     struct audit_directory_text statement;
@@ -370,6 +387,7 @@ int main(void)
         TEST(a_name_stands_for_every_collection_that_had_it),
         TEST(the_period_selects_accesses_and_gaps),
         TEST(the_maps_show_when_auditing_was_off),
+        TEST(a_wrong_time_hides_no_period_without_auditing),
         TEST(a_node_that_no_archived_map_has_is_a_gap),
         TEST(a_damaged_index_hides_nothing_and_a_missing_volume_is_reported),
         TEST(an_event_is_listed_once_and_can_be_escaped),
