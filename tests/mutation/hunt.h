@@ -10,7 +10,9 @@
 
 #include <sys/types.h>
 
-enum { HUNT_SEED_SECONDS = 20 }; /* CPU time limit per seed */
+/* The CPU time after which a run counts as hung, and so as a detection. It must be far above that
+ * of the slowest seed without a mutation, which takes about 20 s. */
+enum { HUNT_SEED_SECONDS = 200 };
 
 /* State shared with the child process. */
 struct hunt_state {

@@ -545,6 +545,43 @@ static void test_ballots_differ(void **state)
     story_end(s);
 }
 
+/* Two successive writes of one client are raised to the same counter. Their ballots must differ,
+ * because a replica of an insecure cluster promises an equal ballot again. */
+static void test_raised_ballots_differ(void **state)
+{
+    struct version ballots[2];
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    struct kho_version future = {counter_in(s, 5000), 0};
+    reach(s, 0, 0);
+    for (unsigned i = 0; i < 2; i++) {
+        struct call_result call;
+        write_begin(s, 0, item_if("new", KHO_IF_NEWER, future), 5, &call);
+        ballots[i] =
+            proposer_of(run_to_step(s, &s->client->client->calls, PROPOSER_PREPARING))->ballot;
+        assert_int_equal(result_of(s, 0, &call).outcome, KHO_NOT_APPLIED);
+    }
+    assert_int_equal(ballots[0].counter, ballots[1].counter);
+    assert_int_not_equal(ballots[0].writer, ballots[1].writer);
+    story_end(s);
+}
+
+/* All replicas have a version at the limit of the counters, and then their clocks are set back. The
+ * key stays writable, although its version is now above the limit that the clocks set. */
+static void test_version_above_limit(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    uint64_t limit = version_counter_limit(node_now(&s->nodes[0]).wall_ms, 0);
+    for (unsigned node = 0; node < 3; node++) {
+        assert_int_equal(raw_write(&s->nodes[node], "k", "far", limit, true), 0);
+        s->nodes[node].skew_ms = -3600 * 1000;
+    }
+    story_put(s, "k", "two");
+    story_expect(s, "k", "two");
+    story_end(s);
+}
+
 /* One replica has a version at the limit of the counters. The other clocks are a little behind, so
  * those replicas refuse a higher ballot until their limit has caught up. The write waits for that.
  */
@@ -673,7 +710,9 @@ int main(void)
         cmocka_unit_test(test_settle_after_relay),
         cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_ballots_differ),
+        cmocka_unit_test(test_raised_ballots_differ),
         cmocka_unit_test(test_version_at_limit),
+        cmocka_unit_test(test_version_above_limit),
         cmocka_unit_test(test_clocks_set_back),
         cmocka_unit_test(test_old_clock_samples),
         cmocka_unit_test(test_clocks_later_than_expected),

@@ -106,10 +106,13 @@ static void test_backfill_of_foreign_partition(void **state)
     assert_int_equal(submit_repair(&repair, s->client, NULL), 0);
     struct session *source = await_stream(s, &request);
     find_foreign_key(client_map(s->client->client), source->endpoint->node, key);
+    uint64_t forged_after = version_counter_at(sim_client_now(s->client).wall_ms);
     forge_block(s, source, request, key);
     assert_true(call_result_wait(&repair, s->client, 120 * SIM_S));
     assert_true(repair.repair.records_backfilled > 0); /* the honest sources are still used */
     expect_success(s, &repair);
+    /* A later rewrite could hide the forged version, but not that its counter was stored. */
+    assert_in_range(story_probe(s, TARGET, key).version.counter, 1, forged_after);
     story_expect_filled(s, s->client, "r", RECORDS);
     story_expect_verified(s);
     story_end(s);
