@@ -1,7 +1,7 @@
-/* admin.h: the part of libkho that inspects, repairs and changes a cluster.
+/* admin.h: inspects, repairs and changes a cluster. An ordinary service does not need it.
  *
  * These calls take a client that kho_open created, and the rules at the top of kho.h apply to them.
- * A service that only stores and reads records does not need this header. */
+ * If a struct has the member `struct_size`, set that to the size of the struct. */
 #ifndef KHO_ADMIN_H
 #define KHO_ADMIN_H
 
@@ -210,9 +210,9 @@ struct kho_node_health {
 
 /* The counts of partitions apply the quorum rules (R2 to R5) to what each shard has reported. A
  * partition is readable if a get of an existing record succeeds, and writable if a put of a new key
- * does. It counts as soon as a rule fails for one collection, or would fail for a new collection
- * with the cluster's number of replicas. A partition is also unreadable if every replica that could
- * supply its values is damaged, because some of its records may then have no intact copy. */
+ * does. This must hold for every collection, and for a new one with the cluster's number of
+ * replicas. A partition is also unreadable if every replica that could supply its values is
+ * damaged, because some of its records may then have no intact copy. */
 struct kho_health_report {
     enum kho_verdict verdict;
     uint64_t epoch;
@@ -234,7 +234,7 @@ struct kho_health_report {
     uint32_t partitions_lost_if_stopped;
     /* Partitions that would drop to exactly one intact copy without options.stopping's nodes. */
     uint32_t partitions_single_if_stopped;
-    /* The unreadable partitions that have their read quorum, and only lack an intact replica. */
+    /* The unreadable partitions that have a quorum, and only lack an intact replica. */
     uint32_t partitions_damaged;
     /* How many of `partitions_short` have `copies_min` of `copies_wanted` working replicas. */
     uint32_t partitions_worst;
@@ -525,14 +525,14 @@ enum kho_collection_setting {
  * selects the members of `settings` to apply. The other settings keep their values. The
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
- * It can fail like kho_collection_rename. */
+ * It can fail like kho_collection_drop, but never with KHO_EHELD. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* Stores the latest time that the caller's clock and those of a majority of the nodes have reached,
- * in milliseconds since 1970. Expiry uses it, because it is ahead only if all of those clocks
- * are. It does no I/O, and uses the responses of the last minute; kho_status gets one
- * from every node. Returns 0, KHO_EUNAVAILABLE if too few nodes have responded, or KHO_ECLOSED. */
+/* Gets the latest time that the caller's clock and those of a majority of the nodes have reached,
+ * in milliseconds since 1970. Expiry uses this time, which is too high only if all those clocks are
+ * ahead. The call does no I/O, and uses the responses of the last minute; kho_status gets one from
+ * every node. Returns 0, KHO_EUNAVAILABLE if too few have responded, or KHO_ECLOSED. */
 KHO_API int kho_cluster_time(struct kho *client, uint64_t *ret_ms);
 
 /* --- Membership changes ----------------------------------------------------------------------- */
@@ -772,11 +772,11 @@ KHO_API int kho_set_authority(struct kho *client, const struct kho_set_authority
  * kho_rebalance_status. */
 enum kho_rebalance_cause {
     KHO_REBALANCE_NOT_BLOCKED = 0, /* Nothing blocks it. It only needs a running repair. */
-    /* `node` does not respond, and fewer than a read quorum of the old replicas remain. */
+    /* `node` does not respond, and fewer than a quorum of the old replicas remain. */
     KHO_REBALANCE_SOURCE_UNREACHABLE,
     /* `node` has a damage marker in the partition. kho_repair clears it. */
     KHO_REBALANCE_SOURCE_DAMAGED,
-    /* `node` does not respond, and fewer than a write quorum of the new replicas remain. */
+    /* `node` does not respond, and fewer than a quorum of the new replicas remain. */
     KHO_REBALANCE_TARGET_UNREACHABLE,
     /* `node` has `version` of a record in `collection`, but no reachable node has its value. */
     KHO_REBALANCE_RECORD_LOST

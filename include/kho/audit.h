@@ -21,7 +21,7 @@ struct kho_audit_request {
      * with its oldest. With 0, it returns no block. */
     uint64_t first;
     /* States that the caller has durably stored all blocks up to this sequence, so that the shard
-     * may free them. 0 states nothing. It counts only if the map lists the caller as an auditor. */
+     * may free them. 0 frees nothing. It counts only if the map lists the caller as an auditor. */
     uint64_t acknowledged;
 };
 

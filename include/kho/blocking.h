@@ -65,7 +65,7 @@ KHO_API int kho_blocking_list(struct kho_blocking *client, const char *collectio
                               const struct kho_cursor *from, size_t limit, unsigned flags,
                               uint32_t deadline_ms, struct kho_completion *ret);
 
-/* Works like kho_list_group, and returns like kho_blocking_list. */
+/* Works like kho_list_group, and returns what kho_blocking_list returns. */
 KHO_API int kho_blocking_list_group(struct kho_blocking *client, const char *collection,
                                     const void *key, size_t key_len, const struct kho_cursor *from,
                                     size_t limit, unsigned flags, uint32_t deadline_ms,

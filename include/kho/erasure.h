@@ -36,7 +36,7 @@ struct kho_erasure {
     unsigned flags; /* KHO_ERASE_* */
     /* If the groups have too many keys for one receipt, erase them in several parts. The keys are
      * divided by hash, and this call erases those of `part`, counted from 0. `parts` is a power of
-     * two up to 32,768, and 0 means 1. Part p of n equals the parts p and p + n of 2n. */
+     * two up to 32,768, and 0 means 1. Part p of n has the keys of parts p and p + n of 2n. */
     uint16_t part, parts;
     /* For admins: the name of a drained node, instead of a collection and items. */
     const char *node;
@@ -122,7 +122,7 @@ struct kho_receipt {
 typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_receipt *receipt,
                                void *arg);
 
-/* Deletes the records, and returns their receipt. It needs only the right `erase`, a quorum of each
+/* Deletes the records, and returns their receipt. It needs only KHO_RIGHT_ERASE, a quorum of each
  * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
  * some records may have been deleted; repeat the call. `cb` must not be NULL.
  *
@@ -141,7 +141,7 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
  * groups. The call deletes those that are older than the erasure. `flags` is 0 or KHO_ERASE_NOW,
  * and the bytes are copied.
  *
- * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
+ * It needs KHO_RIGHT_ERASE. An auditor can advance a receipt that waits only for rewrites. The
  * call can return KHO_ERECEIPT. The status can be one of kho_erase, KHO_ECLUSTER (the receipt is
  * from another cluster) or KHO_ERECEIPT (it is invalid, or too few of the current nodes have signed
  * it). */

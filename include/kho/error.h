@@ -38,7 +38,7 @@ enum kho_error_class {
     /* A right is missing, or a certificate is refused. Ask an admin for a grant or certificate. */
     KHO_CLASS_DENIED = 9,
     /* A condition such as a full disk, a quota or a legal hold prevents the call. Retry after an
-       admin has ended it. */
+       admin has resolved it. */
     KHO_CLASS_BLOCKED = 10,
     /* An address, a key, a clock or another part of the setup is wrong. Correct what the message
        names. */

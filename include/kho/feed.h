@@ -4,7 +4,7 @@
  * It guarantees the following:
  * - Every acknowledged write is delivered at least once, at that version or a newer one.
  * - It delivers only what a get could return.
- * - A key never goes backwards, even after a resume. Different keys have no order.
+ * - A key's version never decreases, even after a resume. Different keys have no order.
  *
  * The feed works in rounds. A round delivers everything that was acknowledged before it began. The
  * rules of kho.h for asynchronous calls apply. */

@@ -54,8 +54,8 @@ struct uv_loop_s;
 struct kho;
 struct kho_scan;
 
-/* The version of a record. Writes to one key are ordered by counter, then by writer. A counter is
- * about the nodes' time in milliseconds since 1970 times 2^20. It can be ahead of that time: by
+/* The version of a record. Writes to one key are ordered by counter, then by writer. The counter
+ * divided by 2^20 is roughly the nodes' time in ms since 1970. It can be ahead of that time: by
  * seconds after a crash or a slow write, and by more after a clock fault (R15). */
 struct kho_version {
     uint64_t counter;
@@ -64,7 +64,7 @@ struct kho_version {
 
 /* The outcome of a write. */
 enum kho_outcome {
-    KHO_APPLIED = 0,     /* the write is durable on a write quorum */
+    KHO_APPLIED = 0,     /* the write is durable on a majority of the replicas */
     KHO_NOT_APPLIED = 1, /* the write has had no effect, and never will */
     KHO_IN_DOUBT = 2     /* the write may be stored now or later; retry it with its token */
 };
@@ -73,15 +73,15 @@ enum kho_outcome {
  * another process. A retry with the token and the same collection, key and value needs no condition
  * and never applies the write twice, but it may finish the first attempt. It reports that the write
  * was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or KHO_EUNDECIDABLE if
- * it stays permanently in doubt. Retry promptly: two later writes of the key hide the outcome, and
- * so may one that could not read its predecessor, a purge of tombstones, or an accepted loss of
- * data. A token identifies its collection only by name, so do not use it after that name has passed
- * to another collection. */
+ * it stays permanently in doubt. Retry promptly, because two later writes of the key hide the
+ * outcome. A single write that could not read the previous record, a purge of tombstones or an
+ * accepted loss of data may also hide it. A token identifies its collection only by name, so do not
+ * use it after that name has passed to another collection. */
 struct kho_token {
     uint8_t bytes[64];
 };
 
-/* When a put or a delete is applied (R8). If the condition is false, the status is KHO_ECHANGED,
+/* The condition of a put or a delete (R8). If it is false, the status is KHO_ECHANGED,
  * the outcome is KHO_NOT_APPLIED, and the result has the record's current version, which is zero if
  * the key is absent. */
 enum kho_condition {
@@ -124,7 +124,7 @@ struct kho_result {
     uint8_t hash[16];       /* XXH3-128 of the value, in canonical order; not set by del */
     struct kho_token token; /* identifies the write for a retry; set with KHO_IN_DOUBT */
     /* After a failure, the nodes that caused it, as text for people. For example: "node b at
-     * 10.0.0.2:7700: Connection refused". NULL if no node is to blame or memory was short. */
+     * 10.0.0.2:7700: Connection refused". NULL if no node caused it or memory ran out. */
     const char *detail;
     uint32_t expires_s; /* the expiry time from the item that wrote the record; set by all reads */
     int deleted;        /* set by the feed: the change is a deletion, and has no value */
@@ -240,15 +240,14 @@ KHO_API uint64_t kho_inflight_bytes(const struct kho *client);
  * The client keeps one such callback, so a later call replaces an earlier one. */
 KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 
-/* Waits until all R replicas have each write submitted earlier, or a later write of its key. The
+/* Waits until all replicas have each write submitted earlier, or a later write of its key. The
  * callback then receives 0.
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
  * replica could not store it by the write's deadline, or the option retained_bytes_max was reached.
  * A service in a secured cluster also gives up if the map changes. kho_repair copies such writes. A
  * write that ended in doubt has the same effect on a flush, even if it has been resolved since.
- * Such a write does not make this flush fail if another flush had already failed because of it
- * before this one began. */
+ * Once such a write has made a flush fail, it does not affect flushes that begin later. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Listing ---------------------------------------------------------------------------------- */
@@ -282,7 +281,7 @@ KHO_API int kho_list(struct kho *client, const char *collection, const struct kh
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);
 
-/* Works like kho_list, but returns only the group of `key` (which is copied). That is the
+/* Works like kho_list, but returns only the group of `key` (which is copied). A group is the
  * records whose keys equal `key` up to the collection's separator. With the separator '/', the key
  * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
  * separator, every key is a group by itself. Pass the same key for every page.
@@ -304,8 +303,8 @@ KHO_API int kho_list_group(struct kho *client, const char *collection, const voi
  * frees *ret_scan with kho_scan_close.
  *
  * A record that was acknowledged before the scan began, and is not deleted, appears exactly once.
- * It has that version or a newer one that a majority holds. A scan is not a snapshot. Unlike a
- * cursor, it belongs to its client, and another client cannot resume it.
+ * It has the acknowledged version or a newer one that a majority holds. A scan is not a snapshot.
+ * Unlike a cursor, it belongs to its client, and another client cannot resume it.
  *
  * The scan needs 30 bytes for each record and tombstone of the shard that it is reading. It uses at
  * most `memory_max` bytes for this (0 selects 512 MiB), in addition to the pages in flight. If a

@@ -26,9 +26,9 @@
  * hedge_ms (1 to 86,400,000, or "off"; default 50)
  *     A read first queries only a quorum of the replicas. If a request takes longer than the recent
  *     99th percentile (at least 1 ms), the client hedges: it also sends the request to another
- *     replica. At most 5 % of the reads are hedged in this way. hedge_ms is the delay that applies
- *     until the client has measured the latency. If a node is silent for hedge_ms, all reads that
- *     wait for it are hedged. With "off", reads query all replicas from the start.
+ *     replica. At most 5 % of the reads are hedged in this way. hedge_ms is the longest delay, and
+ *     applies until the latency is known. If a node is silent for hedge_ms, all reads that wait for
+ *     it are hedged. With "off", reads query all replicas from the start.
  * inflight_bytes_max (a size; default 64M)
  *     The limit on the bytes of keys and values in calls that are in flight. Values that are read
  *     do not count, so a batch of gets needs memory for all values that it finds. A completion
@@ -38,8 +38,8 @@
  *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
  *     kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
  * linger_ms (1 to 86,400,000)
- *     A closing client stops sending those writes to lagging replicas after this long. By default,
- *     it sends each until its deadline, so a node that is down delays the close by that much.
+ *     A closing client stops sending retained writes to lagging replicas after this long. By
+ *     default, it sends each until its deadline, so a node that is down delays the close.
  * compress_min (a size up to 16M, or "off"; default 8000)
  *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
  *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers

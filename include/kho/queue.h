@@ -88,7 +88,7 @@ enum kho_request_flag {
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to. */
 struct kho_request {
-    uint64_t tag;         /* a nonzero id that is not in use; taking its completion frees it */
+    uint64_t tag;         /* a nonzero id, unique until its completion has been taken */
     int operation;        /* enum kho_operation */
     unsigned flags;       /* enum kho_request_flag */
     uint32_t deadline_ms; /* includes the wait in line; 0 selects the option deadline_ms */
@@ -121,14 +121,14 @@ struct kho_completion {
     int status;
     size_t count; /* the length of the array below */
     union {
-        const struct kho_result *records;              /* KHO_OP_PUT to KHO_OP_SCAN */
+        const struct kho_result *records;              /* every operation on records or pages */
         const struct kho_collection_info *collections; /* KHO_OP_COLLECTIONS */
         const struct kho_counter *counters;            /* KHO_OP_COUNTERS */
         const struct kho_event *event;                 /* KHO_OP_EVENT */
     };
     const char *detail;     /* if `status` is negative: like kho_result.detail, so possibly NULL */
-    struct kho_cursor next; /* KHO_OP_LIST: the cursor of the next page */
-    int done;               /* KHO_OP_LIST and KHO_OP_SCAN: this is the last page */
+    struct kho_cursor next; /* for a listing: the cursor of the next page */
+    int done;               /* a listing or scan has ended, or a feed has caught up */
     void *memory;           /* private to the library */
     const struct kho_feed_cursor *feed_cursor; /* KHO_OP_FEED: where to resume after this page */
     uint64_t reserved[2];
@@ -138,7 +138,7 @@ struct kho_completion {
  * errors of kho_open, or -errno if a thread or a file descriptor cannot be created. */
 KHO_API int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_queue);
 /* Begins to close the queue, and returns at once. New requests and those in line fail with
- * KHO_ECLOSED. Accepted requests run to their end, as under kho_close. It may be called again. */
+ * KHO_ECLOSED. Accepted requests run to their end, as under kho_close. Repeating it is safe. */
 KHO_API void kho_queue_shutdown(struct kho_queue *queue);
 /* Shuts the queue down, waits until its client has closed, and frees it with all completions that
  * were not taken. No other call on the queue may be running or follow. NULL is allowed. */
@@ -160,8 +160,8 @@ KHO_API int kho_queue_submit(struct kho_queue *queue, const struct kho_request *
 /* Cancels a request. Its completion still arrives and has the actual outcome: a write may have been
  * applied or be in doubt, and a page may have succeeded. An unknown tag is ignored. */
 KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
-/* Frees a scan, and cancels its page as kho_queue_cancel does, whether that is in flight or in
- * line. An unknown number is ignored. */
+/* Frees a scan or feed, and cancels its page as kho_queue_cancel does, whether that is in flight or
+ * in line. An unknown number is ignored. */
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
 /* Returns a non-blocking file descriptor that is readable whenever kho_queue_take has a completion
