@@ -249,8 +249,8 @@ static bool spin_check(struct node *node, uint32_t number, bool late)
 }
 
 /* Checks that the shards make progress, and notifies the watchdog. A thread counts as late only if
- * it is in the same step at two checks in a row. One check is not enough, because all threads are
- * briefly late after the whole process was paused. */
+ * it is in the same step at two consecutive checks. One check is not enough, because all threads
+ * are briefly late after the whole process was paused. */
 static void workers_check(struct node *node, uint32_t started)
 {
     uint64_t now_ns = clock_ns(), interval_ms = CHECK_INTERVAL_MS;

@@ -59,7 +59,7 @@ struct pending {
     struct source *source;
     struct listen_peer peer;
     int fd;
-    struct tls *tls; /* NULL while waiting, and after a failure */
+    struct tls *tls; /* NULL until the handshake starts, and after a failure */
     /* The handshake's deadline and start. Both are reset at the node's first response, so that the
      * delay of a busy node does not count against the client. */
     uint64_t deadline_ns, started_ns;

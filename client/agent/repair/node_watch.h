@@ -21,9 +21,9 @@ struct watched_node {
     char zone[33];
     uint64_t markers; /* the number of its damage markers */
     /* The next four masks have one bit per entry of node_conditions (node_conditions.h). A
-     * condition starts only when two checks in a row find it, so that a briefly outdated map during
-     * a normal map change is not reported. While the node is unreachable, its conditions stay as
-     * they were. */
+     * condition starts only when two consecutive checks find it, so that a briefly outdated map
+     * during a normal map change is not reported. While the node is unreachable, its conditions
+     * stay as they were. */
     uint32_t seen;               /* conditions found at the last check */
     uint32_t conditions;         /* conditions that have started and not ended */
     uint32_t started, ended;     /* changes at the last check */

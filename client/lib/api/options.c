@@ -153,7 +153,7 @@ static const struct option {
 
 struct kho_options {
     struct client_options values;
-    char *texts[KHO_COUNT_OF(OPTIONS)]; /* what each option was set to, or NULL */
+    char *texts[KHO_COUNT_OF(OPTIONS)]; /* the value of each option, or NULL */
     struct kho_id cluster_id;
     struct certs certs;
     int error; /* the first error, which `message` explains */

@@ -150,7 +150,7 @@ void erasure_list_continue(struct erasure_shard *shard)
     }
 }
 
-/* Returns true if a read quorum has listed the group, so that no acknowledged write was missed. A
+/* Returns true if a quorum has listed the group, so that no acknowledged write was missed. A
  * shard counts only if it has accepted the relayed clocks up to `clock_serial`. */
 static bool group_has_quorum(const struct client *client, const struct erasure_call *call,
                              uint32_t group, uint64_t clock_serial)

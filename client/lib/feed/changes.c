@@ -40,7 +40,7 @@ struct changes_source {
     uint32_t node, shard;
     enum source_state state;
     int status;      /* why the request failed */
-    uint64_t due_ns; /* the end of the grace period if requested; the time of a retry if failed */
+    uint64_t due_ns; /* when the grace period of the request ends, or when to retry a failure */
 
     /* The response, which has every change from the requested position up to `end`. */
     struct wire_list_entry *entries; /* allocated with the first entry */

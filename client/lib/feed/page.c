@@ -36,7 +36,7 @@ enum entry_state {
 
 struct page_entry {
     enum entry_state state;
-    int error; /* what the change fails with, if it does */
+    int error; /* the error to report if the entry ends in ENTRY_FAILED */
     /* The replica to read from next, and those that have been chosen so far. */
     uint32_t node, shard;
     bool holder;

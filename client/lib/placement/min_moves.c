@@ -199,7 +199,7 @@ static void cancel_cycles(struct placement *p, struct cycles *graph)
     }
 }
 
-/* Puts each node that stays in a row back at its previous replica index. */
+/* Puts each node that keeps a partition back at its previous replica index. */
 static void restore_columns(struct placement *p)
 {
     for (uint32_t i = 0; i < p->partitions; i++) {

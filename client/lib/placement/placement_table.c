@@ -1,4 +1,4 @@
-/* placement_table.c: owns the table under construction. It checks which nodes are allowed in a row,
+/* placement_table.c: owns the table under construction. It checks which nodes each row may contain,
  * and keeps two levels of heaps ordered by deficit: one of zones, and one of nodes per zone. */
 #include "client/lib/placement/placement_table.h"
 

@@ -126,7 +126,7 @@ static int compute_targets(struct targets *targets, const struct map_node *nodes
     uint32_t *first = calloc(targets->zone_count, sizeof *first);
     int rc = zones != NULL && recipients != NULL && first != NULL ? 0 : -ENOMEM;
     if (rc == 0) {
-        /* If there are fewer zones than columns, a zone appears in a row more than once. A small
+        /* If there are fewer zones than columns, a zone holds several cells of one row. A small
          * zone is limited by its number of nodes, so the large zones must take the rest. */
         uint64_t rows = 0;
         for (targets->zone_limit_per_row = 0; rows < width;) {

@@ -13,7 +13,7 @@ struct targets {
     /* Per node: its target in fixed point; TARGETS_PARTS_PER_CELL parts are one cell. */
     uint64_t *node_parts;
     uint64_t *zone_parts;
-    uint32_t zone_limit_per_row; /* the most nodes of one zone in a row */
+    uint32_t zone_limit_per_row; /* the most replicas of one partition that a zone may hold */
     uint32_t eligible_count;
     uint32_t partitions, width;
 };

@@ -5,7 +5,7 @@
  * beyond it a missing entry does not prove that the replica lacks the key. Up to that position, the
  * responses are merged like sorted files.
  *
- * A listing needs a read quorum of votes. It queries only as many replicas as needed, reachable
+ * A listing needs a quorum of votes. It queries only as many replicas as needed, reachable
  * ones first. It queries one more whenever a replica fails, has a suspect tail (R3), or has a
  * damage marker in the range (R2). A suspect or damaged replica does not vote, but its entries are
  * merged, because they can only raise a version. Responses from all R replicas count as a quorum

@@ -48,7 +48,7 @@ struct kho_scan {
     struct scan_partition *partitions;
     /* Per node: it failed as a source, and is not chosen again for now. */
     bool excluded[KHO_MAP_NODES_MAX];
-    /* Set once the scan has excluded a source for reporting no records, which suggests a new disk.
+    /* Set once the scan has excluded a source that reported no records and may have lost its disk.
      * The scan excludes at most one source for that reason, because the collection may really be
      * empty. */
     bool empty_source_excluded;

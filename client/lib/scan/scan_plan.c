@@ -104,7 +104,7 @@ static void plan_responded(struct client *client, struct request *request, int s
     if (client->map.epoch != scan->source.epoch)
         return;
     if (status != 0 || (scan->source.records == 0 && !scan->empty_source_excluded)) {
-        /* A source without records may have a new disk, so another one is tried. */
+        /* A node that reports no records may have lost its disk, so the scan tries another. */
         scan->empty_source_excluded |= status == 0;
         scan->excluded[node] = true;
         return;

@@ -46,7 +46,7 @@ struct format {
     const char *suffixes;         /* file name suffixes, separated by spaces */
     const char *default_key;      /* name of the default key field, or NULL */
     const char *separator;        /* what an export writes after each value */
-    const char *no_fields_reason; /* explains why --key is not supported; NULL if it is */
+    const char *no_fields_reason; /* why the format rejects --key; NULL if it accepts --key */
     /* Writes the prefix that an export puts before a value, and returns its length. NULL if the
      * format has no prefix. */
     size_t (*write_prefix)(const struct format_record *record, uint8_t to[FORMAT_PREFIX_MAX]);

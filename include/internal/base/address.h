@@ -314,8 +314,8 @@ struct address_list {
     size_t len;
 };
 
-/* Advances to the next item. Returns false at the end. A trailing comma is ignored. Two commas in a
- * row enclose an empty item, which the parser rejects: it is usually an unset shell variable. */
+/* Advances to the next item. Returns false at the end. A trailing comma is ignored. Two adjacent
+ * commas enclose an empty item, which the parser rejects: it is usually an unset shell variable. */
 static inline bool address_list_next(struct address_list *list)
 {
     KHO_ASSERT(list->rest != NULL);

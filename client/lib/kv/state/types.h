@@ -183,7 +183,7 @@ struct kv_call {
     struct key_op *key_ops;
     struct kho_result *results;
     struct key_condition *conditions; /* NULL if no item has a condition or a token */
-    uint8_t *copy_at;                 /* where the next item's key and value are copied to */
+    uint8_t *copy_at;                 /* the destination of the next item's key and value */
     struct replica_op *replica_ops;
     /* Replaces the replica ops in the call's own allocation if a later map needed more of them, or
      * NULL. */
