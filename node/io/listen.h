@@ -6,7 +6,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#include <internal/security/tls.h>
+#include <internal/security/tls_connection.h>
 
 enum { LISTEN_TEXT_MAX = 300, LISTEN_IN_USE = -3 };
 

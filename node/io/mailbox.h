@@ -9,7 +9,7 @@
 
 #include <internal/proto/map.h>
 #include <internal/proto/wire.h>
-#include <internal/security/tls.h>
+#include <internal/security/tls_connection.h>
 
 #include "node/base/shard_options.h"
 

@@ -16,7 +16,7 @@
 #include <errno.h>
 
 #include <internal/security/fork_guard.h>
-#include <internal/security/tls.h>
+#include <internal/security/tls_connection.h>
 
 enum { PLAIN_BYTES = 256 << 10, CHECK_INTERVAL_NS = 1000000000 };
 

@@ -90,9 +90,9 @@ static struct cert_file issuer_file(const char *name, const struct issuer *issue
 static int add_root(struct ca *ca, uint32_t lifetime_s, struct ops_error *error)
 {
     struct issuer old = ca->issuer, *issuer = &ca->issuer;
-    *issuer = (struct issuer){.key = issue_key()};
+    *issuer = (struct issuer){.key = x509_generate_key()};
     if (issuer->key != NULL)
-        issuer->certificate = issue_root(issuer->key, ca->domain, now_s(), lifetime_s);
+        issuer->certificate = x509_make_root(issuer->key, ca->domain, now_s(), lifetime_s);
     const struct cert_file files[] = {roots_file(ca), issuer_file(CA_KEY, issuer)};
     int status = 0;
     if (issuer->certificate == NULL ||
@@ -163,7 +163,7 @@ static int read_ca(struct ca *ca, struct ops_error *error)
     if (status != 0)
         return ops_fail(error, status, "%s", cause);
     if (X509_check_private_key(ca->issuer.certificate, ca->issuer.key) != 1 ||
-        !issue_root_domain(ca->issuer.certificate, ca->domain) || issuer_position(ca) < 0)
+        !x509_root_domain(ca->issuer.certificate, ca->domain) || issuer_position(ca) < 0)
         return ops_fail(
             error, KHO_ECERTFILES,
             "%s is not the key of a root in %s that 'kho cert ca' has made; restore both "
@@ -442,7 +442,7 @@ static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_
     STACK_OF(X509) *chain = abort_if_null(sk_X509_new_null());
     X509 *certificate =
         key == NULL ? NULL
-                    : issue_certificate(&ca->issuer, &name, key, now_s(), request->lifetime_s);
+                    : x509_make_certificate(&ca->issuer, &name, key, now_s(), request->lifetime_s);
     if (certificate != NULL && (sk_X509_push(chain, certificate) <= 0 ||
                                 certificate_principal(chain, ca->domain, ret_principal) != 0)) {
         X509_free(certificate);
@@ -464,7 +464,7 @@ int ca_issue(const struct ca *ca, const struct ca_request *request,
         status = make_party_directory(ca, request, &ret_issued->directory, error);
     if (status != 0)
         return status;
-    EVP_PKEY *generated = request->public_key == NULL ? issue_key() : NULL;
+    EVP_PKEY *generated = request->public_key == NULL ? x509_generate_key() : NULL;
     X509 *certificate = certify(ca, request, generated != NULL ? generated : request->public_key,
                                 &ret_issued->principal);
     status = certificate == NULL ? openssl_failed(error)

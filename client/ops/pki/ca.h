@@ -13,7 +13,7 @@
 #define KHO_CLIENT_OPS_PKI_CA_H
 
 #include "client/ops/pki/cert_files.h"
-#include "client/ops/pki/issue.h"
+#include "client/ops/pki/x509.h"
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/observer.h"

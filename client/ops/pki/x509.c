@@ -1,8 +1,8 @@
-/* issue.c: builds and signs X.509 certificates.
+/* x509.c: builds and signs X.509 certificates.
  *
  * A subject has the domain as its organisation, and a party's also has the role and the name. That
  * is for people: kho takes the principal only from the URI. */
-#include "client/ops/pki/issue.h"
+#include "client/ops/pki/x509.h"
 
 #include <openssl/x509v3.h>
 
@@ -11,7 +11,7 @@
 #define BACKDATE_MAX_S 3600u
 #define SERIAL_BITS    128
 
-EVP_PKEY *issue_key(void)
+EVP_PKEY *x509_generate_key(void)
 {
     return EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
 }
@@ -75,7 +75,7 @@ static bool name_root(X509 *root, const char *domain)
            add_to_subject(root, NID_commonName, name);
 }
 
-X509 *issue_root(EVP_PKEY *key, const char *domain, uint64_t now_s, uint32_t lifetime_s)
+X509 *x509_make_root(EVP_PKEY *key, const char *domain, uint64_t now_s, uint32_t lifetime_s)
 {
     X509 *root = X509_new();
     if (root != NULL && set_basics(root, key, now_s, lifetime_s) && name_root(root, domain) &&
@@ -87,8 +87,8 @@ X509 *issue_root(EVP_PKEY *key, const char *domain, uint64_t now_s, uint32_t lif
     return NULL;
 }
 
-X509 *issue_certificate(const struct issuer *issuer, const struct certificate_name *name,
-                        EVP_PKEY *key, uint64_t now_s, uint32_t lifetime_s)
+X509 *x509_make_certificate(const struct issuer *issuer, const struct certificate_name *name,
+                            EVP_PKEY *key, uint64_t now_s, uint32_t lifetime_s)
 {
     const char *role = kho_role_name(name->role);
     char uri[160];
@@ -110,7 +110,7 @@ X509 *issue_certificate(const struct issuer *issuer, const struct certificate_na
     return NULL;
 }
 
-bool issue_root_domain(const X509 *root, char ret_domain[CERTIFICATE_DOMAIN_MAX + 1])
+bool x509_root_domain(const X509 *root, char ret_domain[CERTIFICATE_DOMAIN_MAX + 1])
 {
     int len = X509_NAME_get_text_by_NID(X509_get_subject_name(root), NID_organizationName,
                                         ret_domain, CERTIFICATE_DOMAIN_MAX + 1);

@@ -1,4 +1,4 @@
-/* tls.c: one TLS 1.3 connection on top of OpenSSL.
+/* tls_connection.c: one TLS 1.3 connection on top of OpenSSL.
  *
  * This file owns the SSL object and the encrypted bytes that have not been sent yet. A custom BIO
  * lets OpenSSL read directly from the caller's input, and append to a queue of output chunks. A
@@ -12,7 +12,7 @@
  * output grow by what it sends, nor keep a thread busy with key updates.
  *
  * The TLS version and the cipher suites are set in credentials.c, which owns the SSL_CTX. */
-#include <internal/security/tls.h>
+#include <internal/security/tls_connection.h>
 
 #include <errno.h>
 #include <limits.h>

@@ -1,7 +1,7 @@
-/* tls_test.c: connects two TLS connections in memory. It includes the source file, so that it can
- * shorten the life of a key and make a peer misbehave. */
+/* tls_connection_test.c: connects two TLS connections in memory. It includes the source file, so
+ * that it can shorten the life of a key and make a peer misbehave. */
 #define TLS_RECORDS_PER_KEY 100u
-#include "include/internal/security/tls.c" /* NOLINT(bugprone-suspicious-include) */
+#include "include/internal/security/tls_connection.c" /* NOLINT(bugprone-suspicious-include) */
 
 #include "tests/lib/certs.h"
 #include "tests/lib/unit.h"

@@ -1,10 +1,10 @@
-/* tls.h: one TLS 1.3 connection, as a filter between plaintext and the bytes on the socket.
+/* tls_connection.h: one TLS 1.3 connection, as a filter between plaintext and a socket.
  *
  * It does no I/O. The driver passes in the bytes that it has received, and sends the bytes that it
  * takes out. One thread at a time may use a connection. After an error, the driver sends the
  * remaining output, which tells the peer the cause, and closes the socket. */
-#ifndef KHO_INTERNAL_SECURITY_TLS_H
-#define KHO_INTERNAL_SECURITY_TLS_H
+#ifndef KHO_INTERNAL_SECURITY_TLS_CONNECTION_H
+#define KHO_INTERNAL_SECURITY_TLS_CONNECTION_H
 
 #include <internal/security/credentials.h>
 
