@@ -205,7 +205,7 @@ static void shard_stop_step(struct shard *shard, struct kho_now now)
 void shard_step_end(struct shard *shard, struct kho_now now)
 {
     shard->server.shared.now = now;
-    if (shard->audit != NULL) /* first, so that waiting requests can use the space it frees */
+    if (shard->audit != NULL) /* the audit log goes first, as it may free space for requests */
         audit_log_step(shard->audit, now);
     server_step(&shard->server);
     store_step_end(shard->store, now);

@@ -30,7 +30,7 @@ struct audit_buffer {
     uint16_t clients;          /* the number of CLIENT entries in the open block */
     uint16_t next_flags;       /* the flags of the next block to open */
     uint32_t entry_offset;     /* where the last entry starts */
-    uint32_t entry_end;        /* the offset up to which that entry may grow; 0 if it may not */
+    uint32_t entry_end;        /* that entry may grow up to this offset; 0 if it cannot grow */
 };
 
 /* Returns true if entries of `bytes` in total fit, however they are divided into blocks. */

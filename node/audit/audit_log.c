@@ -23,7 +23,7 @@
 enum {
     /* Each write also commits the file system's journal, so a busy log should write seldom. */
     FLUSH_BYTES = 448 << 10,
-    /* Requests leave this much of the buffer free for logging maps, denials and notes. */
+    /* Requests leave this much of the buffer free for entries about maps, denials and notes. */
     EVENT_RESERVE_BYTES = 32 << 10,
     EVENT_BYTES_MAX = AUDIT_KEY_BYTES_MAX + AUDIT_EVENT_MAX,
     SETTING_TEXT_SIZE = 96,
@@ -36,7 +36,7 @@ _Static_assert(FLUSH_BYTES + KHO_FRAME_ENTRIES_MAX * AUDIT_KEY_BYTES_MAX + EVENT
                "the largest request must fit into a batch that is too small to be written");
 
 #define WINDOW_NS (AUDIT_WINDOW_MS * UINT64_C(1000000))
-#define FLUSH_NS  (WINDOW_NS / 2) /* the write may take the other half */
+#define FLUSH_NS  (WINDOW_NS / 2) /* half of the window; the other half is for the write */
 #define SECOND_NS UINT64_C(1000000000)
 
 static bool is_active(const struct audit_log *log)
@@ -129,7 +129,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 {
     if (audit_log_next(log) >= next)
         return true;
-    /* Await the lowest requested sequence, since new requests could keep raising the highest. */
+    /* Wait for the lowest requested sequence, because the highest could rise for ever. */
     if (log->awaited <= log->saved.next || next < log->awaited)
         log->awaited = next;
     if (!retry_failing(&log->write_retry))
@@ -363,7 +363,7 @@ static void activate(struct audit_log *log, struct kho_now now)
 struct map_entries {
     struct audit_log *log;
     const struct map *map;
-    const struct audit_client *signer; /* NULL if it cannot be verified */
+    const struct audit_client *signer; /* the map's signer; NULL if it is not verified */
     struct kho_now now;
     bool cut; /* the buffer has no room for further entries */
 };
@@ -446,7 +446,7 @@ static void map_log(struct audit_log *log, const struct map *map, struct kho_now
     memcpy(client.fingerprint, signer.fingerprint, sizeof client.fingerprint);
     struct map_entries entries = {
         .log = log, .map = map, .signer = known ? &client : NULL, .now = now};
-    settings_log(log, map, entries.signer, now); /* first, because the rest may fill the buffer */
+    settings_log(log, map, entries.signer, now); /* first, as the changes may fill the buffer */
     map_changes_describe_all(log->map.bytes != NULL ? &log->map : NULL, map, map_entry_add,
                              &entries);
 }
@@ -603,8 +603,8 @@ void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now no
     }
 }
 
-/* Records a clean stop once all blocks are durable, and ends the stop once that is durable or has
- * failed. */
+/* Records a clean stop in the state file once all blocks are durable. Enters AUDIT_STOPPED when
+ * that file has been written, or its write has failed. */
 static void stop_step(struct audit_log *log)
 {
     if (!writing_has_ended(log) || log->write_busy || log->file_open)
@@ -655,7 +655,7 @@ void audit_log_stop(struct audit_log *log, struct kho_now now)
     log->phase = AUDIT_STOPPING;
 }
 
-/* Counts the state file if it may need an old key, even while the log is off: a start reads it. */
+/* Counts the state file if it may need an old key. Startup reads it even if auditing is off. */
 static void encryption_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_saved *saved = &log->saved;

@@ -30,7 +30,8 @@ struct audit_retry {
     uint64_t at_ns; /* when the next attempt may begin */
 };
 
-/* Where an earlier search for a block ended. All blocks before `offset` are below `sequence`. */
+/* Where an earlier search for a block ended. All blocks before `offset` have a lower sequence than
+ * `sequence`. */
 struct audit_position {
     uint64_t file, offset, sequence;
 };
@@ -64,24 +65,24 @@ struct audit_log {
         /* The master key that the state file may need, or zero. The first write sets this field at
          * its start, because it may replace the file even if it never completes. */
         struct kho_id key_id;
-        bool key_in_doubt; /* a write with another key has begun, so the file may need either */
+        bool key_in_doubt; /* a write under another key has begun, so either key may be needed */
     } saving, saved;
     uint64_t awaited; /* an auditor waits for the blocks below this sequence */
     struct audit_retry state_retry;
 
-    struct file_found *found; /* the audit files from startup that the state file lacks */
+    struct file_found *found; /* audit files found at startup but not listed in the state file */
     size_t found_count, found_capacity;
     uint64_t scan_end; /* the offset up to which recovery reads the last file */
     struct op unlink_op;
     bool unlink_busy;
-    bool free_due; /* a file may have become unnecessary */
+    bool free_due; /* check whether an audit file can be freed */
     uint64_t expiry_check_ns;
 
     struct audit_reader reader;
     uint8_t *block; /* the block that was read last, and its hash */
     struct audit_position positions[2 * KHO_AUDITORS_MAX];
     uint32_t positions_taken;
-    /* The search in progress: for which block, from which position, and how far it has come. */
+    /* The search in progress: the wanted block, the offset reached, and the starting position. */
     uint64_t search_sequence, search_offset;
     struct audit_position *search_position;
 
@@ -117,8 +118,8 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats);
  * first one starts the log. If the buffer is full, nothing happens, and the caller must repeat the
  * call. */
 void audit_log_apply_map(struct audit_log *log, const struct map *map, struct kho_now now);
-/* Returns true if the log has noted that a collection's auditing is off. The collection must be
- * unaudited in `map`, which is the current one. Until then, its accesses must be logged. */
+/* Returns true if the log has recorded that a collection's auditing is off; until then, its
+ * accesses must be logged. `map` is the current map, in which the collection must be unaudited. */
 bool audit_log_noted_off(const struct audit_log *log, const struct map *map, uint32_t collection);
 /* Logs an event; see audit_buffer_add_event(). Returns false if the buffer is full, or if the log
  * does not run. */
@@ -145,7 +146,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next);
 /* Returns the sequence after the last readable block. */
 uint64_t audit_log_next(const struct audit_log *log);
 /* Returns the first sequence of the unbroken run of stored blocks that includes `sequence`. If that
- * block has been freed, it uses the next run. */
+ * block has been freed, it returns the first sequence of the next run. */
 uint64_t audit_log_oldest(const struct audit_log *log, uint64_t sequence);
 /* Reads a block, which is valid until the next call. Returns 1, 0 if it is not readable or has been
  * freed, -EAGAIN until an op has completed, KHO_EDAMAGED, or KHO_EBUSY if its file cannot be opened

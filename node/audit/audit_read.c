@@ -19,7 +19,7 @@ void audit_log_acknowledge(struct audit_log *log, const char *name, uint64_t seq
         sequence = kho_min(sequence, log->state.next - 1);
     if (sequence >= audit_log_next(log) && !KHO_MUTATION(audit_ack_unbounded))
         return;
-    /* This is saved with the next state file. After a crash, the auditor acknowledges again. */
+    /* The next state file saves this. If a crash comes first, the auditor acknowledges again. */
     audit_retention_acknowledge(&log->state, name, sequence);
     log->free_due = true;
 }

@@ -17,16 +17,16 @@ struct audit_reader {
     struct shard_env *env;
     struct op op;
     bool busy;
-    bool sync_first; /* the next load syncs its file, and then clears this */
+    bool sync_first; /* the next load must first sync its file; it then clears this flag */
     uint8_t tries;
-    int error; /* why the last load could not open or sync its file */
+    int error; /* the error of opening or syncing the file in the last load, or 0 */
 
-    /* The last load: its file and range, and the bytes that it got, or -errno. */
+    /* The last load: its file, its byte range, and its result (the bytes read, or -errno). */
     struct file_name name;
     uint64_t from, to;
     int32_t result;
     uint8_t *window;
-    uint64_t narrow_until; /* a window has failed to load, so read frame by frame up to here */
+    uint64_t narrow_until; /* after a failed load, frames up to this offset are read one by one */
 };
 
 /* Initialises the reader and allocates its window. Returns 0 or -ENOMEM. */

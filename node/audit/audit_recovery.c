@@ -91,8 +91,8 @@ static void state_loaded(struct audit_log *log)
         files_match(log);
 }
 
-/* Extends the last file by a frame, if that continues the chain. A frame that began a write may
- * skip blocks: those were durable, and have been damaged since. */
+/* Adds a frame to the last file if the frame continues the chain. Blocks may be missing before a
+ * frame that began a write: they were durable, so they must have been damaged since. */
 static void frame_adopt(struct audit_log *log, const struct audit_frame *frame)
 {
     struct audit_state *state = &log->state;

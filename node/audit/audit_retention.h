@@ -21,7 +21,7 @@ bool audit_retention_apply_map(struct audit_state *state, const struct map_secur
 bool audit_retention_expire(struct audit_state *state, uint64_t wall_ms);
 /* Records that an auditor has stored the blocks up to `sequence`, if the map lists it. */
 void audit_retention_acknowledge(struct audit_state *state, const char *name, uint64_t sequence);
-/* Returns the number of blocks at the end of a file that some auditor holds back. */
+/* Returns the number of blocks at the end of a file that must be kept for some auditor. */
 uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file);
 
 #endif

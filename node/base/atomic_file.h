@@ -27,8 +27,7 @@ struct atomic_file {
     int error;
     bool open_error_logged; /* a failure to open the file was logged */
     bool in_place;          /* the last write was started by atomic_file_overwrite() */
-    bool rename_started; /* the last write got as far as the rename, so the file may be the new one
-                          */
+    bool rename_started;    /* the last write started its rename, so the new file may be in place */
     uint64_t offset;
     uint8_t *buffer;
     size_t buffer_bytes, length;

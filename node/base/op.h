@@ -90,7 +90,7 @@ struct op {
     uint8_t kind;      /* enum op_kind */
     uint8_t owner;     /* enum op_owner */
     uint8_t flags;
-    uint8_t purpose; /* tells the owner what to do on completion */
+    uint8_t purpose; /* tells the op's owner what to do on completion */
     int32_t file;
     int32_t conn;
     int32_t result;

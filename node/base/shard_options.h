@@ -57,8 +57,8 @@ struct shard_options {
     /* The node's credentials, or NULL if it has no certificate. They are borrowed until
      * shard_set_crypto() replaces them. */
     const struct crypto *crypto;
-    /* The master keys, and a cipher that only this shard uses and that outlives it. The keyring is
-     * empty exactly if `crypto` is NULL, and the cipher may then be NULL. */
+    /* The master keys, and a cipher that only this shard uses and that outlives the shard. The
+     * keyring is empty if and only if `crypto` is NULL; the cipher may then be NULL too. */
     struct keyring keyring;
     struct cipher *cipher;
     /* The limit on the size of the shard's audit log on disk (R13); at least 1 MiB. */

@@ -36,7 +36,7 @@
 enum result { RESULT_OK, RESULT_WARNING, RESULT_FAILURE };
 
 enum {
-    SYNC_SLOW_MS = 10, /* a higher median sync latency is worse than a good hard disk's */
+    SYNC_SLOW_MS = 10, /* a median sync latency above this is slower than a good hard disk */
     CLOCK_TOLERANCE_MS = 60000,
     MESSAGE_COLUMN = 24,
     COLUMNS = 80
@@ -49,7 +49,7 @@ struct check {
     bool initialised; /* `datadir` is open */
     struct datadir datadir;
     long node_pid; /* the pid of the node that runs in the directory, or 0 */
-    int new_fd;    /* before init: the empty directory or its parent; else -1 */
+    int new_fd;    /* if not initialised: the empty directory or its parent; otherwise -1 */
     bool absent;   /* the directory does not exist, so new_fd is its parent */
     struct keyring keyring;
     struct shard_options shard;
@@ -576,7 +576,7 @@ bool check_run(const struct options *options, const char *file_error)
     static struct check check; /* static, because the engine outlives this call if the disk hangs */
     check = (struct check){.options = options, .lines = json_array(), .new_fd = -1};
     char error[DATADIR_ERROR_MAX], files_warning[CAPACITY_TEXT_MAX];
-    /* --config-only skips the disk: it precedes a reload, which must work if the disk hangs. */
+    /* --config-only skips the disk checks, so that a hung disk cannot block a reload. */
     bool complete = !options->config_only && options->data[0] != '\0';
     int status = complete ? datadir_inspect(options->data, &check.datadir, error) : -ENOENT;
     check.initialised = status == 0;

@@ -155,8 +155,8 @@ int master_keys_check(const struct options *options, const struct datadir *datad
 
 /* --- Reload ----------------------------------------------------------------------------------- */
 
-/* Logs a reload. A key source that lacks the current key causes only a warning. The next start will
- * have only that source's keys, so the running node must encrypt its envelopes with them now. */
+/* Logs a reload. If the key source lacks the current key, the reload only warns and continues: the
+ * next start will have only the source's keys, so the envelopes must switch to them now. */
 static void reload_log(const struct keyring *old, const struct keyring *wanted)
 {
     uint32_t from = key_id_short(&old->keys[0].id), to = key_id_short(&wanted->keys[0].id);

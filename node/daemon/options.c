@@ -281,7 +281,7 @@ static bool command_line_read(struct args *args, int argc, char **argv)
         return args_fail(args,
                          "unexpected argument '%.200s': the data directory is already '%.200s'",
                          args->words[args->word_count - 1], data != NULL ? data : args->words[0]);
-    /* Unlike an option, a variable also reaches nodes started by `kho local up` or kho-bench. */
+    /* Unlike an option, an environment variable also reaches nodes that other programs start. */
     return args_add_default(args, "io-engine", args_environment("KHO_IO_ENGINE"), "KHO_IO_ENGINE");
 }
 
@@ -437,7 +437,7 @@ static uint64_t shard_mib_min(const struct options *options)
 {
     uint64_t clients = options->connections != 0 ? options->connections : 256;
     uint64_t secured = SECURED_BYTES + tls_memory(options, clients + CAPACITY_ADMIN_CONNECTIONS);
-    secured += secured / 15; /* shard_memory() sets a sixteenth aside */
+    secured += secured / 15; /* shard_memory() subtracts 1/16 for overhead */
     return 72 + (options->certs[0] != '\0' ? (secured + MIB - 1) / MIB : 0);
 }
 

@@ -24,7 +24,7 @@
 
 enum {
     HANDSHAKES_MAX = 1024,
-    SOURCE_SHARE = 64, /* when full, an address with this many sockets loses its oldest */
+    SOURCE_SHARE = 64, /* if all slots are in use, a source with this many drops its oldest */
     ACCEPTS_PER_STEP = 48,
     HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
     HANDSHAKE_TIMEOUT_S = 10,
@@ -226,7 +226,7 @@ static void hello_finish(struct handshake *handshake)
         close(arrival.fd);
         return;
     }
-    /* If the HELLO names a shard that does not exist, this shard's core gets and refuses it. */
+    /* If the HELLO names a shard that does not exist, the accepting shard refuses the socket. */
     if (arrival.refusal == 0 && arrival.hello.shard != acceptor->shard &&
         arrival.hello.shard < mailbox_shards(acceptor->mailboxes)) {
         if (mailbox_hand_over(acceptor->mailboxes, arrival.hello.shard, &arrival))
@@ -263,7 +263,7 @@ static void hello_ended(struct task *task, int result)
     if (handshake->received_len > 0 && handshake->hello[0] == TLS_FIRST_BYTE)
         hello_divert_tls(handshake);
     else if (handshake->received_len < sizeof handshake->hello)
-        hello_receive(handshake); /* the deadline bounds these retries */
+        hello_receive(handshake); /* repeats until the handshake's deadline */
     else
         hello_finish(handshake);
 }

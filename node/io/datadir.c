@@ -639,7 +639,7 @@ static int shards_open(const char *path, struct datadir *datadir, bool inspectin
 {
     uint32_t count = datadir->identity.shard_count;
     int result = 0;
-    KHO_ASSERT(count > 0); /* identity_parse() has checked it. */
+    KHO_ASSERT(count > 0); /* identity_parse() has checked this */
     datadir->shards = calloc(count, sizeof *datadir->shards);
     if (datadir->shards == NULL) {
         snprintf(error, DATADIR_ERROR_MAX, "%s: %s", path, strerror(ENOMEM));

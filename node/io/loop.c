@@ -83,7 +83,6 @@ static _Noreturn void engine_failed(int code)
 
 /* --- Mailbox ---------------------------------------------------------------------------------- */
 
-/* Switches to the node's newest credentials. */
 static void credentials_update(struct driver *driver)
 {
     struct credentials *old = driver->credentials;

@@ -39,7 +39,7 @@ struct mailboxes {
     uint32_t unhealthy; /* the number of shards and threads that are reported as unhealthy */
     uint8_t *map;
     size_t map_len;
-    _Atomic uint64_t newest_epoch, lowest_epoch; /* among all shards; written under the lock */
+    _Atomic uint64_t newest_epoch, lowest_epoch; /* of all shards; written under the lock */
     struct credentials *credentials;
     struct keyring keyring;
     _Atomic bool certificate_rejected;
@@ -354,7 +354,7 @@ void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mail
     } else {
         KHO_ASSERT(!box->closed);
         box->closed = true;
-        box->epoch = UINT64_MAX; /* other shards must not wait for this one to store a map */
+        box->epoch = UINT64_MAX; /* so that other shards do not wait for this one to store a map */
         lowest_update(mailboxes);
         mailboxes->summary.ended++;
         if (mailboxes->summary.result == 0)

@@ -55,7 +55,6 @@ bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, struct arr
  * caller then still owns it. */
 bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, const struct arrival *arrival);
 void mailbox_send_accept(struct mailboxes *mailboxes, uint32_t shard);
-/* Sends the stop command to all shards. */
 void mailbox_send_stop(struct mailboxes *mailboxes);
 /* Sends new options to all shards. They replace any that a shard has not collected yet. */
 void mailbox_send_tuning(struct mailboxes *mailboxes, const struct shard_tuning *tuning);

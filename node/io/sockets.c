@@ -42,11 +42,11 @@ struct sock {
     struct sockets *sockets;
     struct queue link; /* in sockets->free or sockets->closed */
     int32_t conn;
-    int fd;                   /* -1 if this entry is free */
-    struct tls *tls;          /* NULL for plaintext */
-    uint32_t sends_in_flight; /* sends in flight */
+    int fd;          /* -1 if this entry is free */
+    struct tls *tls; /* NULL for plaintext */
+    uint32_t sends_in_flight;
     uint32_t tries;
-    bool receiving;      /* the core wants bytes */
+    bool receiving;      /* the core wants to receive bytes from this socket */
     bool poll_in_flight; /* `task` is in flight */
     bool disconnected;   /* shard_disconnected() has been called */
     struct op *close_op;
@@ -57,7 +57,7 @@ struct send {
     struct sock *sock;
     struct op *op;
     struct queue link; /* in sockets->send_pool */
-    uint32_t sent;     /* the bytes of the op that are sent or, with TLS, encrypted */
+    uint32_t sent;     /* how many of the op's bytes have been sent (with TLS: encrypted) */
     uint32_t slice;    /* with TLS, the size of the slice that is being sent */
     uint32_t tries;
 };
@@ -79,7 +79,7 @@ struct sockets {
     const struct credentials *credentials; /* NULL if the node has no certificate */
     uint8_t *decrypted;    /* the shared buffer for decrypted bytes, BUFFER_BYTES long */
     uint64_t slices_bytes; /* the total size of the slices that are being sent */
-    uint64_t expiry_s;     /* no TLS connection has an earlier tls_expiry_s(); UINT64_MAX if none */
+    uint64_t expiry_s;     /* a lower bound on tls_expiry_s() of all connections, or UINT64_MAX */
 };
 
 static void readable_ended(struct task *task, int result);
@@ -226,7 +226,7 @@ static void arrival_refuse(struct sockets *sockets, const struct arrival *arriva
 {
     struct wire_hello_node hello = {.shard_count = 1};
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    /* The core has not checked this client, so it learns nothing about a secured cluster. */
+    /* The core has not checked this client, so do not tell it anything about a secured cluster. */
     if (!shard_secured(sockets->shard))
         shard_hello(sockets->shard, sockets->now, &hello);
     hello.protocol = KHO_PROTOCOL;

@@ -285,7 +285,7 @@ static void supervise(struct node *node, uint32_t started)
             workers_check(node, started);
             credentials_refresh(node, false);
         }
-        /* Whatever ends the wait, the reads below fail harmlessly if they find nothing. */
+        /* The result of poll() is ignored: the reads below fail harmlessly if nothing is ready. */
         poll(watched, KHO_COUNT_OF(watched), (int)((node->next_check_ns - now_ns) / 1000000) + 1);
         ssize_t len = read(mailbox_state_eventfd(node->mailboxes), &wakeups, sizeof wakeups);
         (void)len;

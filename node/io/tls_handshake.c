@@ -35,8 +35,8 @@ enum {
     STARTED_MAX = 128,
     STARTED_PER_SOURCE_MAX = 32,
     TIMEOUT_S = 10,
-    /* After this time, a started handshake may have to give its place to another source. It is also
-     * the time that a client has to read an alert. */
+    /* After this many seconds, a started handshake may be dropped to make room for another source.
+     * A client also has this long to read a TLS alert. */
     GRACE_S = 1,
     TICK_MS = 100,
     RECEIVE_BYTES = 16 << 10
@@ -64,8 +64,8 @@ struct pending {
      * delay of a busy node does not count against the client. */
     uint64_t deadline_ns, started_ns;
     bool responded;
-    /* These hold the socket's first bytes while it waits, and then the decrypted HELLO. The extra
-     * byte reveals a client that does not wait for the node's HELLO. */
+    /* The socket's first bytes while it waits, and later the decrypted HELLO. The extra byte
+     * detects a client that sends more before it has received the node's HELLO. */
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE + 1];
     size_t len;
 };
@@ -85,7 +85,7 @@ struct tls_handshaker {
     /* The rest belongs to the handshake thread. */
     struct queue started; /* the handshakes in progress, oldest first */
     uint32_t started_count;
-    uint64_t polled_ns; /* the input that had arrived by this time has been handled */
+    uint64_t polled_ns; /* all input that arrived before this time has been handled */
     struct listen_log logs[KHO_COUNT_OF(logged_causes) + 1];
 };
 
@@ -136,8 +136,8 @@ static void waiting_remove(struct tls_handshaker *handshaker, struct pending *pe
     handshaker->waiting_count--;
 }
 
-/* Queues a socket. Returns the socket for which there is no room, which may be this one, or
- * NULL. */
+/* Queues a socket. If there is no room, returns the socket to drop, which may be the new one.
+ * Otherwise returns NULL. */
 static struct pending *waiting_add(struct tls_handshaker *handshaker, struct pending *pending)
 {
     struct source *longest = pending->source = source_get(handshaker, &pending->peer);
@@ -171,7 +171,7 @@ static struct source *source_next(const struct tls_handshaker *handshaker)
     return next;
 }
 
-/* Returns true if the source may start a handshake, if necessary in place of the oldest one. */
+/* Returns true if the source may start a handshake, if necessary by replacing the oldest one. */
 static bool source_has_room(const struct tls_handshaker *handshaker, const struct source *source)
 {
     if (handshaker->started_count < STARTED_MAX)

@@ -22,8 +22,8 @@
 static const uint64_t LOG_INTERVAL_NS = 10ull * 1000 * 1000 * 1000;
 
 static const struct kind {
-    uint32_t roles;  /* the roles that need no right, besides admin */
-    uint32_t rights; /* each of these rights on the collection is enough */
+    uint32_t roles;  /* the roles, besides admin, that are allowed without any right */
+    uint32_t rights; /* any one of these rights on the collection allows the access */
     const char *action;
 } KINDS[ACCESS_KINDS] = {
     [ACCESS_ADMIN] = {0, 0, "send an admin's request"},
@@ -43,13 +43,13 @@ static const struct kind {
     [ACCESS_PROGRESS] = {ROLE(AUDITOR), KHO_RIGHT_ERASE, "check erasures"},
 };
 
-/* The kind of each request type. request_kind() has the exceptions. */
+/* The access kind that each request type needs. request_kind() handles the exceptions. */
 static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_MAP] = ACCESS_CONNECT,
     [WIRE_FLUSH] = ACCESS_CONNECT,
     [WIRE_CLOCK] = ACCESS_CONNECT,
 
-    /* Each key of these requests is also checked, for the ACCESS_* kind in the comment. */
+    /* In these requests, each key is also checked, for the ACCESS_* kinds named on the right. */
     [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER, or OBSERVE for a key hash of zero */
     [WIRE_READ] = ACCESS_CONNECT,         /* HEADER or READ by key, LIST by fingerprint */
     [WIRE_PREPARE] = ACCESS_CONNECT,      /* DELETE, or READ if it is attested */
@@ -368,7 +368,7 @@ int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_
         if (status != 0)
             return status;
     }
-    /* This precedes the access check, because a denied key would have to be logged too. */
+    /* Refuse before checking access, because a denial would need an audit entry too. */
     struct auditing *auditing = &server_of(conn)->auditing;
     if (auditing->refusing && policy->audited && kind != ACCESS_OBSERVE) {
         auditing->refusals += !auditing->key_refused;

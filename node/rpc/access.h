@@ -13,7 +13,7 @@
 
 /* What a request does. access.c has the roles and the rights that allow each kind. */
 enum access_kind {
-    ACCESS_ADMIN = 0, /* the default, for which no other role and no right is enough */
+    ACCESS_ADMIN = 0, /* the default; only an admin is allowed */
     ACCESS_CONNECT,   /* what every client needs, such as getting the map */
     ACCESS_OBSERVE,   /* getting statistics */
     ACCESS_REPORT,    /* telling the node the cluster's time and epoch */

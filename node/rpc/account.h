@@ -17,7 +17,7 @@ enum { ACCOUNT_SIGNATURE_OPERATIONS = 100 };
  * bucket can be in debt. Its level is derived from `empty_ns`, so no timer has to refill it. */
 struct token_bucket {
     uint64_t rate;     /* tokens per second for the whole node, or 0 for no limit */
-    uint64_t empty_ns; /* when it has exactly 0 tokens; before that time, it is in debt */
+    uint64_t empty_ns; /* when the bucket has exactly 0 tokens; until then it is in debt */
 };
 
 struct account {
@@ -25,13 +25,13 @@ struct account {
     struct principal principal;
     uint32_t references;  /* the connections that point to it, including refused ones */
     uint32_t connections; /* of those, the ones that were neither refused nor evicted */
-    bool limited;         /* one of the buckets has a rate */
-    uint64_t used_ns;     /* when it last connected or was denied something */
+    bool limited;         /* at least one of the token buckets has a rate limit */
+    uint64_t used_ns;     /* when the principal last connected or was denied access */
     uint64_t denials, denied_ns;
     uint64_t denials_audited; /* the denials that the audit log has recorded or summarised */
     uint64_t next_log_ns;     /* when its next denial may be logged */
     struct token_bucket operations, bytes;
-    uint64_t throttled_ns, throttled_until_ns; /* the sum of its pauses, and the last one's end */
+    uint64_t throttled_ns, throttled_until_ns; /* total time paused; when the last pause ends */
     uint64_t audit_bytes;                      /* the bytes of audit log it uses (auditing.c) */
     bool collecting;                           /* it has an AUDIT request in flight */
     uint64_t memory_bytes;                     /* scratch space for admission_reclaim_memory() */
@@ -43,7 +43,7 @@ struct accounts {
     uint32_t shard_count; /* the shards among which a limit is divided */
     uint64_t throttled_ns;
     /* The earliest end of the pauses that account_throttled() has reported, or UINT64_MAX. The
-     * server resets it in each step, before it retries all that is paused. */
+     * server resets it in each step, before it retries the paused work. */
     uint64_t resume_ns;
 };
 

@@ -28,10 +28,10 @@ static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
 
 /* How long a connection must have waited for memory before others are closed for it. */
 static const uint64_t RECLAIM_AFTER_NS = SECOND_NS;
-/* A principal loses memory to another only if half of its use exceeds the other's by this much. */
+/* Memory is reclaimed only if half of the largest user's memory exceeds the claimant's by this. */
 enum { RECLAIM_MIN_BYTES = 1 << 20 };
 
-/* One search for a connection to evict examines at most this many. */
+/* One search for a connection to evict examines at most this many connections. */
 enum { EVICT_SEARCH_MAX = 64 };
 
 static uint32_t clients_max(const struct server *server)
@@ -101,7 +101,7 @@ static bool evict_idle(struct server *server, const struct account *claimant)
 }
 
 /* Evicts a connection, preferably an idle one, of the restricted principal with the most
- * connections, if that leaves it more than `claimed` of them. Returns true if it evicted one. */
+ * connections, provided that it keeps more than `claimed`. Returns true if it evicted one. */
 static bool evict_from_largest(struct server *server, uint32_t claimed)
 {
     struct conn *victim = NULL;
@@ -162,7 +162,7 @@ static uint64_t memory_of(const struct conn *conn)
            conn->unsent_bytes;
 }
 
-/* Sets `memory_bytes` in all accounts. Returns the restricted one that holds most, or NULL. */
+/* Sets `memory_bytes` in all accounts. Returns the largest restricted account, or NULL. */
 static const struct account *largest_memory_user(struct conn_shared *shared)
 {
     const struct account *largest = NULL;
@@ -185,7 +185,7 @@ bool admission_reclaim_memory(struct server *server, const struct account *claim
     const struct account *largest = largest_memory_user(&server->shared);
     if (largest == NULL || largest->memory_bytes / 2 < claimant->memory_bytes + RECLAIM_MIN_BYTES)
         return false;
-    /* Close that principal's larger connections until a quarter of its memory is freed. */
+    /* Close that principal's connections of at least average size, to free 1/4 of its memory. */
     uint64_t freed = 0, average = largest->memory_bytes / largest->references;
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);

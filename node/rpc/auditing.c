@@ -14,7 +14,7 @@
 /* A principal is refused once its use of the log exceeds this multiple of the remaining space. */
 enum { SHARE_FACTOR = 8 };
 
-/* AS_EVENT is 0, so that a type which the table lacks is logged. */
+/* AS_EVENT is 0, so a request type that is missing from the table is logged as an event. */
 enum treatment { AS_EVENT = 0, EXEMPT, BY_KEY, BY_RANGE };
 
 static const struct request_type {
@@ -69,7 +69,7 @@ void auditing_apply_map(struct server *server)
     audit_log_apply_map(log, map, server->shared.now);
 }
 
-/* Subtracts the bytes that the log has freed from the principals' use, in proportion to it. */
+/* Subtracts the freed bytes from the principals' log usage, in proportion to each one's usage. */
 static void credit_freed(struct accounts *accounts, struct audit_log *log)
 {
     double total = 0;
@@ -274,7 +274,7 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
 void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                      const struct store_entry *entries, const int32_t *statuses, uint32_t count)
 {
-    /* If the log refuses this frame, nothing was written to an audited collection. */
+    /* If auditing refuses this frame, the frame has written nothing to an audited collection. */
     if (!is_auditing(server_of(conn)) || server_of(conn)->auditing.refusing)
         return;
     for (uint32_t i = 0; i < count; i++)

@@ -387,7 +387,7 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     if (conn->unsent_bytes == 0)
         conn->last_progress_ns = shared->now.mono_ns;
     conn->unsent_bytes += header.length;
-    /* Charge only a listing's entries to the rate limit; others were charged with the request. */
+    /* Only listings are charged per response entry here. Other entries were charged on arrival. */
     bool listing = header.type == WIRE_LIST || header.type == WIRE_CHANGES ||
                    header.type == WIRE_STREAM || header.type == WIRE_DIGEST;
     conn_charge(conn, listing ? header.count : 0, header.length);

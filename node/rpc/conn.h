@@ -27,7 +27,7 @@ enum {
     /* The limit on buffered input, which may still arrive after reading pauses. */
     CONN_INPUT_MAX = 1 << 20,
     CONN_RIGHTS_CACHED = 8, /* the collections for which a connection remembers its rights */
-    CONN_AUDIT_CACHED = 4   /* the kinds of access for which it remembers its audit entries */
+    CONN_AUDIT_CACHED = 4   /* the audit CLIENT entries that a connection caches */
 };
 
 enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
@@ -36,14 +36,14 @@ enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
  * into a frame, and therefore travels in several DATA frames. */
 enum conn_wait {
     CONN_WAIT_NOTHING = 0,
-    CONN_WAIT_OWN_LIMIT,  /* it has too much in flight or unsent; it resumes at half the limit */
+    CONN_WAIT_OWN_LIMIT,  /* too much is in flight or unsent; reading resumes at half the limit */
     CONN_WAIT_STORE,      /* the store has no capacity for more writes */
     CONN_WAIT_BUDGET,     /* the buffer budget is exhausted */
     CONN_WAIT_LARGE,      /* there is no memory for another large value */
-    CONN_WAIT_SIGNATURES, /* this step has made or checked enough signatures */
+    CONN_WAIT_SIGNATURES, /* this step has reached its limit of signature operations */
     CONN_WAIT_POOL,       /* the pool of requests is exhausted */
     CONN_WAIT_AUDIT,      /* the audit log is slow, or its buffer is full (auditing.h) */
-    CONN_WAIT_RATE        /* its service has exceeded its rate limit (account.h) */
+    CONN_WAIT_RATE        /* the client has exceeded its rate limit (account.h) */
 };
 
 /* The state that all connections of a shard share. */
@@ -87,17 +87,17 @@ struct read_slot;
 struct conn {
     struct conn_shared *shared;
     int32_t handle;
-    uint8_t phase;         /* enum conn_phase */
-    uint8_t ops_in_flight; /* the number of ops in flight */
-    uint8_t wait_reason;   /* enum conn_wait */
-    bool receiving;        /* whether the last OP_RECEIVE told the driver to read from the socket */
+    uint8_t phase; /* enum conn_phase */
+    uint8_t ops_in_flight;
+    uint8_t wait_reason; /* enum conn_wait */
+    bool receiving;      /* whether the last OP_RECEIVE told the driver to read from the socket */
     bool want_receiving;
     bool receive_op_in_flight;
     bool send_in_flight;
     bool close_issued;
     bool admitted;        /* counted in shared->admitted_count */
     bool accepts_notices; /* the client accepts NOTICE frames */
-    bool admin;           /* it connected as an admin, and has sent no user put or get since */
+    bool admin; /* the client connected as an admin, and has sent no user put or get since */
     /* Its jobs (job.h) wait for a read slot or for memory, so `work_link` is in server->starved. */
     bool starved;
     bool awaits_audit; /* a job waits for the audit log, rather than for a slot or memory */
@@ -109,8 +109,8 @@ struct conn {
     struct account *account;
     struct conn_rights rights;
     struct conn_audit audit;
-    bool map_served;          /* its first MAP request, which no rate limit delays, was served */
-    struct queue lru_link;    /* in shared->lru */
+    bool map_served;       /* the first MAP request, which is exempt from rate limits, was served */
+    struct queue lru_link; /* in shared->lru */
     struct queue dirty_link;  /* in shared->dirty */
     struct queue closed_link; /* in shared->closed */
     struct queue paused_link; /* in server->paused */

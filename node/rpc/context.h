@@ -54,7 +54,7 @@ struct health {
     uint64_t disk_checked_op_ns;
 
     uint64_t
-        writes_waiting_since_ns; /* since when writes have waited without progress; 0: none wait */
+        writes_waiting_since_ns; /* when writes began to wait without progress; 0 if none wait */
     uint64_t writes_durable_sequence; /* the durable sequence at that time */
 
     /* When the current series of refused clients began. A series ends after REFUSAL_GAP_NS
@@ -86,7 +86,7 @@ struct auditing {
     uint64_t refusals;
     uint64_t entry;      /* identifies the frame's or the job's last KEYS entry; 0 if it has none */
     struct request *job; /* the audited listing that is running, or NULL */
-    struct audit_key job_from; /* its cursor at the start of this run */
+    struct audit_key job_from; /* that listing's cursor when its current run began */
     struct request *reading;   /* the AUDIT request that uses the log's reader, or NULL */
 };
 
@@ -100,7 +100,7 @@ struct server {
 
     struct queue free_requests;
     struct queue request_chunks; /* the allocations that make up the request pool */
-    uint32_t requests_in_flight; /* the number of requests in flight */
+    uint32_t requests_in_flight;
     uint32_t requests_allocated;
 
     struct queue
@@ -136,11 +136,11 @@ struct server {
     struct health health;
     struct metrics metrics;
 
-    /* Connections evicted and refused since the last log line, and when the next may be written. */
+    /* Evictions and refusals since the last log line, and the earliest time for the next line. */
     uint64_t evictions, refusals, limit_log_ns;
     uint64_t reclaim_log_ns; /* when the next line about reclaimed memory may be written */
 
-    uint64_t handshakes_failed; /* shard_report_tls() sets this and certificate_rejected */
+    uint64_t handshakes_failed; /* set by shard_report_tls(), as is certificate_rejected */
     bool certificate_rejected;
 
     uint64_t access_epoch; /* the epoch of the map that access_apply_map() has applied */
@@ -150,7 +150,7 @@ struct server {
 
     bool stopping;
     uint64_t refused_count; /* requests and connections refused since the start */
-    /* The monotonic second in which `malformed_logged` lines were written. */
+    /* The current second of the monotonic clock, and the malformed frames logged in it. */
     uint64_t malformed_second;
     uint32_t malformed_logged;
     uint64_t malformed_unlogged; /* malformed frames that were not logged since the last line */

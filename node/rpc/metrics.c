@@ -36,7 +36,7 @@ void metrics_frame_begin(struct metrics *metrics, const struct wire_header *head
                          uint64_t received_ns)
 {
     enum wire_operation operation = operation_of(header->type);
-    /* A listing or a stream adds its entries as it sends them. */
+    /* The entries of a listing or a stream are counted later, as they are sent. */
     bool has_keys = operation <= WIRE_OPERATION_PROBE;
     metrics->frame = (struct tally){.received_ns = received_ns,
                                     .entries = has_keys ? header->count : 0,

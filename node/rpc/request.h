@@ -16,15 +16,15 @@ struct request {
     uint16_t count;
     uint8_t type;
     uint8_t flags;
-    struct tally tally;     /* what request_end() counts */
+    struct tally tally;     /* this request's metrics, which request_end() records */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
     uint64_t mark;          /* PREPARE, FENCE, CHANGES: the promise mark to wait for */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
     int32_t error;          /* the error for the whole request, or 0 */
     uint32_t pending_count; /* entries (READ) or changes (admin requests) that are still pending */
-    uint32_t reads_in_flight; /* reads in flight */
-    uint32_t slots_held;      /* slots held: reads in flight, and results not yet written */
-    uint8_t *body;            /* the request body, a large value being assembled, or a response */
+    uint32_t reads_in_flight;
+    uint32_t slots_held; /* slots held: reads in flight, and results not yet written */
+    uint8_t *body;       /* the request body, a large value being assembled, or a response */
     uint32_t body_len;
     uint32_t body_size; /* the allocated size of `body` */
     bool body_is_large; /* `body` is counted in budget.large_used */
@@ -39,9 +39,9 @@ struct request {
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t page_batches; /* CHANGES: this page's batches, each at most one store_changes() */
-    uint64_t last_high;    /* a group's LIST: the highest fingerprint_high of its range */
-    uint64_t after;        /* CHANGES: the counter above which versions are listed */
+    uint32_t page_batches; /* CHANGES: the number of batches listed in this page */
+    uint64_t last_high;    /* LIST of a group: the highest fingerprint_high in the group */
+    uint64_t after;        /* CHANGES: only versions with a higher counter are listed */
     bool audited;          /* READ: an accepted entry is in an audited collection */
     uint32_t replicas;     /* LIST, CHANGES: the collection's replica count */
 

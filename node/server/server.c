@@ -332,7 +332,7 @@ void server_tick(struct server *server)
             KHO_CONTAINER_OF(link, struct conn, paused_link)->wait_reason == CONN_WAIT_LARGE;
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
-        /* Sweeps continue as long as there is a certificate that can expire. */
+        /* A certificate can expire, so keep sweeping while any connection has one. */
         access_close_expired(conn);
         sweep_again |= conn->peer.role != KHO_ROLE_NONE;
         bool sending_value = conn->phase == CONN_OPEN && !queue_empty(&conn->incoming_values);

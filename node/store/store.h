@@ -190,7 +190,7 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
 
 /* Prefetches what store_promise() will touch. */
 void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key);
-/* Who asks for a promise (R11). */
+/* Describes the client that asks for a promise (R11). */
 struct store_proposer {
     bool restricted; /* the tighter limits on ballots apply, and `insist` has no effect */
     /* For a promise that will be signed: the attested version of the record to rewrite. It replaces

@@ -10,7 +10,7 @@
 
 static_assert((int)STORE_CHANGES_MAX >= (int)INDEX_BUCKET_MAX, "a batch holds a whole bucket");
 
-/* The ring takes at most 1/256 of the shard's memory, and none of what the store needs to work. */
+/* The ring takes at most 1/256 of the shard's memory, and must leave 1/32 free for the store. */
 void store_changes_prepare(struct store *store)
 {
     struct store_state *shared = &store->shared;
@@ -55,7 +55,7 @@ static void changes_insert(struct store_changes *changes, uint32_t partition,
     entries[at] = store_list_entry(partition, entry);
 }
 
-/* Fills the batch with all changes of a table. Returns false if the ring does not know them. */
+/* Fills the batch with all changes of a table. Returns false if the ring cannot list them all. */
 static bool changes_from_ring(const struct store_state *shared, uint32_t collection,
                               uint32_t partition, uint64_t after, struct store_changes *changes)
 {

@@ -34,7 +34,7 @@ struct store {
     struct map_install map_install;
     struct atomic_file manifest_file;
     uint64_t writing_generation; /* generation of the manifest write in flight */
-    /* After a rotation, the first generation of the manifest under the new master key; else 0. */
+    /* After a key rotation, the first manifest generation that uses the new master key; else 0. */
     uint64_t current_key_generation;
     uint64_t manifest_retry_ns;
     uint64_t manifest_checkpoint_offset; /* the checkpoint's offset in the file being written */
@@ -54,11 +54,11 @@ struct store {
     uint64_t memory_max;
     struct promises promises;
     struct logical_clock clocks[LOGICAL_CLOCKS];
-    bool lead_logged;           /* a log line has said that the version clock is ahead */
+    bool lead_logged;           /* the warning that the version clock is ahead has been logged */
     uint64_t promises_retry_ns; /* when to retry allocating the promise table; 0 if none failed */
     struct {
         uint64_t durable, writing; /* the mark on disk, and the mark being written */
-        int error;                 /* why the last write of the manifest failed, or 0 */
+        int error;                 /* the error of the last manifest write, or 0 */
     } mark;                        /* the promise mark (store_promise.c) */
     struct {
         uint64_t check_ns; /* when store_erasure_step() next checks the schedule */

@@ -22,14 +22,14 @@ static const uint64_t TABLE_RETRY_NS = 1000000000ull;
 
 /* --- The promise mark ------------------------------------------------------------------------- */
 
-/* Keeps the promise mark ahead of `counter`, raising it when under half the wanted lead is left. */
+/* Keeps the promise mark ahead of `counter`. The mark is raised once its lead has halved. */
 static void mark_advance(struct store *store, uint64_t counter, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     uint64_t not_ahead = kho_min(counter, version_counter_at(now.wall_ms));
     uint64_t wanted = kho_max(not_ahead + version_counter_at(MARK_AHEAD_MS),
                               counter + version_counter_at(MARK_AHEAD_MIN_MS));
-    KHO_ASSERT(store->phase == STORE_READY); /* a stopping shard has lowered its mark */
+    KHO_ASSERT(store->phase == STORE_READY); /* a stopping shard may have lowered its mark */
     KHO_ASSERT(counter <= store->promises.ceiling);
     if (shared->manifest.promise_mark >= counter + (wanted - counter) / 2)
         return;

@@ -206,7 +206,7 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
-    /* A repeated write (order 0) is not refused, or its writer might think no replica has it. */
+    /* Do not refuse a repeated write (order == 0): its writer could conclude that it had failed. */
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))
         return KHO_EPROMISED;

@@ -74,7 +74,7 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
     handle_status_stats(server, stats);
     if (server->env->process_stats != NULL)
         server->env->process_stats(stats);
-    health_check(server); /* so that the log is consistent with the response */
+    health_check(server); /* so that the logged conditions match the response */
     uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE + WIRE_METRICS;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
@@ -259,7 +259,7 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
     if (len < WIRE_MAP_PUSH_HEADER || body[16] > KHO_PUSH_RELAY ||
         memcmp(body + 17, reserved, 7) != 0)
         return FRAME_MALFORMED;
-    /* Any client may relay a map, and checking it can take milliseconds, so relays take turns. */
+    /* Any client may relay a map. A check takes milliseconds, so allow only one relay per step. */
     bool takes_turn = access_restricted(conn) && !KHO_MUTATION(relays_unbounded);
     if (takes_turn && !backpressure_check_signatures(conn))
         return FRAME_WAIT;

@@ -16,7 +16,7 @@
 #include "node/rpc/context.h"
 
 /* Initialises the estimate of the cluster's time (wire.h) from the shard's own clock. Skew is
- * therefore reported only if that clock later jumps, or if a client reports it. */
+ * therefore detected only if that clock later jumps, or if a client reports the skew. */
 void health_start(struct health *health, struct kho_now now);
 
 /* Times a disk operation from when the driver takes it until it completes. */

@@ -19,11 +19,11 @@
 /* A page ends after this many batches (about 2 million index entries) even if it lists few changes,
  * so that the client sees the progress of a long listing. */
 enum { CHANGES_BATCHES_MAX = 1 << 16 };
-/* Allows for the difference between this node's clock and the time that a client has derived. */
+/* A margin for the difference between this node's clock and a client's estimate of the time. */
 enum { CHANGES_LEAD_MARGIN_MS = 1000 };
 
 /* Returns the highest fence that a client may set. If the version clock is only slightly ahead,
- * writers still use the wall clock (R15). The fence must too, or it would refuse their ballots. */
+ * writers use the wall clock (R15). So must the fence, or it would refuse their ballots. */
 static uint64_t changes_fence_limit(const struct store *store, struct kho_now now)
 {
     uint64_t time_ms = store_clock(store, LOGICAL_VERSION, now);

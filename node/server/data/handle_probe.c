@@ -80,7 +80,7 @@ enum frame_result handle_probe(struct conn *conn, const struct wire_header *head
         probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_REQUEST, group,
                     to + (size_t)i * WIRE_PROBE_RESPONSE);
     }
-    /* An entry has no status, so the whole frame must fail for the client to learn the cause. */
+    /* A response entry has no status field, so an audit error must fail the whole frame. */
     int status = auditing_frame_status(conn);
     if (status == 0)
         conn_frame_added(conn, bytes, header->count);

@@ -135,8 +135,8 @@ static uint64_t prepare_entries(struct conn *conn, const struct wire_header *hea
     return mark;
 }
 
-/* Counts the promises among encoded responses. Unless the durable promise mark covers them, they
- * become refusals and lose their signatures. */
+/* Counts the promises in the encoded responses. If the durable promise mark does not cover them
+ * (`covered` is false), it turns them into refusals without signatures. */
 static void prepare_confirm(const struct request *request, uint8_t *responses, bool covered)
 {
     struct server *server = server_of(request->conn);
@@ -263,7 +263,8 @@ static void clock_report(struct conn *conn, const struct wire_header *header)
     conn_frame_end(conn, 0, 0);
 }
 
-/* Raises the logical clocks to a statement's. If it is not ahead, no signature is checked. */
+/* Raises the logical clocks to those in a CLOCK statement. The signature is checked only if the
+ * statement is ahead. */
 static int clock_adopt(struct conn *conn, const uint8_t *statement)
 {
     struct store *store = server_of(conn)->store;

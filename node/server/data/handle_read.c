@@ -320,7 +320,7 @@ static int read_locate(struct conn *conn, struct access_policy *policy,
     struct server *server = server_of(conn);
     int status =
         access_policy(conn, policy, query->collection, read_kind(query->key_len, query->mode));
-    /* A denied key is located too, for the audit log. */
+    /* Compute the partition of a denied key too, because the audit log needs it. */
     if (query->key_len > 0 && (status == 0 || status == KHO_EDENIED))
         query->partition = key_locate(&policy->keys, query->key, query->key_len, &query->hash);
     if (status < 0)
@@ -514,7 +514,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
     struct access_policy policy = {0};
     struct read_group group;
     uint32_t at = 0, index = 0;
-    /* Set after a whole group missed the cache. The rest is then deferred without a lookup. */
+    /* Set once a whole group misses the cache. Later entries are then deferred without a lookup. */
     bool cache_is_cold = false;
     while (at < len) {
         group.count = 0;

@@ -12,7 +12,7 @@
  * key to the index. */
 #include "node/server/data/quota.h"
 
-/* Rewrites are accepted up to twice the shard's share, or twice this size if that is more. */
+/* A rewrite is accepted up to a usage of 2 * max(the shard's share of the quota, this size). */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
 /* However small its quota is, a collection may have this many bytes of tombstones per shard. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
@@ -61,7 +61,7 @@ static bool values_allow(const struct server *server, const struct store_entry *
     if (record_is_tombstone(record) ||
         !exceeds(store_collection_bytes(server->store, record->collection), share, record))
         return true;
-    /* A write that stores nothing, like the retry of one that has succeeded, is not refused. */
+    /* Do not refuse a write that stores nothing, such as the retry of a successful write. */
     struct wire_probe_response stored = stored_state(server, entry);
     return (stored.state == WIRE_PRESENT || stored.state == WIRE_TOMBSTONE) &&
            version_compare(stored.version, record->version) >= 0;

@@ -29,8 +29,8 @@ static struct erase *erase_of(const struct request *request)
     return (struct erase *)(void *)request->body;
 }
 
-/* Returns 0 if no key can be stored here again in an older version, and logs the keys that it has
- * checked. A collection that the map lacks has been dropped, so its keys count as deleted. */
+/* Returns 0 if this shard can never again store an older version of any of the keys. It logs the
+ * checked keys. A collection that the map lacks has been dropped, so its keys count as deleted. */
 static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
 {
     struct server *server = server_of(conn);

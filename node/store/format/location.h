@@ -25,7 +25,7 @@ enum {
     LOCATION_CLASSES = 64,
     LOCATION_STEP = 512,
     LOCATION_STEPS = 33,               /* number of classes whose bounds increase linearly */
-    LOCATION_SLOTS_MAX = (1 << 20) - 1 /* the last slot would collide with LOCATION_UNKNOWN */
+    LOCATION_SLOTS_MAX = (1 << 20) - 1 /* one more slot would collide with LOCATION_UNKNOWN */
 };
 
 /* Returns the upper bound of a size class, in bytes. */

@@ -165,7 +165,7 @@ struct segment {
         footer_bytes;
     uint64_t stored, logical_bytes; /* sizes of all its blocks and of all its records (usage.h) */
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
-    uint64_t loose_bytes;  /* what packing its records again is expected to save (usage.h) */
+    uint64_t loose_bytes;  /* bytes that repacking its records is expected to save (usage.h) */
     uint64_t checked_ms;
     struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
@@ -178,7 +178,7 @@ struct segment {
     bool needs_rewrite;
     /* Startup could not read all of the segment, so it may hold records that the index lacks. */
     bool partly_unread;
-    bool read_retried;  /* compaction failed to read some live records; the next failure is final */
+    bool read_retried;  /* compaction has failed once to read live records; it retries only once */
     bool uncompactable; /* compaction cannot empty the segment */
     /* Compaction skips the segment until this time, after a lack of memory or disk space, or a
      * failed read. */
@@ -187,7 +187,7 @@ struct segment {
     bool purge_unchecked;
     /* The segment holds an older version of a key whose tombstone is old enough to purge. */
     bool has_shadowed;
-    /* Compaction wants to pack its records, so the log must leave it although it is not full. */
+    /* Compaction wants to repack this segment, so the log must seal it before it is full. */
     bool seal_early;
     uint8_t state;         /* enum segment_state */
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
@@ -311,7 +311,6 @@ int manifest_set_partitions(struct manifest *manifest, uint32_t partitions);
 /* Undoes manifest_set_partitions(), and removes all watermarks and markers. */
 void manifest_unset_partitions(struct manifest *manifest);
 
-/* Returns true if the shard is encrypted. */
 static inline bool manifest_encrypts(const struct manifest *manifest)
 {
     return manifest->keyring != NULL;
@@ -387,7 +386,6 @@ int manifest_add_segment(struct manifest *manifest, const struct segment *segmen
 bool manifest_has_segments(const struct manifest *manifest);
 /* Returns true if the segment with this id has a known damaged range. */
 bool manifest_has_damage(const struct manifest *manifest, uint64_t segment);
-/* Returns the number of damaged ranges that are known. */
 uint32_t manifest_damage_count(const struct manifest *manifest);
 /* Removes all damaged ranges of the segment with this id. */
 void manifest_drop_damage(struct manifest *manifest, uint64_t segment);

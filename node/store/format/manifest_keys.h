@@ -29,8 +29,8 @@
 
 enum { MAP_TAG_SIZE = CIPHER_KEY_SIZE };
 
-/* Draws the nonce prefix, and the map key of a new shard. Call it in each start with a master key,
- * before anything is written. */
+/* Generates a random nonce prefix and, for a new shard, the map key. If there is a master key, call
+ * it at each startup before anything is written. */
 void manifest_keys_start(struct manifest *manifest);
 struct cipher_key manifest_map_tag(const struct manifest *manifest, const struct map *map);
 /* Stores the tag and epoch of a durable map in the manifest. Returns true if they changed. */
@@ -38,7 +38,7 @@ bool manifest_record_map(struct manifest *manifest, const struct map *map);
 /* Returns true if the shard may start with this map. `rest` is what follows the map in its file. */
 bool manifest_accepts_map(const struct manifest *manifest, const struct map *map,
                           struct crypto_bytes rest);
-/* Gives a new segment its data key, if it is encrypted. */
+/* Generates a random data key for a new segment, if the segment is encrypted. */
 void manifest_draw_key(const struct manifest *manifest, struct segment *segment);
 
 /* The remaining functions are for manifest.c. */

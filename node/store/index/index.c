@@ -20,7 +20,7 @@
 #include <internal/proto/record.h>
 
 enum {
-    /* The charge per reserved entry: the entry, its hash byte, and its share of a freshly split
+    /* The memory reserved per index entry: the entry, its hash byte, and its share of a newly split
      * bucket and of new slabs. */
     RESERVE_BYTES = 48,
     DIGESTED_BYTES = 21,
@@ -54,7 +54,7 @@ struct index {
     uint32_t partitions;
     uint32_t group_bits; /* this many low bits of a partition select its group */
     uint32_t collection_count;
-    uint32_t collection_capacity;   /* allocated elements; above the count after a drop */
+    uint32_t collection_capacity; /* allocated length of `collections`; a drop does not shrink it */
     struct collection *collections; /* sorted by id */
     struct index_digest totals;
     uint32_t reserved;

@@ -19,7 +19,7 @@
 enum {
     OBJECT_SIZE_MIN = 8,  /* a free object holds an owner and a free-list link */
     SLAB_HEADER = 48,     /* offset of the first object */
-    USED_PER_FREE = 1024, /* one free object is allowed per this many in use, plus one slab */
+    USED_PER_FREE = 1024, /* a pool may have one free object per this many used, plus one slab */
     EVACUATION_CANDIDATES = 8,
     SLAB_IDS_INITIAL = 64,
     OFFSET_NEXT = 4 /* offset of the free-list link in a free object */
@@ -143,7 +143,6 @@ static bool slab_add(struct slab_allocator *allocator, struct slab_pool *pool)
     return true;
 }
 
-/* Releases an empty slab to the heap. */
 static void slab_drop(struct slab_allocator *allocator, struct slab_pool *pool, struct slab *slab)
 {
     KHO_ASSERT(slab->used == 0);

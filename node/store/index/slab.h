@@ -58,7 +58,7 @@ struct slab_pool {
     struct queue partial; /* slabs with free objects; allocation uses the first */
     struct queue link;    /* in the `fragmented` list while the pool has too many free objects */
     struct slab *evacuating;
-    uint32_t evacuation_index; /* objects of the evacuated slab from this index on are free */
+    uint32_t evacuation_index; /* in `evacuating`, all objects from this index on are free */
     uint32_t used;
     uint32_t capacity;
 };

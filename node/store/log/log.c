@@ -318,7 +318,7 @@ int log_append_block(struct log *log, const struct store_entry *entries, uint32_
 bool log_accepts_copies(const struct log *log)
 {
     /* The log has `in_flight_max` + 2 commit buffers. If fewer than `in_flight_max` are in flight
-     * and none waits in `ready`, one is therefore always available for the copies. */
+     * and none waits in `ready`, a buffer is always available for the copies. */
     return !log->shared->read_only && log->in_flight_count < log->in_flight_max &&
            queue_empty(&log->ready);
 }

@@ -28,13 +28,12 @@ enum {
     LOG_BUCKETS = 1 << 13
 };
 
-/* A link in a hash chain of the records in flight (log_inflight.c). An empty filter ends a chain.
- */
+/* A link in a hash chain of the records in flight (log_inflight.c). `filter` is 0 at the end. */
 struct pending_link {
     uint32_t sequence; /* the low bits of the sequence of the record's commit */
     uint32_t slot : 5;
     uint32_t entry : 12;
-    uint32_t filter : 15; /* each key in the chain from here on sets one of these bits */
+    uint32_t filter : 15; /* a Bloom filter of the keys in the rest of the chain */
 };
 
 /* A record that the log has accepted but not yet applied, with the fields of its future index

@@ -47,7 +47,7 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
         location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
     int put = index_put_if_newer(log->index, p->collection, p->partition, &entry, &exists, &old);
     if (put < 0)
-        return false; /* the reservation is within --memory, but the allocation failed */
+        return false; /* the memory was reserved in the budget, but the heap is exhausted */
     const struct index_entry *newest = put == 1 ? &entry : &old;
     if (newest->tombstone)
         usage_note_tombstone(&log->shared->manifest, p->partition, newest->version.counter);

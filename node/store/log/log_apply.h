@@ -11,7 +11,6 @@ void log_completed(struct log *log, struct op *op, struct kho_now now);
  * retries immediately, and commits that still cannot be applied are left for the next start, which
  * finds them on disk. */
 void log_apply_retry(struct log *log, bool final_attempt, struct kho_now now);
-/* Handles the completion of a footer's write. */
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now);
 /* Enters a written record into the index. Returns false without changing anything if there is no
  * memory. */

@@ -120,7 +120,7 @@ static void reuse_failed(struct prealloc *prealloc, int error)
         env_log(shared->env, EVENT_WARNING, "cannot reuse segment-%016llx: %s; creating a new file",
                 (unsigned long long)prealloc->recycled_id,
                 state_error_text(error, text, sizeof text));
-    shared->stray_files += error == -EIO; /* the file may have either name */
+    shared->stray_files += error == -EIO; /* the file may have its old or its new name */
     if (error != 0 && error != -ENOENT && shared->spare_segment_id == 0) {
         shared->spare_segment_id = prealloc->recycled_id;
         shared->recycling_fails = true;
@@ -196,7 +196,7 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
                                     .size = shared->options.segment_bytes,
                                     .created_ms = now.wall_ms,
                                     .alignment = shared->options.alignment};
-    const struct segment segment = {.id = prealloc->id}; /* its header needs no data key */
+    const struct segment segment = {.id = prealloc->id}; /* a segment header needs no data key */
     struct identity identity = manifest_segment_identity(&shared->manifest, &segment);
     prealloc->zeroed = 0;
     segment_header_encode(&header, &identity, prealloc->buffer);

@@ -16,7 +16,7 @@ static const uint64_t BURST_NS = 10000000ull;
 static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
 static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a victim is postponed */
 /* A loose segment is sealed early once clients have been idle for SEAL_IDLE_NS, at most once per
- * SEAL_INTERVAL_NS. Each time costs a new segment, and another copy of already packed records. */
+ * SEAL_INTERVAL_NS. Each early seal costs a new segment, and copies packed records again. */
 static const uint64_t SEAL_IDLE_NS = 30000000000ull;
 static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
 /* Clients have stopped writing if their last write was this long ago. */
@@ -25,8 +25,8 @@ enum {
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
     RECLUSTER_SLOWDOWN = 4,    /* divides the recluster rate while clients are active */
-    SLOWED_FACTOR = 16,        /* the slowed rate is at least compact_rate divided by this */
-    DEADLINE_FACTOR = 4,       /* an erasure's deadline multiplies compact_rate by at most this */
+    SLOWED_FACTOR = 16,        /* if slowed, the rate is at least compact_rate / SLOWED_FACTOR */
+    DEADLINE_FACTOR = 4,       /* an erasure's deadline may raise the rate to this * compact_rate */
     /* While slowed, the rate is this multiple of the rate that would free space just as fast as
      * clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
@@ -140,8 +140,8 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->sampled_ns = now.mono_ns;
 }
 
-/* Decides why compaction runs, which sets its pace. Returns the victim for that purpose, or
- * MANIFEST_NO_SLOT if only reclustering remains. */
+/* Decides whether compaction frees space, rewrites or reclusters, which determines its rate.
+ * Returns the victim, or MANIFEST_NO_SLOT if only reclustering remains. */
 static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now)
 {
     uint32_t for_space = victim_choose_for_space(compaction->shared, now);
@@ -601,7 +601,7 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
             break;
         block_iter_advance(&compaction->block_iter, &block, &budget);
         compaction->no_memory_since_ns = 0;
-        if (packed_enough(compaction, 0)) /* without a recluster buffer, this loop packs too */
+        if (packed_enough(compaction, 0)) /* without reclustering, copy_block() also packs */
             break;
     }
     uint64_t passed = compaction->block_iter.bytes_traversed - before;

@@ -82,8 +82,8 @@ struct compaction {
     bool urgent;
     bool out_of_space; /* no segment has space for copies */
     bool reclustering; /* the victim is rewritten to sort its records, not to free space */
-    bool rewriting;    /* there is no space to free, so only a rewrite sets the pace */
-    bool rewrite_next; /* the last victim freed space, so the next is chosen for a rewrite */
+    bool rewriting;    /* compaction runs only for a rewrite (rewrite.h), not to free space */
+    bool rewrite_next; /* the next victim should be one that a rewrite needs (rewrite.h) */
     bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */
@@ -95,12 +95,12 @@ struct compaction {
     uint64_t choose_ns;          /* when to choose the next victim */
     uint32_t newest_at_choice;   /* slot of the newest segment when a victim was last chosen */
     uint64_t seal_ns;            /* earliest time to seal the current segment early */
-    uint64_t writing_until_ns;   /* until when clients count as writing, after their last write */
+    uint64_t writing_until_ns;   /* clients count as writing until this time */
     uint64_t next_ns;            /* when the next slice may be processed */
-    uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
+    uint64_t no_memory_since_ns; /* when the current block first lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
-    /* The last load sample: its time, and the totals at that time of the records that clients had
-     * read or written, and of the records and the bytes that they had written. */
+    /* The last load sample: its time, and three totals at that time: records read or written by
+     * clients, records written, and bytes written. */
     uint64_t sampled_ns, sampled_records, sampled_writes, sampled_write_bytes;
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
     /* Bytes of the victim that were read to fill `recluster`, including dead records. */
@@ -138,7 +138,6 @@ void compaction_restart(struct compaction *compaction);
  * when it was buffered (R14). No work is lost, so frequent calls do not keep compaction from
  * ending. */
 void compaction_drop_dead_copies(struct compaction *compaction);
-/* Handles the completion of a read of the block iterator. */
 void compaction_completed(struct compaction *compaction, struct op *op);
 
 #endif

@@ -2,7 +2,8 @@
 #include "node/store/maintenance/recluster.h"
 
 enum {
-    /* The largest `raw`: about one block (45 records of 300 bytes) for each of 4,096 partitions. */
+    /* The maximum size of `raw`: about one block (45 records of 300 bytes) for each of 4,096
+     * partitions. */
     RAW_MAX = 64 << 20,
     RAW_MIN = 256 << 10,
     RECORD_MEAN = 192 /* assumed record size; with smaller ones, `items` fills before `raw` */

@@ -33,7 +33,7 @@ static uint64_t abandoned_file(const struct rewrite *rewrite)
     return 0;
 }
 
-/* Lets compaction retry segments that it kept for lack of a damage marker, once markers exist. */
+/* Lets compaction retry segments that it had to keep because no damage marker could be opened. */
 static void retry_uncompactable(struct store_state *shared, struct kho_now now)
 {
     struct segment *s;

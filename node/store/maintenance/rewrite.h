@@ -22,7 +22,7 @@ struct rewrite {
     struct store_state *shared;
     struct reclaim *reclaim;
     const struct prealloc *prealloc;
-    uint64_t retry_ns; /* when to retry what has failed */
+    uint64_t retry_ns; /* when rewrite_step() next retries failed work */
 };
 
 /* Starts or extends the rewrite, so that it covers all segments below `id`. The id must be at most

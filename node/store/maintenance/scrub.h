@@ -46,7 +46,6 @@ void scrub_fini(struct scrub *scrub);
 void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms);
 void scrub_step(struct scrub *scrub, struct kho_now now);
 uint64_t scrub_deadline(const struct scrub *scrub);
-/* Handles the completion of the scrub's read. */
 void scrub_completed(struct scrub *scrub, struct op *op);
 /* Returns the seconds since the least recently checked segment was checked or created. */
 uint64_t scrub_age(const struct scrub *scrub);

@@ -12,7 +12,7 @@ enum {
     /* A segment with this percentage of loose bytes is compacted even under load. Its records were
      * mostly written one at a time, and take several times the space that they need. */
     VERY_LOOSE_PERCENT = 33,
-    /* An unsealed segment is loose only if its loose bytes reach its size divided by this. */
+    /* An unsealed segment counts as loose only if loose_bytes >= size / OPEN_LOOSE_DIVISOR. */
     OPEN_LOOSE_DIVISOR = 64,
     SMALL_RECORD_BYTES = 2048,   /* records are small if their mean stored size is below this */
     FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */

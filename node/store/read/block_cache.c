@@ -341,8 +341,8 @@ struct cache_block *cache_add(struct cache *cache, uint64_t location, uint32_t d
 
 bool cache_admit(struct cache *cache, uint64_t location)
 {
-    /* The cache counts as full if less than this margin is free. Otherwise the memory that refused
-     * blocks release when they are unpinned would look like room for more blocks. */
+    /* The cache counts as full if less than this margin is free. Otherwise the memory released by
+     * blocks that were not admitted would look like room for more blocks. */
     size_t margin = cache->bytes / 32;
     if (cache->bytes + margin <= cache->bytes_max && may_allocate(cache, margin))
         return true;

@@ -81,8 +81,8 @@ void fetches_fini(struct reader *reader)
             page_release(reader, f->page);
         env_release(env, f->buffer, buffer_bytes(reader, f));
     }
-    /* Free the pages of responses that are still being sent. They are never released if the shard
-     * is destroyed abruptly, as in a simulated crash. */
+    /* Free the pages of responses that are still being sent. Such pages remain only if the shard is
+     * destroyed abruptly, as in a simulated crash. */
     struct queue *link;
     while ((link = queue_pop(&reader->pages)) != NULL)
         page_free(reader, KHO_CONTAINER_OF(link, struct page, link));

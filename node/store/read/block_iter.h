@@ -59,7 +59,6 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
 /* Moves past the block that block_iter_peek() returned, and subtracts its size from `*budget`. */
 void block_iter_advance(struct block_iter *iter, const struct block_iter_item *block,
                         uint64_t *budget);
-/* Handles the completion of the iterator's read. */
 void block_iter_completed(struct block_iter *iter, struct op *op);
 
 #endif

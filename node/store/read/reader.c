@@ -213,8 +213,8 @@ static uint32_t block_size_bound(const struct index_entry *entry)
     uint32_t bytes = location_bytes(entry->location);
     if (entry->value_bytes < BLOCK_RAW_MAX)
         return bytes;
-    /* Add 1 because the index stores a length of exactly 16 MiB as one less. Allow for the longest
-     * key, because the stored key may be a different one with the same fingerprint. */
+    /* Add 1 because the index records a length of exactly 16 MiB as one byte less. Allow for the
+     * longest key, because the stored key may be another key with the same fingerprint. */
     uint32_t single_record_bytes = BLOCK_HEADER + KHO_RECORD_PREFIX_MAX + entry->value_bytes + 1;
     return (uint32_t)kho_min(bytes, single_record_bytes);
 }

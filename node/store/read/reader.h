@@ -44,7 +44,7 @@ struct fetch {
     uint8_t part;
     uint32_t slot;      /* the segment's slot */
     uint64_t first;     /* offset of the first requested block */
-    uint64_t last;      /* offset of the last one; later bytes may be written after the read */
+    uint64_t last;      /* offset of the last requested block; later bytes may not be written yet */
     struct queue reads; /* linked by store_read.link */
     uint8_t *buffer;    /* for blocks of small records */
     bool wide;

@@ -114,7 +114,7 @@ const struct index_entry *entry_sort_run(struct entry_sort *sort, uint32_t prefi
             qsort(sort->sorted + from, end - from, sizeof *sort->sorted, fingerprint_order);
         from = end;
     }
-    /* Sort all groups in one pass, to save a mispredicted branch each. No entry changes group. */
+    /* One call sorts all groups, which avoids a mispredicted branch per group. */
     insertion_sort(sort->sorted, sort->count);
     *ret_count = remove_duplicate_keys(sort->sorted, sort->count);
     sort->count = 0;

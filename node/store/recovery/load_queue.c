@@ -124,7 +124,7 @@ static void level_discard(struct load_queue *queue, struct load_level *level)
 
 static int level_flush(struct load_queue *queue, struct load_level *level);
 
-/* Inserts an entry for which no chunk could be allocated, after the entries that precede it. */
+/* Flushes the level, then inserts `e` directly into the index. Used if no chunk is available. */
 static int level_bypass(struct load_queue *queue, struct load_level *level,
                         const struct load_entry *e)
 {

@@ -39,8 +39,8 @@ struct load_queue {
     struct entry_sort sort;
     uint32_t chunk_entries;
     uint64_t bytes; /* memory that all chunks take */
-    /* The queue may hold `bytes_max`, but only `bytes_allowed` once the shard uses more than
-     * `memory_allowed`. */
+    /* The queue's size limit is `bytes_max`. It drops to `bytes_allowed` while the shard's memory
+     * use is above `memory_allowed`. */
     uint64_t bytes_max, bytes_allowed, memory_allowed;
 };
 

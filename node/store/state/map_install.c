@@ -77,7 +77,7 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         if (shared->metadata_failed)
             error = KHO_EREADONLY;
         else if (map_install->map.epoch < shared->manifest.map_epoch)
-            error = KHO_EBUSY; /* a newer map is stored, but its installation has to be repeated */
+            error = KHO_EBUSY; /* a newer map is on disk, and must be installed again */
         else if ((copy = atomic_file_prepare(&map_install->file,
                                              length + (tagged ? MAP_TAG_SIZE : 0))) == NULL)
             error = -ENOMEM;

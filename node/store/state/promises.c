@@ -167,7 +167,7 @@ static uint32_t hold_index(const struct promises *promises, uint32_t collection)
 
 static void hold_begin(struct promise_entry *entry, uint64_t mono_ns)
 {
-    KHO_ASSERT(entry->hold_start_ms == 0); /* nothing extends a hold */
+    KHO_ASSERT(entry->hold_start_ms == 0); /* a hold is never extended */
     uint16_t start_ms = short_ms(mono_ns);
     entry->hold_start_ms = start_ms != 0 ? start_ms : UINT16_MAX;
 }

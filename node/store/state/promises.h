@@ -32,7 +32,7 @@ enum {
 struct promise_entry {
     uint64_t counter; /* the promised ballot's counter; the top bit marks a reader's promise */
     uint32_t writer;
-    uint16_t tag;           /* bits of the key's hash that did not select the bucket */
+    uint16_t tag;           /* part of the key's hash, to tell the keys in a bucket apart */
     uint16_t hold_start_ms; /* when the hold began (monotonic, modulo 2^16), or 0 for no hold */
 };
 
@@ -42,7 +42,7 @@ struct promise_bucket {
 
 /* The length of one collection's holds. */
 struct promise_hold {
-    uint16_t extra_ms; /* how much longer than PROMISE_HOLD_MS a hold lasts */
+    uint16_t extra_ms; /* a hold lasts PROMISE_HOLD_MS + extra_ms */
     uint16_t set_s;    /* when `extra_ms` was last set, in monotonic time modulo 2^16 */
 };
 
@@ -53,7 +53,7 @@ struct promises {
     struct promise_bucket *buckets; /* `built_in` until promises_grow() succeeds */
     uint32_t bucket_count;
     uint64_t floor;
-    uint64_t ceiling;                /* a floor at this counter would cover all current promises */
+    uint64_t ceiling;                /* no current promise, fence or floor is above this counter */
     uint64_t fences[PROMISE_FENCES]; /* fence counters, indexed by collection id % PROMISE_FENCES */
     struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
     uint32_t region_count; /* 0 if all collections share the whole table */

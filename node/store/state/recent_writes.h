@@ -21,7 +21,7 @@ struct recent_write {
     uint64_t fingerprint_high;
     uint64_t older_bound; /* no older write in the partition has a higher counter */
     uint32_t collection;
-    uint16_t older_distance; /* how many writes ago the partition's previous one was; 0 if gone */
+    uint16_t older_distance; /* ring distance to the partition's previous write; 0 if it is gone */
     uint8_t fingerprint_low;
 };
 

@@ -49,8 +49,8 @@ struct store_state {
     struct shard_env *env;
     struct manifest manifest;
     struct footer_builder
-        pending_footer;          /* records of the current segment that no footer covers yet */
-    uint32_t ops_in_flight;      /* ops in flight */
+        pending_footer; /* records of the current segment that no footer covers yet */
+    uint32_t ops_in_flight;
     bool read_only;              /* a write or sync failed; permanent (R4) */
     bool metadata_failed;        /* writing the manifest or map failed; neither is written again */
     bool manifest_dirty;         /* the manifest has changed since its last write began */
@@ -60,15 +60,15 @@ struct store_state {
     struct map map;              /* the current map; `bytes` is NULL if there is none */
     int self;                    /* this node's index in the map, or -1 */
     uint64_t epoch;              /* epoch of the current map, or 0 */
-    /* Some partition's own purge watermark is above the map's, which normally is the highest.
-     * Writes are then checked against both. */
+    /* The map's purge watermark is normally the highest. This is set if some partition has a higher
+     * one; writes are then checked against both. */
     bool watermark_above_map;
     struct index *index;       /* created with the first map */
     struct recent recent;      /* the latest writes, for the feed */
     struct zstd_decoder *zstd; /* for block_unpack() */
     bool no_space;             /* the disk had no space for the next segment */
     bool no_space_logged;      /* `no_space` was logged; reset when a segment is created */
-    /* When a new key was last refused for lack of memory; 0 if not recently. */
+    /* The time at which a new key was last refused for lack of memory; 0 if that was long ago. */
     uint64_t memory_full_ns;
     uint64_t damaged_values;
     uint64_t

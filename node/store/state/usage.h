@@ -70,7 +70,7 @@ void usage_recount(struct store_state *shared);
 /* Subtracts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL) from the live
  * counts of their segments. Call this before dropping them from the index. */
 void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
-/* Makes every segment that has records loose enough to be packed again, even while clients
+/* Marks every segment that has records as so loose that compaction repacks it, even while clients
  * write. */
 void usage_mark_all_loose(struct manifest *manifest);
 /* Estimates the stored bytes of a segment's live records. */
