@@ -30,7 +30,7 @@ enum { STEP_MS = 25, STATUS_TIMEOUT_MS = 2000, EXPIRE_S = 60, REMIND_S = 3600 };
 #define COMMIT_S      0.2
 #define IDLE_COMMIT_S 5.0 /* without new blocks, a commit only updates the chains' collected_ms */
 
-/* The requests to one shard. */
+/* The state of collecting from one shard. */
 struct source {
     struct collector *collector;
     uint32_t chain;
@@ -150,8 +150,8 @@ static void blocks_add(struct source *source, const struct kho_audit_result *res
     }
 }
 
-/* A shard that has lost the end of its log uses those sequences again. Its blocks are collected
- * from its oldest, and the first of them is then archived as a fork. */
+/* Restarts at the shard's oldest block. A shard that has lost the end of its log reuses sequence
+ * numbers, so the first block that arrives is archived as a fork. */
 static void source_rewind(struct source *source, const struct kho_audit_result *result)
 {
     struct chain *chain = chain_of(source);
@@ -195,7 +195,7 @@ static void source_failed(struct source *source, int status)
     source->done = collector->once;
 }
 
-/* Notes how recent the chain is, and decides when to ask again. */
+/* Updates the chain's collected_ms after a response, and schedules the next request. */
 static void source_advanced(struct source *source, const struct kho_audit_result *result,
                             bool progressed)
 {
@@ -208,10 +208,10 @@ static void source_advanced(struct source *source, const struct kho_audit_result
         source->goal = result->next;
         source->goal_ms = source->asked_ms - AUDIT_WINDOW_MS;
     }
-    /* A crash may have lost blocks that were not written yet. The next block shows that gap. */
+    /* Lower the goal if the shard has lost unwritten blocks in a crash. */
     source->goal = kho_min(source->goal, result->next);
     source->due_s = seconds_now() + (progressed && source->cursor < result->next ? 0 : POLL_S);
-    /* Test the chain and not the cursor: only a later block records a skipped one as a gap. */
+    /* Test the chain, not the cursor: a skipped block is recorded only with the next block. */
     if (chain->sequence + 1 >= source->goal && !source->rewound) {
         chain->collected_ms = source->goal_ms;
         source->goal = 0;
@@ -233,7 +233,7 @@ static void response_cb(struct kho *client, int status, const struct kho_audit_r
     map_follow(collector); /* a new map may list the node key that signed these blocks */
     if (collector->error != 0 || collector->finishing || chain_of(source)->departed)
         return;
-    /* Count attempts, which are RETRY_S apart, so that a node's downtime causes no skip. */
+    /* Count failed reads instead of elapsed time, so that a node's downtime causes no skip. */
     if (status == KHO_EDAMAGED && !source->skipping) {
         source->skipping = source->unreadable >= collector->skip_after_s / RETRY_S;
         if (source->skipping)
@@ -428,7 +428,7 @@ static int volumes_expire(struct collector *collector)
     struct utc_text time;
     uint32_t before = writer->head.first_volume;
     uint64_t cluster_ms = collector->retention_s != 0 ? cluster_time_ms(collector->connection) : 0;
-    if (collector->error != 0) /* blocks may have arrived meanwhile */
+    if (collector->error != 0) /* archiving a response may have failed during that wait */
         return collector->error;
     writer->now_ms = wall_clock_ms();
     int status = writer_expire(writer, collector->retention_s, cluster_ms);

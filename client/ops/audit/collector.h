@@ -19,12 +19,12 @@ struct collector_event {
 struct collector {
     /* The caller sets these, and zeroes the rest. */
     const char *dir, *certs;
-    bool once;             /* collect only what the shards have at first, and retry no failure */
+    bool once;             /* stop after the blocks that exist at the start; retry no failure */
     uint32_t retention_s;  /* see writer_expire() */
     uint32_t skip_after_s; /* how long an unreadable block is retried before it is skipped */
     const struct ops_observer *observer; /* gets the progress if `once` is set */
     void (*on_event)(const struct collector_event *event, const char *message);
-    bool (*may_continue)(void *arg); /* is asked many times per second */
+    bool (*may_continue)(void *arg); /* is polled often, and returns false to stop the collector */
     void *arg;
 
     /* The results of the latest collector_run(). */

@@ -18,8 +18,8 @@
 
 enum {
     SAME_ACCESS_MS = 2000,
-    SAME_ACTIVITY_MS = 60000, /* how far apart the entries of one write or feed may be */
-    NEIGHBOURS_MAX = 64       /* bounds the work for a key that is read very often */
+    SAME_ACTIVITY_MS = 60000, /* the maximum time between the entries of one write or feed */
+    NEIGHBOURS_MAX = 64       /* limits the search for entries to merge, for a busy key */
 };
 
 /* Compares the fields that are equal in all entries of one access. */
@@ -97,7 +97,7 @@ static bool is_query_of(const struct access *access, const struct access *entry)
                                                  : !has_source(access, entry->sources[0]);
 }
 
-/* Returns the access nearest in time that accepts the entry at `at`, or NULL. */
+/* Returns the access nearest in time for which `accepts` allows the entry at `at`, or NULL. */
 static struct access *partner_find(struct access *accesses, size_t at, size_t end,
                                    bool (*accepts)(const struct access *, const struct access *))
 {

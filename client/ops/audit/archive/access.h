@@ -22,7 +22,7 @@ struct access {
     struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
     struct kho_version version;         /* zero unless the action stores a record */
     uint8_t kind, action, outcome;      /* see proto/audit.h; a node may send any outcome */
-    bool uncertain;                     /* it may concern a group other than the one searched for */
+    bool uncertain;                     /* its group may not be the one searched for */
     bool unverified;                    /* its block is not signed with the node's key */
     uint8_t source_count;
     struct access_source {
@@ -39,7 +39,7 @@ static inline bool action_stores(uint8_t action)
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
 
-/* Returns text from a node with '%' and all but printable ASCII as %XX. The caller frees it. */
+/* Escapes '%' and all bytes outside printable ASCII as %XX. The caller frees the result. */
 char *node_text_escape(const void *bytes, size_t len);
 
 struct sender {

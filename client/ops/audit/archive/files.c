@@ -13,7 +13,7 @@
 
 const char *archive_path(const char *dir, const char *name, struct path *path)
 {
-    /* A truncated path is longer than PATH_MAX, so it names no other file. */
+    /* If `dir` is cut off, the path exceeds PATH_MAX, so it cannot open a wrong file. */
     snprintf(path->text, sizeof path->text, "%.*s/%s", PATH_MAX, dir, name);
     return path->text;
 }

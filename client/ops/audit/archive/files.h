@@ -31,8 +31,8 @@ int archive_read_head(const char *dir, const struct crypto *crypto, struct check
 int archive_read_maps(const char *dir, const struct checkpoint *head, const struct crypto *crypto,
                       struct maps *maps);
 
-/* Who has signed the head that a reader uses. The next two functions may read the head again. They
- * believe it only if the same auditor has signed it, unless `owner` is NULL. */
+/* The auditor that signed the head. The next two functions may read the head again. Unless `owner`
+ * is NULL, they accept the new head only if the same auditor has signed it. */
 struct archive_owner {
     const struct crypto *crypto;
     const char *name;

@@ -82,7 +82,7 @@ enum {
 #define FLAW_LATE      2u  /* collection began with this block, which is not the shard's first */
 #define FLAW_HOLE      4u  /* blocks before this one are missing */
 #define FLAW_FORK      8u  /* the block does not continue the blocks before it */
-#define FLAW_FORGED    16u /* the shard has not signed it with a key that a map lists */
+#define FLAW_FORGED    16u /* the block is not signed with a node key that a map lists */
 #define FLAW_MALFORMED 32u /* an entry cannot be decoded, which also hides the later ones */
 /* The flaws that break a chain. An honest node with an intact disk causes only FLAW_HOLE, and only
  * if it has dropped blocks that this auditor had not collected. */
@@ -109,7 +109,7 @@ struct checkpoint {
     uint8_t maps_hash[CRYPTO_DIGEST_SIZE];
     uint64_t expired_ms;
     uint32_t retention_s;
-    struct chain *chains; /* owned. A chain keeps its position */
+    struct chain *chains; /* owned; the index of a chain never changes */
     uint32_t chain_count;
 };
 

@@ -115,7 +115,7 @@ bool volume_scan(struct crypto_bytes volume, index_row_fn fn, void *arg, struct 
 
 struct builder {
     uint32_t counts[INDEX_BUCKETS];
-    uint32_t next[INDEX_BUCKETS], end[INDEX_BUCKETS]; /* each bucket's next and end row */
+    uint32_t next[INDEX_BUCKETS], end[INDEX_BUCKETS]; /* per bucket, the rows left to fill */
     uint8_t *rows;
 };
 

@@ -8,12 +8,12 @@
 
 #include "client/ops/audit/archive/format.h"
 
-/* A period in which the archived maps have a collection's auditing off. Its ends are the times of
- * those maps, which are later than the changes if the collector has missed a map. */
+/* A period in which a collection's auditing was off. It starts and ends at the times of archived
+ * maps. If the collector has missed a map, the setting may have changed earlier. */
 struct unaudited_period {
     uint32_t collection;
-    uint64_t from_ms;  /* 0 if it was off in the first archived map that has the collection */
-    uint64_t until_ms; /* UINT64_MAX if no later map has it on */
+    uint64_t from_ms;  /* 0 if auditing was off in the first archived map with the collection */
+    uint64_t until_ms; /* UINT64_MAX if no later map turns auditing on */
 };
 
 /* A zeroed struct is empty. */

@@ -95,7 +95,7 @@ static bool row_matches(const struct index_row *row, const struct search_target 
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
     if (row->bucket != BUCKET_WIDE && row->bucket != target->partition)
         return false;
-    if (!row->is_range) /* The rows of other groups show which untagged entries are theirs. */
+    if (!row->is_range) /* Other groups' rows match too, because other_groups_drop() needs them. */
         return target->is_group ? tagged || in_collection
                                 : row->key == (uint32_t)target->first.high;
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)

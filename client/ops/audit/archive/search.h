@@ -24,8 +24,8 @@ struct search {
     size_t unaudited_count;
     struct gap *gaps; /* the gaps that overlap the period */
     size_t gap_count;
-    uint32_t damaged_volumes; /* missing or not fully readable, so entries may be missing */
-    bool key_names_group;     /* a key of search_add() lacks its collection's separator */
+    uint32_t damaged_volumes; /* the number of volumes that are missing or partly unreadable */
+    bool key_names_group;     /* a searched key has no separator, so the user may mean a group */
 
     /* Private. */
     const char *dir;
@@ -36,7 +36,7 @@ struct search {
     size_t candidate_count;
     uint32_t volume; /* the number of the volume that is being read */
     bool wanted[INDEX_BUCKETS];
-    void *texts; /* a tree of tsearch() with the clients and the texts */
+    void *texts; /* a tsearch() tree of the bodies that body_intern() has copied */
 };
 
 /* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM or KHO_EVERSION.

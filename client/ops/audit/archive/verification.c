@@ -20,7 +20,7 @@ struct replay {
     struct maps maps;
     struct checkpoint state; /* the result of replaying the volumes so far */
     bool comparable;         /* `state` can be compared with the next checkpoint */
-    bool changed;            /* a change of state.volume has been recorded */
+    bool changed;            /* the current volume has been reported as changed */
 };
 
 __attribute__((format(printf, 3, 4))) static struct change *

@@ -9,7 +9,7 @@
 /* The verification ends early after this many changes. It also lists only this many gaps. */
 enum { FINDINGS_MAX = 1000 };
 
-/* Something that has happened to the archive since it was collected. */
+/* A modification or corruption of the archive's files after the collector wrote them. */
 struct change {
     char file[16];                         /* the name within the directory */
     char node[KHO_PRINCIPAL_NAME_MAX + 1]; /* empty unless the change breaks a chain */

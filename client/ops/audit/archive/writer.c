@@ -285,8 +285,8 @@ int writer_open(struct writer *writer, const struct kho_id *cluster)
     int status = head_open(writer, cluster);
     if (status != 0)
         return status;
-    /* The head has the hash of the maps. A map whose signer's CA is no longer trusted is therefore
-     * skipped without an error, and the current map supplies the node keys again. */
+    /* The hash in the head already authenticates the maps. So it is no error if a map is skipped
+     * because its signer's CA is no longer trusted. The current map supplies the node keys. */
     status = archive_read_maps(writer->dir, &writer->head, writer->crypto, &writer->maps);
     if (status != 0 && status != KHO_EUNSIGNED)
         return failed(writer, status, "cannot use the file 'maps'");

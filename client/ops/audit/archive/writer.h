@@ -11,7 +11,7 @@
 #include "client/ops/audit/archive/files.h"
 
 struct writer {
-    /* The caller sets these, and may change the last three between two calls. */
+    /* The caller sets these, and may change all but `dir` between calls. */
     const char *dir;
     const struct crypto *crypto; /* signs with the auditor's certificate */
     uint64_t now_ms;
@@ -25,7 +25,7 @@ struct writer {
     uint64_t started_ms;   /* the time of that checkpoint */
     bool dirty;            /* blocks or maps wait for a commit */
     bool truncated;        /* writer_open() has found that the last volume is incomplete */
-    const char *problem;   /* static; the start of a sentence that the error's text completes */
+    const char *problem;   /* static text that says which step failed, such as "cannot sync ..." */
 };
 
 /* Creates the directory if necessary, and locks it. Returns a file descriptor that holds the lock,
