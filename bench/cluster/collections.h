@@ -24,7 +24,7 @@ struct capacity {
 struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *certs;        /* an admin's certificate directory, or NULL; borrowed */
-    const char *service;      /* the service to grant all rights on them, or NULL; borrowed */
+    const char *service;      /* gets all rights on the collections; may be NULL; borrowed */
     const char *const *names; /* collection names, starting with COLLECTIONS_PREFIX; borrowed */
     size_t count;
     bool zstd;  /* compaction uses Zstandard instead of LZ4 */

@@ -28,7 +28,7 @@ enum {
     YEARS = YEAR_LAST - YEAR_FIRST + 1,
     SERIALS = 1000000,
     SERIAL_BITS = 20,
-    NUMBERS_PER_WEIGHT = 8, /* numbers per unit of weight; the largest cohort stays below SERIALS */
+    NUMBERS_PER_WEIGHT = 8, /* citizen numbers per unit of weight; keeps cohorts below SERIALS */
     YEAR_WEIGHT_MAX = 16,
     GUIDE_SHIFT = 12,
     NUMBER_BITS = 27,

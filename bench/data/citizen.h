@@ -17,7 +17,7 @@ enum {
     CITIZEN_TABLES = 8,
 };
 
-/* Hà Nội's numbers in 2022, which correspond to scale 1. */
+/* The counts of citizens and electronic identities in Hà Nội in 2022. They define scale 1. */
 enum {
     HANOI_CITIZENS = 6018769,
     HANOI_EIDS = 4026354,

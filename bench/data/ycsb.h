@@ -9,7 +9,7 @@
 struct ycsb_mix {
     char letter;
     unsigned read, update, insert, scan, modify; /* `modify` is a read-modify-write */
-    enum key_choice_kind distribution;           /* distribution of the keys */
+    enum key_choice_kind distribution;
 };
 
 /* Returns the workload with that letter, or NULL if there is none. */

@@ -93,7 +93,7 @@ static void start_due(struct pipeline *p, uint64_t now_ns)
     }
     if (!p->stopping && p->due_ns <= now_ns) {
         p->delayed++;
-        return; /* The next completion starts the call. */
+        return; /* All slots are in use. The next completion frees one, and starts the call. */
     }
     if (p->stopping || p->armed)
         return;

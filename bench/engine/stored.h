@@ -17,7 +17,7 @@ struct stored {
     /* Encoded READ requests for the first records, of STORED_REQUEST_SIZE bytes each. */
     uint8_t *read_requests;
     uint64_t request_count;
-    /* The data could fit in the cache, so the node is reopened for each round. */
+    /* The data may fit in the cache, so each round reopens the node to empty the cache. */
     bool fits_in_cache;
     struct baseline *baseline; /* the file that the read baselines use */
     struct shard_rig node;

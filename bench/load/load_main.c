@@ -31,7 +31,7 @@ enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTE
  * The second wait is shorter, so that a node that is down does not stall the progress lines. */
 enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
 enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
-#define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
+#define NEW_RECORDS 24000000 /* a run that may write sizes node memory for this many records */
 #define RATE_MAX    1e9
 
 struct worker_result {
@@ -61,7 +61,7 @@ struct bench {
     struct timeline timeline;
     struct timeline_totals totals;
     struct load_round round;    /* the current or last round */
-    struct load_round reported; /* the round that the rows describe; `seconds` is 0 without one */
+    struct load_round reported; /* the round in the report; its `seconds` is 0 if there is none */
     double generator_seconds;   /* CPU time per record of the load generator itself */
     double steal_at_start;      /* the machine's steal time when the current window began */
     bool target_missed;         /* --find-rate has found no rate */

@@ -21,10 +21,10 @@ struct load_options {
     struct driver_options driver;
     double seconds, warmup; /* lengths of the measurement and the warm-up, in seconds */
     double interval;        /* seconds between two points of the time series */
-    const char *collection; /* the collection to use */
-    bool zstd;              /* the collection uses Zstandard instead of LZ4 */
-    uint64_t clients;       /* number of client processes */
-    uint64_t connect;       /* new clients that connect at once during the measurement, or 0 */
+    const char *collection;
+    bool zstd;        /* the collection uses Zstandard instead of LZ4 */
+    uint64_t clients; /* number of client processes */
+    uint64_t connect; /* new clients that connect at once during the measurement, or 0 */
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
     double rate;    /* total records per second in an open loop; 0 selects a closed loop */
@@ -39,9 +39,9 @@ struct load_options {
     bool loaded;
     /* Each put is conditional on the version of the previous one, or on the absence of the key. */
     bool conditional;
-    enum key_choice_kind distribution; /* distribution of the keys */
-    const struct ycsb_mix *mix;        /* the YCSB workload; only mixed uses it */
-    uint64_t value_min, value_max;     /* range of value sizes, in bytes */
+    enum key_choice_kind distribution;
+    const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */
+    uint64_t value_min, value_max; /* range of value sizes, in bytes */
     bool incompressible;
     uint64_t seed;
     bool rows;             /* Print every row of the report before the summary. */

@@ -32,7 +32,7 @@ struct peer {
     const char *name;
     const char *at; /* the server's address, as HOST:PORT */
     double seconds, warmup;
-    uint64_t conns;    /* connections */
+    uint64_t conns;    /* the number of connections */
     uint64_t flight;   /* requests in flight per connection */
     uint64_t batch;    /* records per request */
     uint64_t replicas; /* Redis replicas that must confirm a write */

@@ -228,7 +228,6 @@ static int driver_open(struct shard_rig *node, const char *path)
     return 0;
 }
 
-/* The kind of core to open. */
 enum core { CORE_STORE, CORE_STORE_NO_COMPACTION };
 
 /* Registers the I/O buffers with the engine. Like a real node, it continues with plain buffers if

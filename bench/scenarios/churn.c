@@ -357,7 +357,7 @@ static bool prepare(struct churn *c)
     static const char *const name = CHURN_COLLECTION;
     const struct options *o = c->options;
     struct driver *driver = &c->driver;
-    /* As nodes leave, each of the others may come to hold all records. */
+    /* Size the nodes for the worst case, in which each remaining node holds all records. */
     uint64_t records = o->records * NODES / REPLICAS;
     int error = values_init(&c->values, o->value, o->value, true, o->seed);
     if (!driver_check(driver, error, "cannot generate the test values") ||

@@ -53,7 +53,7 @@ struct bench {
     const struct options *options;
     struct values values;
     struct driver driver;
-    uint64_t total; /* the number of loaded records plus the number of the writer's */
+    uint64_t total; /* the loaded records plus those that the writer adds */
 
     struct writer {
         struct connection *connection;

@@ -30,7 +30,6 @@ struct phase_plan {
     size_t batch, inflight;
 };
 
-/* The measurements of a phase. */
 struct phase_figures {
     const char *name;
     uint64_t records, failed, bytes;

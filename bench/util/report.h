@@ -21,7 +21,7 @@ struct report {
     FILE *out; /* the original standard output */
 };
 
-/* Checks that `option` names a file that can be written, so that a long run is not lost at its end.
+/* Checks before a run that `path`, the value of `option`, is writable, so that no result is lost.
  * `path` may be NULL or "-". Returns 0, or -1 after a message on stderr. */
 int report_check_path(const char *option, const char *path);
 void report_init(struct report *report, const char *bench);

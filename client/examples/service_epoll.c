@@ -29,7 +29,7 @@ static void report_failure(struct service *service, int status, const char *deta
 
 static void submit(struct service *service, const struct kho_request *request)
 {
-    /* The queue delivers a completion whether it accepts the request or makes it wait in line. */
+    /* Unless this fails, one completion follows, even if the request must wait for room. */
     int status = kho_queue_submit(service->queue, request);
     if (status < 0)
         report_failure(service, status, NULL);

@@ -28,8 +28,8 @@
 
 #include "client/ops/base/memory.h"
 
-/* A relay forwards one connection. There are fewer relays than the HTTP server allows connections,
- * so that it accepts each new one. */
+/* A relay forwards one connection. RELAYS_MAX is below the HTTP server's connection limit, so that
+ * the server accepts the connection of every new relay. */
 enum { RELAYS_MAX = 112, RECORD_BYTES = 16 << 10, ACCEPT_PAUSE_MS = 100 };
 
 struct buffer {
@@ -184,7 +184,7 @@ static bool forward_response(struct relay *relay)
         }
         buffer->end = (size_t)len;
     }
-    int written = SSL_write(relay->ssl, buffer->bytes, (int)buffer->end); /* no partial writes */
+    int written = SSL_write(relay->ssl, buffer->bytes, (int)buffer->end); /* writes all or none */
     if (written <= 0)
         return wait_for_client(relay, written);
     buffer->end = 0;

@@ -229,7 +229,7 @@ int job_target(const struct job *job, struct target *ret_target, struct ops_erro
 {
     struct kho_options *options = NULL;
     int rc = target_from_args(&job->started, ret_target, error);
-    /* This also loads the certificate of a local cluster's admin, which no option names. */
+    /* Check the options by loading them, including the default certificate of a local cluster. */
     if (rc == 0 && (rc = target_options(ret_target, &options, error)) != 0)
         target_fini(ret_target);
     kho_options_destroy(options);

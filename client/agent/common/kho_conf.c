@@ -45,7 +45,7 @@ static const char *const cluster_choices[] = {"dir", "cluster", "node-config", N
 struct settings {
     struct args values;
     const struct args_default *choice; /* the setting that chooses the cluster, or NULL */
-    char choice_path[PATH_MAX];        /* the file that sets `choice`: the last that chooses one */
+    char choice_path[PATH_MAX];        /* the file that sets `choice`; later files win */
 };
 
 static bool read_file(struct settings *settings, const char *path, bool required)

@@ -89,7 +89,7 @@ static double growth(const struct forecast_node *node, enum resource resource)
         mean_ms += (double)samples[i].at_ms / (double)count;
     for (size_t i = 0; i < count; i++) {
         double days = ((double)samples[i].at_ms - mean_ms) / DAY_MS;
-        /* Subtracting one sample keeps the slope, and makes it exactly 0 for constant use. */
+        /* Subtract the first sample, so that constant use gives a slope of exactly 0. */
         covariance += days * (samples[i].used[resource] - samples[0].used[resource]);
         variance += days * days;
     }

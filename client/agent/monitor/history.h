@@ -7,7 +7,7 @@
 
 #include "client/ops/health/snapshot.h"
 
-/* A point collects intervals until it covers HISTORY_POINT_MS. */
+/* A point of the history sums the intervals between snapshots until it covers HISTORY_POINT_MS. */
 enum { HISTORY_POINTS = 360, HISTORY_POINT_MS = 10000 };
 enum { HISTORY_WRITE, HISTORY_READ, HISTORY_COMMIT, HISTORY_LATENCIES };
 

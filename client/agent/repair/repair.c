@@ -66,7 +66,7 @@ struct repaird {
     struct node_watch health;
     char name[KHO_LEASE_NAME]; /* identifies this daemon as the lease holder */
     enum role role;
-    bool holds_lease;        /* this daemon holds the lease */
+    bool holds_lease;
     uint64_t next_repair_ms; /* when the next repair starts */
     bool nodes_changed;      /* a node's state has changed since the current repair began */
     bool polling;            /* a lease or health request is in flight */
@@ -317,7 +317,7 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
                 cluster_log_node(repaird->connection->client, &repaird->health.nodes[i]);
-            repaird->health.nodes[i].conditions = 0; /* so that the next check logs them */
+            repaird->health.nodes[i].conditions = 0; /* the next check logs the conditions again */
         }
     }
 }

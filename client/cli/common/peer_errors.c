@@ -37,7 +37,7 @@ static void report_saved(const struct args *args)
     struct ops_error error = {.status = 0};
     struct peers failed = saved;
     struct target target;
-    saved = (struct peers){.count = 0}; /* `failed` has the errors; the search saves new ones */
+    saved = (struct peers){.count = 0}; /* `failed` now owns the errors */
     if (saved_may_have_moved && target_from_args(args, &target, NULL) == 0) {
         struct peers located = peers_search_at(&target, LOCATE_MS);
         peers_explain(&failed, &located, &error);

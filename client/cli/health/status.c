@@ -48,7 +48,7 @@ static void print_text(const struct args *args, const struct snapshot *snapshot)
 static int show_once(struct observer *observer)
 {
     const struct snapshot *snapshot = observe(observer);
-    /* A client that may not see the nodes knows nothing about their health. */
+    /* If access is denied, the cluster's health is unknown, so print no verdict. */
     if (observer->connection != NULL && kho_denial(observer->connection->client) != NULL &&
         !snapshot->has_map)
         return report_error(KHO_EDENIED, "cannot query the nodes: access denied; name another "

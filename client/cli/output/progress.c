@@ -9,7 +9,7 @@
 
 static struct {
     double begun; /* when the work began, from seconds_now(); 0 if there is none */
-    double drawn; /* when the line was last redrawn, or would have been on a terminal */
+    double drawn; /* the time of the last redraw; also updated without a terminal */
     bool shown;   /* the line is on the screen */
 } line;
 

@@ -24,7 +24,7 @@ static bool parse_service(const char *text, char ret_name[KHO_PRINCIPAL_NAME_MAX
     return true;
 }
 
-/* Parses the grant's --purpose. A configured default is this client's purpose, so it is ignored. */
+/* Parses the grant's --purpose. It ignores a configured default, which is for the admin's calls. */
 static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_MAX + 1])
 {
     if (!args_given(args, "purpose"))

@@ -30,8 +30,8 @@ enum {
     RETRY_MS = 500
 };
 
-/* The seconds between two stores of the cursor, if changes have been printed and if none have. A
- * store takes two syncs, so it is not done after every page. */
+/* The seconds between two writes of the cursor file: STORE_CHANGED_S if changes were printed, else
+ * STORE_IDLE_S. A write takes two syncs, so it is not done after every page. */
 static const double STORE_CHANGED_S = 0.25, STORE_IDLE_S = 10;
 
 struct following {

@@ -80,8 +80,8 @@ static int write_records(struct backup *backup, struct point_writer *writer, boo
     return rc;
 }
 
-/* Returns KHO_ECOLLECTIONGONE if the name has passed to another collection, whose records the point
- * may then hold. */
+/* Returns KHO_ECOLLECTIONGONE if another collection has taken the name during the backup. The point
+ * could then hold records of the wrong collection. */
 static int check_same_collection(struct backup *backup, const struct point *point)
 {
     struct kho_collection_info now;
@@ -155,7 +155,7 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
     }
     bool same = chain.point.settings.id == point->settings.id &&
                 memcmp(chain.point.cluster, point->cluster, sizeof point->cluster) == 0;
-    /* A point from the future has a wrong time, and must not hold up the backups. */
+    /* Skip the backup if the latest point is recent, but not if its time is in the future. */
     if (same && chain.point.started_ms <= point->started_ms &&
         point->started_ms - chain.point.started_ms < backup->options->every_ms)
         return 1;
@@ -289,7 +289,7 @@ static void check_points(const struct catalog *catalog, const struct backup_opti
         if (options->name_count > 0 && !is_selected(options, entry->collection))
             continue;
         int rc = catalog_verify(entry, options->observer, &point, &failure);
-        /* If the entry before has failed, it has already been reported. */
+        /* Do not check the link to a previous point that has already been reported as failed. */
         if (rc == 0 && !entry->full && (restorable || !any_failed))
             rc = catalog_previous(catalog, entry, &point, &previous, &failure);
         restorable = rc == 0 && (entry->full || restorable);

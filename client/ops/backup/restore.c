@@ -117,8 +117,8 @@ static int copy_point(struct restore *restore, const struct catalog_entry *entry
     return rc;
 }
 
-/* Copies the points, oldest first. Versions alone are not enough: in a restore of over a day, the
- * collection could purge a deletion before the older record of the same key arrived. */
+/* Copies the points, oldest first. In another order, a restore that takes over a day could purge a
+ * tombstone before the key's older record arrives, and the deleted record would reappear. */
 static int copy_chain(struct restore *restore)
 {
     const struct point_chain *chain = &restore->options->chain;

@@ -1,10 +1,10 @@
-/* memory.h: allocation in the programs. Unlike libkho, they end if memory runs out. */
+/* memory.h: memory allocation for the programs. Unlike libkho, they abort if memory runs out. */
 #ifndef KHO_CLIENT_OPS_BASE_MEMORY_H
 #define KHO_CLIENT_OPS_BASE_MEMORY_H
 
 #include <stddef.h>
 
-/* Returns `memory`. If an allocation has failed and it is NULL, aborts the process. */
+/* Returns `memory`, the result of an allocation. Aborts the process if it is NULL. */
 void *abort_if_null(void *memory) __attribute__((returns_nonnull));
 /* Sets a function that runs before that abort, so that the program can end in its own way. */
 void ops_on_out_of_memory(void (*handler)(void));

@@ -7,7 +7,7 @@
 
 #include "client/ops/cluster/connection.h"
 
-/* Creates a collection. With `if_missing`, it also succeeds if that is known to exist. */
+/* Creates a collection. With `if_missing`, it is no error if the collection certainly exists. */
 int collection_create(struct connection *connection, const struct kho_collection_info *settings,
                       bool if_missing, struct ops_error *error);
 /* Changes the settings of a collection that `which` selects, as in kho_collection_set(). */

@@ -43,7 +43,7 @@ int connection_create(const struct target *target, struct connection **ret_conne
  * period to reach the remaining replicas. An unreachable replica gets them from a later repair. */
 void connection_close(struct connection *connection);
 
-/* What a program may want to know about all of its connections. */
+/* Callbacks that a program can set for all of its connections. */
 struct connection_hooks {
     void (*slow)(const struct connection *connection); /* no seed has responded for two seconds */
     void (*closing)(const struct connection *connection); /* its client is about to close */

@@ -11,7 +11,7 @@
 /* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
 struct node_condition {
     const char *code;    /* a stable name for programs */
-    enum wire_stat stat; /* the statistic that is then not 0; STAT_COUNT for a map conflict */
+    enum wire_stat stat; /* is nonzero during the condition; STAT_COUNT for a map conflict */
     bool damage;         /* the node's data or map may be wrong, or its disk has failed */
     const char *state;   /* a short label for the STATE column */
     const char *advice;  /* the consequence or the remedy */

@@ -1,4 +1,4 @@
-/* rules.h: lookups in the security section of a map, whose grants and limits are its rules. */
+/* rules.h: looks up grants and limits ("rules") in the security section of a map. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_RULES_H
 #define KHO_CLIENT_OPS_CLUSTER_RULES_H
 

@@ -22,7 +22,7 @@ static size_t select_items(const struct copy *copy, bool deleted, struct kho_ite
     size_t count = 0;
     for (size_t i = 0; i < copy->count; i++) {
         const struct kho_result *record = &copy->records[i];
-        /* A deletion without a version says that the key has never had a record. */
+        /* Skip a deletion without a version: it means that the key has never had a record. */
         if ((record->deleted != 0) != deleted || (deleted && record->version.counter == 0))
             continue;
         struct kho_item *item = &items[count++];

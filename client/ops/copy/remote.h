@@ -16,7 +16,7 @@ struct remote {
     struct kho_queue *queue;
     uint8_t cluster[16];
     uint64_t last_tag;
-    char denial[512]; /* the right that the latest remote_call() has lacked, or "" */
+    char denial[512]; /* the access right that the latest remote_call() lacked, or "" */
 };
 
 /* Connects like connection_create(). After an error, the remote is closed. */

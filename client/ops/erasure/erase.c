@@ -30,8 +30,8 @@ void erase_fini(struct erase *erase)
     erase->items = NULL;
 }
 
-/* Adds the 16-byte form of each UUID key, since a UUID may name either form. `separator` is -1
- * unless groups are erased. Bytes that contain it are skipped: they would select another group. */
+/* Adds the 16-byte form of each key that is a UUID text. `separator` is -1 unless groups are
+ * erased. A form that contains the separator is skipped, because it would select another group. */
 static void add_binary_uuids(struct erase *erase, int separator)
 {
     for (size_t i = 0, count = erase->count; i < count; i++) {
@@ -215,8 +215,8 @@ static int repeat_receipt(struct erase *erase, const struct receipt_file *file, 
     return rc;
 }
 
-/* Returns true if the receipt is for `source`. An admin has signed only the names in its map. The
- * erasing client could give a dropped collection any name, so the user must confirm its id. */
+/* Returns true if the receipt is for the collection `source`. The signed map proves the names of
+ * existing collections only. For a dropped one, the user must confirm the id (`dropped_id`). */
 static bool is_of_source(const struct erase *erase, const struct receipt_file *file,
                          const char *source, uint64_t dropped_id)
 {

@@ -15,7 +15,7 @@ struct erased_collection {
     const char *name;
     const uint8_t *cluster; /* the cluster's 16-byte id, or NULL if both ids are unknown */
     uint32_t id;
-    bool has_versions; /* the versions of its records are known, so later ones should be kept */
+    bool has_versions; /* record versions are known, so records newer than an erasure are kept */
 };
 
 /* A zeroed struct erases nothing. */
@@ -23,7 +23,7 @@ struct erased {
     struct receipt_files files;
     struct erased_entry *entries; /* the keys and groups of the matching receipts, sorted */
     size_t count;
-    bool separators[256]; /* the bytes that end a group of some receipt */
+    bool separators[256]; /* true for each byte that a receipt uses as its group separator */
 };
 
 /* Reads the receipt in the file `path`, or those in the directory `path`, into a zeroed struct.

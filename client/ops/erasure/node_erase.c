@@ -35,7 +35,7 @@ static void check_audit_log(const struct rebalance *rebalance, const char *node,
                  human_bytes(bytes, &size), node);
 }
 
-/* Advances the receipt until the node has finished its rewrite, or waits for something else. */
+/* Advances the receipt until the node has rewritten its data, or an error blocks the erasure. */
 static int await_rewrite(const struct rebalance *rebalance, const char *node,
                          struct receipt_call *call)
 {

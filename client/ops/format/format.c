@@ -400,7 +400,7 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
     if (!same_bytes(got.value, got.value_len, record->value, record->value_len))
         return FORMAT_INVALID;
     if (s->options.format == &format_lines)
-        return FORMAT_FITS; /* its keys are line numbers, which are not stored in the file */
+        return FORMAT_FITS; /* this format stores no keys, so there is no key to compare */
     return same_bytes(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
                                                                           : FORMAT_OTHER_KEY;
 }

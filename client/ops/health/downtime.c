@@ -27,8 +27,8 @@ static struct sighting stored_sighting(json_t *record, const char *name)
     return (struct sighting){(uint64_t)seen_at_ms, since_ms >= 0, (uint64_t)since_ms};
 }
 
-/* Returns since when a node that is down at `now_ms` has been down according to an earlier
- * sighting, or 0 if that is unknown. The sighting may come from a clock that is ahead. */
+/* Returns the start of a node's current outage according to an earlier sighting, or 0 if it is
+ * unknown. The sighting may come from a clock that is ahead. */
 static uint64_t down_since(struct sighting earlier, uint64_t now_ms)
 {
     if (kho_max(earlier.seen_at_ms, now_ms) - kho_min(earlier.seen_at_ms, now_ms) > DOWNTIME_GAP_MS)

@@ -118,8 +118,7 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
                            "Start node {node} and any other node that is down. If a data directory "
                            "is permanently lost, create a new one with 'kho-node init'.");
     } else if (node == snapshot->authority) {
-        /* Forcing another authority is dangerous while this one can return, so it is not offered.
-         */
+        /* Do not offer to force a new map authority: that is dangerous if this one can return. */
         if (hung)
             finding_advise(problem, "restart_authority",
                            "Node {node} does not respond in time. Check it and its network, or "

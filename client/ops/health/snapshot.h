@@ -16,7 +16,7 @@
 
 enum { SNAPSHOT_NAME_SIZE = 65 }; /* fits the name of a node, a zone or a collection */
 
-/* A list is filled completely before anything points to its elements, which move while it grows. */
+/* A growable list. Growing moves its elements, so take pointers only after the last push. */
 #define LIST_OF(type)                                                                              \
     struct {                                                                                       \
         type *items;                                                                               \
@@ -59,20 +59,20 @@ struct snapshot_collection {
 
 struct snapshot_rebalance {
     bool measured; /* a rebalance is in progress, and the other members describe it */
-    struct kho_rebalance_status status; /* without its strings */
+    struct kho_rebalance_status status; /* its string pointers are NULL */
     double measured_s;                  /* seconds_now() when `status` was measured */
     /* These compare two measurements, and are zero without an earlier one. */
     bool idle; /* nothing was copied */
     double seconds_left;
     uint64_t bytes_per_second;
     const struct snapshot_node *blocked_node; /* NULL unless the rebalance is blocked */
-    char why[256]; /* the rest of a sentence that starts with "node NAME " */
+    char why[256]; /* why `blocked_node` blocks the rebalance; printed after "node NAME " */
 };
 
 struct probe_result {
     /* A probe is untested if it did not run, or if its error says nothing about the cluster. */
     enum { PROBE_UNTESTED, PROBE_PASSED, PROBE_FAILED } outcome;
-    int status;               /* why it failed or is untested; 0 if none was requested */
+    int status;               /* the error of the probe; 0 if it passed or was not requested */
     double write_ms, read_ms; /* 0 unless that step succeeded */
 };
 

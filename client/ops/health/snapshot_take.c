@@ -50,7 +50,7 @@ struct collector {
     bool digests_done, records_done;
 };
 
-/* Returns the deadline of a call that would wait for a node that is known to be silent. */
+/* Returns the deadline of a query to the nodes. It is short if a node has not responded. */
 static uint32_t deadline_of_query(const struct collector *collector)
 {
     return collector->node_silent ? collector->options->patience_ms / 2 + 1
@@ -142,8 +142,8 @@ static int ensure_collection(struct collector *collector)
 
 static void probe(struct collector *collector)
 {
-    /* If another program has just created the collection, this client returns to the older map
-     * until most nodes have the new one. */
+    /* Retry if the collection is not found. If another program has just created it, this client
+     * uses the older map until most nodes have the new one. */
     for (uint32_t waited_ms = 0;; waited_ms += MAP_RETRY_MS) {
         probe_run(collector->connection, collector->snapshot, deadline_of_records(collector));
         if (collector->snapshot->probe.status != KHO_ENOCOLLECTION || collector->node_silent ||

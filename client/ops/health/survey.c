@@ -27,7 +27,7 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
     node->role = from->role;
     node->status = from->status;
     if (node->status != 0) {
-        /* A node for which the client has recorded no connection error has been silent. */
+        /* If a node is down without a recorded connection error, report a timeout. */
         const struct kho_peer_error *peer = peers_find(peers, node->name);
         node->cause = peer != NULL                  ? peer->cause
                       : snapshot_node_is_down(node) ? -ETIMEDOUT
@@ -174,7 +174,7 @@ static void principals_cb(struct kho *client, int status, const struct kho_princ
         const struct kho_principal *who = &principals[i];
         struct snapshot_principal *one = LIST_PUSH(survey->snapshot->security.principals);
         one->who = *who;
-        /* Ignore the certificate of a client without connections, which may have renewed it. */
+        /* Ignore the certificate of a disconnected client, because it may have been renewed. */
         if (who->role != KHO_ROLE_NONE &&
             (who->connections > 0 || who->is_signer || who->role == KHO_ROLE_NODE)) {
             one->begins_at_ms = time_ms(who->not_before_s);

@@ -8,11 +8,11 @@
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */
     SCRUB_OVERDUE_SECONDS = 28 * 86400,
-    /* When the warnings about certificates, grants, quotas and the audit log begin. */
+    /* Thresholds for warnings. A certificate gets one in the last fifth of its lifetime. */
     CERTIFICATE_LIFE_PARTS = 5,
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
-    /* Each shard has its own share of the limit, so one may fill long before the sum does. */
+    /* This is low because one shard may fill its share of the limit long before the others. */
     AUDIT_BACKLOG_PERCENT = 25
 };
 

@@ -70,7 +70,7 @@ int cluster_initialise(const struct target *target, struct kho_cluster_plan plan
     int rc = complete_plan(target, &plan, &options, error);
     if (rc != 0)
         return rc;
-    creation.result = fail(error, KHO_EINTERNAL, NULL); /* until the callback has run */
+    creation.result = fail(error, KHO_EINTERNAL, NULL); /* the callback overwrites this result */
     rc = uv_loop_init(&loop);
     if (rc == 0) {
         rc = kho_cluster_init(&loop, &plan, target->deadline_ms, init_cb, &creation);

@@ -40,7 +40,7 @@ struct mirror {
     struct ops_error *error;
     struct side source, target;
     struct mirror_claim claim;
-    bool holding;                        /* this process has stored the state */
+    bool holding;                        /* this process is the stored state's holder */
     struct kho_collection_info settings; /* the settings of the source collection */
     uint32_t named_id;           /* id of the target's collection with the mirrored name, or 0 */
     uint32_t empty_id;           /* id of the staging collection while it is known to be empty */
@@ -162,7 +162,7 @@ static int inspect_source(struct mirror *mirror)
     if (rc != 0 || found.id == 0)
         return rc != 0 ? rc : KHO_ENOCOLLECTION;
     if (found.id != mirror->settings.id)
-        mirror->empty_id = 0; /* it has the settings of another collection */
+        mirror->empty_id = 0; /* staging has the settings of the previous source collection */
     mirror->settings = mirror->claim.state.settings = found;
     return 0;
 }
@@ -184,7 +184,7 @@ static int inspect_target(struct mirror *mirror)
         return refuse(mirror, KHO_ECOLLECTIONEXISTS,
                       "the target has a collection of that name that is not a mirror of this "
                       "cluster; rename it, or replace it with --once --take-over");
-    /* Start from nothing. A staging collection of another source is of no use. */
+    /* Reset the state, and drop any staging collection that it names. */
     rc = remote_drop(&mirror->target.remote, state->staging);
     if (rc != 0)
         return rc;
@@ -242,7 +242,7 @@ static int create_staging(struct mirror *mirror)
     if (found.id != state->staging_id)
         state->cursor = (struct kho_feed_cursor){{0}};
     state->staging_id = found.id;
-    /* A failure remains the latest event until a page has been copied. */
+    /* During a failure, announce nothing, so that the failure remains the latest event. */
     if (mirror->failure == 0)
         announce(mirror, (struct mirror_event){MIRROR_FILLING, .staging = state->staging});
     return save(mirror);
@@ -426,7 +426,7 @@ static int follow(struct mirror *mirror)
             announce(mirror, (struct mirror_event){MIRROR_RESTARTED, .status = rc});
             rc = plan_staging(mirror);
         }
-        /* A name has passed to another collection, or a page was too old. */
+        /* Reopen the feed if another collection has taken a name, or if a page was too old. */
         bool reopen = rc == KHO_ECOLLECTIONGONE || rc == -ETIME;
         if (rc != 0 && !reopen && !recover(mirror, rc))
             break;

@@ -15,7 +15,7 @@ enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
 struct mirror_state {
     char holder[MIRROR_HOLDER_SIZE]; /* "HOST:PID:NONCE"; empty after a clean stop */
     uint8_t source[16];              /* the id of the source cluster */
-    /* The id of the one collection with the name that the mirror may write to or replace, or 0. */
+    /* The mirror may write to or replace the named collection only if it has this id; 0 if none. */
     uint32_t named_id;
     /* That collection has every write from before this time; 0 if it is not a complete copy. */
     uint64_t copied_until_ms;

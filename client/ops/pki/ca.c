@@ -335,7 +335,7 @@ static const char *requested_name(const struct ca_request *request, struct small
     return name->text;
 }
 
-/* Checks that the CA generates no key for a party that has so far kept its key to itself. */
+/* Refuses to generate a key for a party that has so far supplied its own key (--csr). */
 static int check_may_generate(const struct ca *ca, const struct ca_request *request,
                               struct ops_error *error)
 {
@@ -565,7 +565,7 @@ int ca_drop_old(struct ca *ca, struct ops_error *error)
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
-    /* Save the old roots: if one has issued the map's signer, an admin needs it to connect. */
+    /* Save the old roots: an admin needs them to connect while the map's signer has an old root. */
     const struct cert_file old = {.name = CA_OLD_ROOTS, .bundle = ca->roots};
     if (sk_X509_num(ca->roots) > 0)
         status = cert_files_write(ca->directory, &old, 1, error);

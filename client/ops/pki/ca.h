@@ -56,7 +56,7 @@ struct ca_issued {
     struct principal principal;
 };
 
-/* Checks that a request would overwrite nothing that it must not. It writes nothing. */
+/* Checks that a request is allowed to replace any existing files. It writes nothing. */
 int ca_check(const struct ca *ca, const struct ca_request *request, struct ops_error *error);
 /* Checks the request, issues the certificate, and writes the party's directory. */
 int ca_issue(const struct ca *ca, const struct ca_request *request,

@@ -20,7 +20,7 @@
 enum {
     SCAN_MEMORY_MAX = 128 << 20,
     DEFAULT_BYTES_PER_SECOND = 64 << 20,
-    PAUSE_FACTOR = 4, /* the pass works for at most a fifth of the time */
+    PAUSE_FACTOR = 4, /* ratio of the pause after a page to the time that the page took */
     BUSY_PAUSE_MAX_MS = 5000,
     COUNTER_TIME_SHIFT = 20 /* see struct kho_version */
 };

@@ -80,8 +80,8 @@ bool rebalance_keeps_name(const struct kho_node_change *wanted)
     return wanted->verb == KHO_NODE_REPLACE && strcmp(wanted->name, wanted->replacement) == 0;
 }
 
-/* Replaces a node with one of the same name, and fills it with a repair. The repair may fail for
- * unrelated reasons, so a plan of the same change decides whether the node is complete. */
+/* Replaces a node with one of the same name, and fills it with a repair. If the repair fails, a dry
+ * run of the change shows whether the node is complete anyway. */
 static int rebuild_node(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     struct kho_node_change remaining = *wanted;

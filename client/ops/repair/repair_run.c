@@ -51,7 +51,7 @@ void repair_run_fini(struct repair_run *run)
 
 const char *repair_run_describe(int status)
 {
-    if (status == KHO_EUNAVAILABLE) /* One unreachable replica is enough for this status. */
+    if (status == KHO_EUNAVAILABLE)
         return "a replica was unreachable, but the rest was repaired";
     return status == 0 ? "ok" : kho_strerror(status);
 }

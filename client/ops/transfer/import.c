@@ -73,7 +73,7 @@ struct import {
 static void advance(struct import *im);
 static void batch_continue(struct batch *batch);
 
-/* Records a failure of the whole import. Any later one goes to the callback. */
+/* Records the first failure of the whole import. Later failures go to the `failed` callback. */
 static void fail_import(struct import *im, const struct ops_error *failure)
 {
     if (im->error->status == 0)
@@ -284,7 +284,7 @@ static bool rate_allows_record(struct import *im)
 static size_t batch_capacity(const struct import *im)
 {
     uint64_t capacity = im->options->batch;
-    uint64_t records_per_20ms = im->options->rate / 50; /* the records of 20 ms */
+    uint64_t records_per_20ms = im->options->rate / 50;
     if (im->options->rate > 0 && capacity > records_per_20ms)
         capacity = records_per_20ms > 0 ? records_per_20ms : 1;
     return (size_t)capacity;
@@ -415,7 +415,7 @@ static void close_source(struct import *im)
 static void count_bad_input(struct import *im, int rc)
 {
     struct ops_error failure;
-    /* If a CSV file is refused as a whole, an option can always fix that. */
+    /* A CSV file that is refused as a whole needs other options, so that is a usage error. */
     bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
     im->counts.failed++;
     ops_fail(&failure, usage ? OPS_EUSAGE : OPS_EFAILED, "%s", im->reader.splitter.message);

@@ -79,7 +79,7 @@ size_t batch_collect_waiting(struct batch *batch)
             .value = batch->bytes + slot->value,
             .value_len = slot->value_len,
             .token = slot->has_token ? &slot->token : NULL,
-            .expires_s = batch->step == BATCH_PUT ? slot->expires_s : 0, /* invalid in a read */
+            .expires_s = batch->step == BATCH_PUT ? slot->expires_s : 0, /* must be 0 in a read */
         };
     }
     return batch->item_count;
