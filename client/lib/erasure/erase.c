@@ -47,7 +47,7 @@ static int statement_store(const struct client *client, struct receipt *receipt,
         return status;
     memcpy(kind == ERASURE_BOUNDARY ? slot->boundary : slot->progress, bytes,
            ERASURE_STATEMENT_SIZE);
-    /* A new boundary invalidates every PROGRESS, whose challenge covers all boundaries. */
+    /* Each PROGRESS is signed for one set of boundaries, so a new boundary invalidates them all. */
     for (uint32_t i = 0; kind == ERASURE_BOUNDARY && i < receipt->slot_count; i++)
         if (receipt->slots[i].progress[0] != 0)
             memset(receipt->slots[i].progress, 0, ERASURE_STATEMENT_SIZE);
@@ -84,8 +84,8 @@ static uint32_t boundaries_missing(const struct receipt *receipt)
     return count;
 }
 
-/* Returns true if the receipt's boundaries may be older than a listing of its groups by all
- * shards. */
+/* Returns true if the boundaries are provisional, which means that they may have been signed before
+ * all shards had listed the keys of the receipt's groups. */
 static bool boundaries_are_provisional(const struct erasure_call *call)
 {
     const struct receipt *receipt = call->receipt;
@@ -428,8 +428,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     }
 }
 
-/* Frees the attempt. The receipt records the shards' errors, unless its map may differ from the
- * attempt's. */
+/* Frees the attempt. Stores each shard's error in the receipt, unless the attempt and the receipt
+ * may have different maps. */
 static void attempt_stop(struct client *client, struct erasure_call *call)
 {
     bool record = call->step != ERASE_CONNECT && !call->outdated;
@@ -446,7 +446,7 @@ static void attempt_stop(struct client *client, struct erasure_call *call)
     call->shard_count = call->waiting = 0;
 }
 
-/* Returns why too few nodes have signed. */
+/* Returns the error that explains why too few nodes have signed. */
 static int missing_signatures_error(const struct erasure_call *call)
 {
     static const int refusals[] = {KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED};
@@ -508,8 +508,8 @@ void erasure_deleted(struct client *client, struct erasure_call *call, int statu
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-/* Checks the client and the receipt that it was given. Returns 0, 1 if the receipt is complete, or
- * an error. */
+/* Checks the client's certificate and role, and the receipt to advance, if any. Returns 0, 1 if
+ * that receipt is already complete, or an error. */
 static int erasure_admit(const struct client *client, struct erasure_call *call)
 {
     if (client->crypto == NULL)
@@ -615,7 +615,7 @@ static int erasure_submit(struct client *client, struct erasure_call *call, int 
                           uint32_t deadline_ms, void *context, struct kho_now now,
                           kho_call_id *ret_call)
 {
-    struct erasure_call owned = *call; /* a failed submission frees only the struct */
+    struct erasure_call owned = *call; /* a copy, to free the members if the submission fails */
     call->base.call.done.collection = KHO_ALL;
     if (status != 0)
         client_release(client, call);
@@ -624,7 +624,7 @@ static int erasure_submit(struct client *client, struct erasure_call *call, int 
                                    context, now, ret_call);
     if (status != 0)
         erasure_free_result(client, &owned.base);
-    client->relay_enabled |= status == 0; /* a node that was away may lack the map */
+    client->relay_enabled |= status == 0; /* a node that was down may have an old map */
     return status;
 }
 

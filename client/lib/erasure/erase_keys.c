@@ -21,8 +21,8 @@ enum {
     FIRST_KEYS_MAX = KHO_RECEIPT_KEYS_MAX * 3 / 4
 };
 
-/* Notes that the key keeps a newer record, whose version is `kept`. A replica that has exactly the
- * version in a receipt must have it as a tombstone, so the entry gets the version just below. */
+/* Notes that the key keeps a newer record, whose version is `kept`. The entry gets the version just
+ * below `kept`, because a replica that has exactly the entry's version must hold a tombstone. */
 static void supersede(struct kho_receipt_key *entry, struct version kept)
 {
     entry->superseded = 1;
@@ -205,8 +205,8 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
 
 /* --- Deleting --------------------------------------------------------------------------------- */
 
-/* Sets the version that every replica must have. Nodes compare ballots, and the origin of a
- * conditional delete is not its ballot (R8). Returns 0 or the error of the delete. */
+/* Sets the entry's version, which every replica must reach. It is the delete's ballot, which for a
+ * conditional delete differs from the version in `result` (R8). Returns 0 or the delete's error. */
 static int delete_result(const struct key_op *key_op, const struct kho_result *result,
                          struct kho_receipt_key *entry)
 {

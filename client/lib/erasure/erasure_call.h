@@ -24,7 +24,7 @@ struct erasure_shard {
     int status; /* 0, or an error that excludes the shard from the remaining steps */
     bool needs_boundary;
     bool has_new_boundary; /* the shard has signed a boundary in this attempt */
-    bool answered;         /* the request has had the response that it needs */
+    bool answered;         /* a valid response has arrived, or the step needs none */
 
     /* How far the shard has listed the keys of the groups. */
     uint32_t group;              /* the group being listed, as an index in the claim's groups */

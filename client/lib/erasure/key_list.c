@@ -1,4 +1,4 @@
-/* key_list.c: a sorted array of keys (key_list.h). It is short, so an insertion moves its tail. */
+/* key_list.c: a sorted array of keys (key_list.h). It is short, so inserting into it is cheap. */
 #include "client/lib/erasure/key_list.h"
 
 #include "client/lib/base/context.h"

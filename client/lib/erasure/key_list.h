@@ -25,7 +25,7 @@ size_t key_list_position(const struct kho_receipt_key *entries, size_t count, co
                          size_t key_len);
 
 /* Finds a key, or adds a copy of it with zeroed fields. *ret_entry is valid until the list changes.
- * Returns 0, -ENOMEM, or -E2BIG beyond KHO_RECEIPT_KEYS_MAX keys. */
+ * Returns 0, -ENOMEM, or -E2BIG if the list would exceed KHO_RECEIPT_KEYS_MAX keys. */
 int key_list_add(struct client *client, struct key_list *list, const void *key, size_t key_len,
                  struct kho_receipt_key **ret_entry);
 void key_list_remove(struct client *client, struct key_list *list, uint32_t index);

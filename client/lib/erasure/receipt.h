@@ -95,7 +95,7 @@ int receipt_bind(const struct crypto *crypto, struct receipt *receipt);
 struct receipt_slot *receipt_slots(const struct receipt *receipt, uint32_t node);
 /* Returns true if the claim needs statements from this node. */
 bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *node);
-/* Returns true if a key of the claim's groups belongs to the claim's part. */
+/* A group's keys are divided into claim->parts by hash. Returns true if this is in claim->part. */
 bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len);
 /* Returns true if the erasure was requested after this version was written. */
 bool receipt_is_later_than(const struct receipt_claim *claim, struct version version);

@@ -32,7 +32,7 @@ int receipt_check_drained(const struct map *map, const struct kho_id *incarnatio
     return 0;
 }
 
-/* Returns true if the claim matches the map. Nodes see only key hashes, so both must hash alike. */
+/* Returns true if the claim matches the map, also in how keys are hashed. Nodes see only hashes. */
 static bool claim_fits_map(const struct receipt_claim *claim, const struct map *map)
 {
     if (!kho_id_equal(&claim->cluster, &map->cluster))
@@ -91,7 +91,8 @@ int receipt_check_statement(const struct crypto *crypto, const struct receipt *r
                CRYPTO_DIGEST_SIZE) != 0 &&
         !KHO_MUTATION(receipt_subject))
         return refuse("a statement was made for other keys or for another receipt", ret_reason);
-    /* In a map from before the boundary, the collection could be missing or have another name. */
+    /* A PROGRESS must be signed under exactly the receipt's map, and a BOUNDARY under no later one.
+     * In an older map, the collection could be missing or have another name. */
     bool fits_map = progress ? statement.epoch == map->epoch && statement.map_hash == map->hash
                              : statement.epoch <= map->epoch;
     if (!fits_map && !KHO_MUTATION(receipt_epoch))
@@ -110,7 +111,7 @@ bool receipt_needs_boundary(const struct receipt_slot *slot)
 
 /* --- The state -------------------------------------------------------------------------------- */
 
-/* Returns why the receipt waits for a shard whose statements do not suffice. */
+/* Returns the reason to wait for a shard whose last error is `cause`, by default `otherwise`. */
 static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise)
 {
     if (cause == KHO_EUNAVAILABLE || cause == KHO_EDEADLINE)
@@ -122,7 +123,7 @@ static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise
 static void judge_shard(const struct receipt_slot *slot, struct kho_receipt_node *node)
 {
     struct erasure_statement boundary = {0}, progress = {0};
-    /* Progress without a boundary is ignored: asking for progress needs no right to erase. */
+    /* Progress without a boundary is ignored, since a client that may not erase can get it too. */
     bool has_both = erasure_statement_decode(slot->boundary, &boundary) == 0 &&
                     erasure_statement_decode(slot->progress, &progress) == 0;
     int cause = (int32_t)kho_load32(slot->cause);

@@ -14,17 +14,17 @@ struct map;
  * -ENOMEM, or KHO_ERECEIPT with a static text in *ret_reason. */
 int receipt_verify(const struct crypto *crypto, const struct kho_heap *heap, const uint8_t *bytes,
                    size_t len, struct kho_receipt **ret_receipt, const char **ret_reason);
-/* Works like kho_receipt_erases. */
+/* Implements kho_receipt_erases. */
 bool receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
                     struct kho_version version);
 
 /* --- For client/lib/erasure
  * ----------------------------------------------------------------------- */
 
-/* Verifies a decoded receipt, and sets its state and its nodes. Returns like receipt_verify(). */
+/* Verifies a decoded receipt, and sets its state and nodes. Errors are as for receipt_verify(). */
 int receipt_judge(const struct crypto *crypto, struct receipt *receipt, const char **ret_reason);
 /* Checks that a statement of this kind may be stored in the slot of a shard. Call receipt_bind()
- * first. Returns like receipt_verify(). */
+ * first. Errors are as for receipt_verify(). */
 int receipt_check_statement(const struct crypto *crypto, const struct receipt *receipt,
                             uint32_t node, uint32_t shard, enum erasure_kind kind,
                             const uint8_t bytes[ERASURE_STATEMENT_SIZE], const char **ret_reason);

@@ -489,7 +489,6 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
     return LIST_UNSETTLED;
 }
 
-/* Returns true if the page has reached its record limit or its byte limit. */
 static bool list_full(const struct list *list)
 {
     return list->count >= list->limit || list->bytes >= LIST_PAGE_BYTES;
@@ -567,12 +566,12 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
             (uint32_t)kho_max(kho_min(LIST_RANGE_BYTES / mean, MERGE_LIMIT_MAX), 16);
     }
     if (list->group.key_len > 0) {
-        /* The nodes cannot stop at the end of the group, and read every record that they list. The
-         * requests therefore start small, and double. */
+        /* A node cannot stop at the end of the group, and reads every record that it lists. The
+         * first request is therefore small, and each further one is twice as large. */
         list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
         list_group_trim(&list->group, merge);
     }
-    /* An empty range is progress too. On a slow link, a page may get no further by its deadline. */
+    /* Count an empty range as progress. On a slow link, it may be all that a page achieves. */
     list->skipped += merge->count == 0;
     list->next_entry = 0;
     list_process_entries(client, list, now);

@@ -104,7 +104,7 @@ static void plan_responded(struct client *client, struct request *request, int s
     if (client->map.epoch != scan->source.epoch)
         return;
     if (status != 0 || (scan->source.records == 0 && !scan->empty_source_excluded)) {
-        /* A node that reports no records may have lost its disk, so the scan tries another. */
+        /* A node that reports no records may have lost its disk, so another node is tried, once. */
         scan->empty_source_excluded |= status == 0;
         scan->excluded[node] = true;
         return;
@@ -172,8 +172,8 @@ int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now)
     if (node >= 0)
         return plan_request(client, scan, (uint32_t)node,
                             routing_shard(client, (uint32_t)node, first), now);
-    /* No source is left, so use a plain listing for this partition. Once that succeeds, the nodes
-     * are responding again and can be retried. */
+    /* No source is left, so use a plain listing for this partition. If that succeeds, nodes are
+     * responding again, so later passes may try all of them as sources. */
     memset(scan->excluded, 0, sizeof scan->excluded);
     plan_add(scan, first);
     plan_plain_listing(scan);
