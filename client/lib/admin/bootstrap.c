@@ -151,8 +151,8 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-/* Returns the time of a signed first map. The slowest clock supplies it, because a time that is
- * too early does no harm. It is never before the signer's certificate became valid. */
+/* Returns the time to put into a signed first map. It is that of the slowest clock, since an early
+ * time does no harm, but is not before the start of the signer's certificate. */
 static uint64_t init_signing_time_ms(const struct client *client, const struct cluster_init *init,
                                      struct kho_now now)
 {
@@ -338,8 +338,8 @@ static int init_check_node(const struct client *client, struct cluster_init *ini
     if (node->state != INIT_CONNECTING ||
         (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
-    /* If the address is a host name, it has been resolved by now. If it did not resolve to
-     * loopback, no other node may have a loopback address, because this node could not reach it. */
+    /* A host name has been resolved by now. If this node's name is not a loopback address, no other
+     * node may have one, because this node could not reach that node. */
     if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
         bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;

@@ -30,8 +30,7 @@ struct collection {
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
     uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
-    /* Set once the call has asked the nodes for a newer map, because the client's map lacks the
-     * name. */
+    /* The client's map lacked the name, and the call has asked the nodes for a newer map. */
     bool map_requested;
     struct map_update change;
 };
@@ -204,8 +203,8 @@ static void collection_start(struct client *client, struct admin_call *base, str
     collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
     admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
-    /* A service may not create collections, but may try to at each start. If the collection exists,
-     * report that instead of the denial, as an insecure cluster would. */
+    /* A service has no right to create collections, but may try it at each start. If the collection
+     * exists, report that instead of the denial, as an insecure cluster would. */
     if (rc == KHO_EDENIED && base->call.done.verb == CLIENT_COLLECTION_CREATE &&
         map_collection_by_name(&client->map, collection->name) >= 0)
         rc = KHO_ECOLLECTIONEXISTS;

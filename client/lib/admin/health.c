@@ -42,7 +42,7 @@ struct health {
     struct status status;
     uint32_t patience_ms; /* see struct kho_health_options */
     uint64_t map_hash;    /* hash of the map that the arrays below describe */
-    bool map_refused;     /* nodes that lack it refuse it because of its signer or its time (R10) */
+    bool map_refused;     /* nodes would refuse the client's map for its signer or time (R10) */
     /* When to stop waiting for slow shards. It is CLIENT_NEVER until the shards that have responded
      * can serve every partition. */
     uint64_t patience_end_ns;
@@ -97,7 +97,7 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
     if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
         lacks |= ABILITY_PROMISE | ABILITY_WRITE;
     /* A promise needs a disk that can store the promise mark. A disk that is too full for records
-     * still can, unless it has no free space at all. */
+     * can still store the mark, unless it has no free space at all. */
     if (stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 ||
         (stats[STAT_disk_full] != 0 && stats[STAT_disk_free] == 0))
         lacks |= ABILITY_PROMISE;
@@ -140,7 +140,7 @@ static bool node_is_healthy(const struct kho_node_status *node)
 static void health_advance(struct client *client, struct health *health, struct kho_now now)
 {
     struct status *status = &health->status;
-    /* Installing a map ends requests before health_map_changed() starts the call again. */
+    /* A new map has ended the requests. health_map_changed() will start the call again. */
     if (health->map_hash != client->map.hash)
         return;
     if ((status->waiting == 0 && health->damage_unfinished == 0) ||

@@ -52,8 +52,7 @@ void status_free_result(struct client *client, struct admin_call *base)
     status->node_count = 0;
 }
 
-/* Returns true if a grant is in effect by the client's clock, but not by one that is `ahead_ms`
- * ahead. */
+/* Returns true if some grant is valid now, but would have expired `ahead_ms` later. */
 static bool ends_a_grant(const struct client *client, uint64_t ahead_ms, struct kho_now now)
 {
     for (uint32_t i = 0; i < client->map.security.grant_count; i++) {

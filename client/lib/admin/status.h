@@ -33,7 +33,7 @@ struct status {
 
 /* Frees earlier results, and queries every shard of the current map. Returns 0 or -ENOMEM. */
 int status_request_all(struct client *client, struct status *status, struct kho_now now);
-/* These implement the steps of struct admin_kind with the same names. status_finish() completes
+/* These implement the members of struct admin_kind with the same names. status_finish() completes
  * `results`, and status_stop() frees `shard_queries`. */
 void status_finish(struct client *client, struct admin_call *base, int code, struct kho_now now);
 void status_stop(struct client *client, struct admin_call *base);

@@ -14,13 +14,13 @@
 
 #define CHANGES_TIMEOUT_NS (3000 * CLIENT_MS_NS)
 #define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
-#define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS)    /* the wait for a replica that no quorum needs */
+#define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS)    /* extra wait for replicas beyond a quorum */
 #define CHANGES_RETRY_NS   (50 * CLIENT_MS_NS)
 
 enum {
     CHANGES_BUFFERED_MAX = 1 << 17, /* entries in all sources together, which take 6 MiB */
     CHANGES_LIMIT_MIN = 64,
-    /* If a quorum's fence is this far behind the requested one, one of its clocks is wrong. */
+    /* If a quorum's fence is this far behind the requested one, a node's clock is wrong. */
     CHANGES_FENCE_SLACK_MS = 1000
 };
 
@@ -40,7 +40,7 @@ struct changes_source {
     uint32_t node, shard;
     enum source_state state;
     int status;      /* why the request failed */
-    uint64_t due_ns; /* when the grace period of the request ends, or when to retry a failure */
+    uint64_t due_ns; /* REQUESTED: when CHANGES_GRACE_NS has passed; FAILED: when to retry */
 
     /* The response, which has every change from the requested position up to `end`. */
     struct wire_list_entry *entries; /* allocated with the first entry */
@@ -56,7 +56,7 @@ struct replicas {
     struct changes_source *sources[REPLICA_INDEXES_MAX];
     struct placements placements;
     uint32_t quorum;
-    replica_mask_t listed; /* those that cover the position and have no damage marker */
+    replica_mask_t listed; /* undamaged replicas whose response covers the merge position */
     replica_mask_t suspects, requested, failed;
 };
 
@@ -193,8 +193,8 @@ static void source_request(struct client *client, struct changes *changes,
         source_fail(source, -ENOMEM, now);
 }
 
-/* Returns the source's first entry at or after the position within its partition, or NULL. A damage
- * marker stands for the rest of its partition. */
+/* Returns the source's first entry in the partition at or after the position, or NULL. An entry
+ * that reports damage applies to the rest of its partition, so it is never skipped. */
 static const struct wire_list_entry *source_peek(struct changes_source *source,
                                                  struct position position)
 {
@@ -261,7 +261,7 @@ static bool replicas_voted(const struct replicas *replicas, replica_mask_t respo
                             responded, replicas->quorum);
 }
 
-/* Returns the highest fence that a quorum has. */
+/* Returns the highest fence that a quorum of the listed replicas has reached. */
 static uint64_t replicas_fence(const struct replicas *replicas)
 {
     uint64_t best = 0;
@@ -293,7 +293,7 @@ static bool replicas_await_others(struct changes *changes, const struct replicas
     return changes->due_ns != CLIENT_NEVER;
 }
 
-/* Handles a partition without a quorum. Returns 0 if one may still form, and otherwise why not. */
+/* Handles a partition without a quorum. Returns 0 if a quorum may still form, else an error. */
 static int replicas_retry(struct client *client, struct changes *changes,
                           const struct replicas *replicas, struct kho_now now)
 {
@@ -323,8 +323,8 @@ static bool batch_full(const struct changes_batch *batch)
     return batch->count == batch->count_max || batch->bytes >= batch->bytes_max;
 }
 
-/* Merges the replicas' entries of the key that `highest` lists, where `heads` has each replica's
- * next entry or NULL. */
+/* Adds the key of `highest` to the batch, by merging the replicas' entries for that key. `heads`
+ * has each replica's next entry, or NULL. */
 static void merge_key(const struct client *client, const struct replicas *replicas,
                       const struct wire_list_entry *const *heads,
                       const struct wire_list_entry *highest, struct changes_batch *batch)
@@ -403,7 +403,7 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
         if (changes->sources[i].state == SOURCE_IDLE)
             source_request(client, changes, &changes->sources[i], now);
     while (!changes_finished(changes)) {
-        /* Gather before checking for a full batch, so that responses arrive while it is read. */
+        /* Request pages before checking for a full batch, so they arrive while it is being read. */
         replicas_gather(client, changes, &replicas, now);
         if (batch_full(batch))
             break;

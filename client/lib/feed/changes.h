@@ -35,7 +35,7 @@ struct changes {
     struct changes_query query;
     struct position position; /* all changes before it have been pulled */
     uint64_t fence;           /* a quorum has this fence, for every key before `position` */
-    uint64_t due_ns;          /* after a pull that has to wait: when to pull again at the latest */
+    uint64_t due_ns;          /* if changes_pull() must wait: the latest time to call it again */
 
     /* Private state. */
     uint64_t epoch, map_hash;
@@ -48,7 +48,7 @@ struct changes {
 /* Begins a listing under the current map, and abandons the previous one. Returns 0 or -ENOMEM. */
 int changes_start(struct client *client, struct changes *changes,
                   const struct changes_query *query);
-/* Returns true if the listing began under the current map. No other listing may be pulled from. */
+/* Returns true if the listing began under the current map, which changes_pull() requires. */
 bool changes_current(const struct client *client, const struct changes *changes);
 
 static inline bool changes_finished(const struct changes *changes)
@@ -56,7 +56,7 @@ static inline bool changes_finished(const struct changes *changes)
     return changes->position.partition >= changes->query.partition_to;
 }
 
-/* Room for the changes of one pull. It is full at either limit. */
+/* The output of one changes_pull(). It is full when its count or its bytes reach their limit. */
 struct changes_batch {
     struct change *changes;
     uint32_t count, count_max;

@@ -1,4 +1,4 @@
-/* cursor.h: what a feed's cursor states, its 48 bytes, and when it is refused (R9). */
+/* cursor.h: the contents of a feed's cursor, their 48-byte encoding, and their validation (R9). */
 #ifndef KHO_CLIENT_LIB_FEED_CURSOR_H
 #define KHO_CLIENT_LIB_FEED_CURSOR_H
 
@@ -11,7 +11,7 @@
 struct cursor {
     /* Every version whose counter is at or below `after` has been delivered. This is T in R9. */
     uint64_t after;
-    /* In the middle of a round, the same holds up to `fence` for the keys before `position`.
+    /* During a round, the keys before `position` have been delivered up to the counter `fence`.
      * Between rounds, both are zero. */
     struct position position;
     uint64_t fence;

@@ -9,8 +9,8 @@
 
 #include "client/lib/reconcile/list_merge.h"
 
-/* The most versions per round, which take 5 MiB. That covers the feed lag and one round at half a
- * million writes per second. */
+/* The most versions that are remembered per round (5 MiB). At half a million writes per second,
+ * that is enough for the writes during KHO_FEED_LAG_MS and one round. */
 #define DELIVERED_MAX (1u << 17)
 
 struct delivered_version {

@@ -16,7 +16,7 @@
 #include "client/lib/rpc/clock_skew.h"
 
 #define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
-#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often a call checks on a refresh of the map */
+#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often a call checks if a map refresh ended */
 #define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
@@ -46,7 +46,7 @@ struct feed_call {
     struct kho_feed_cursor cursor;
 };
 
-/* What a phase returns, unless it is an error. */
+/* The results of feed_step(), other than errors. */
 enum { STEP_WAIT = 0, STEP_CONTINUE = 1, STEP_PAGE = 2 };
 
 static struct feed_call *feed_call_of(struct call *call)
@@ -67,8 +67,8 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     return 0;
 }
 
-/* Returns the time for a fence, or 0 if too few clocks are known. It must not come from one fast
- * clock: that node would accept the fence, and writers would then need ballots above it. */
+/* Returns the time for a fence, or 0 if too few node clocks are known. One fast clock must not set
+ * the time: its node would accept the fence, and writers would then need ballots above it. */
 static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
 {
     return skew_confirmed_time(client, skew_cautious_time(client, quorum_of(replicas), now), now);
@@ -147,7 +147,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
         return STEP_PAGE;
     feed->clocks_known = true;
     feed->phase = FEED_IDLE;
-    /* The responses have normally supplied the clocks. If not, the next attempt pauses first. */
+    /* The responses normally supply the node clocks. If they have, list again without a pause. */
     if (feed_node_time(client, feed->changes.query.replicas, now) != 0)
         feed->start_ns = now.mono_ns;
     return STEP_CONTINUE;
@@ -231,7 +231,7 @@ static void feed_deliver(struct client *client, struct kho_feed *feed, struct kh
 static void feed_fail(struct client *client, struct kho_feed *feed, int status)
 {
     struct call *call = &feed->call->call;
-    /* A listing that is only slow has lost nothing, so the next call continues it. */
+    /* After a timeout during the listing, the next call can continue that listing. */
     if (status != KHO_EDEADLINE || feed->phase == FEED_READING)
         feed_abandon(client, feed);
     client->observed.feed.failed_pages += status != KHO_ECANCELED;
@@ -338,7 +338,7 @@ int client_feed_next(struct client *client, struct kho_feed *feed, uint32_t dead
     call->feed = feed;
     call->page = (struct page){.deadline_ns = call->call.deadline_ns, .wake = feed_page_wake};
     feed->call = call;
-    /* A call with a short deadline keeps half of its time for the round itself. */
+    /* Wait at most half of the call's time for the next round, so that the round can finish. */
     feed->start_ns =
         kho_min(feed->start_ns, now.mono_ns + (call->call.deadline_ns - now.mono_ns) / 2);
     feed_wake(client, &call->call, now);

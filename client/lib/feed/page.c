@@ -17,8 +17,8 @@
 #define PAGE_STALL_MAX_NS (30000 * CLIENT_MS_NS)
 
 enum {
-    PAGE_RECENT_MS = 10 * 60 * 1000, /* a younger record is assumed not to be reclustered yet */
-    PAGE_PERIOD_MS = 32,   /* recent records of one such period are read from the same node */
+    PAGE_RECENT_MS = 10 * 60 * 1000, /* younger records are assumed to be in write order */
+    PAGE_PERIOD_MS = 32,   /* recent records written in one such period are read from one node */
     PAGE_FETCHES_MAX = 32, /* READ requests in flight */
     PAGE_SETTLE_MAX = 256, /* keys that are settled together */
     PAGE_CHUNK_BYTES = 64 << 10
@@ -37,7 +37,7 @@ enum entry_state {
 struct page_entry {
     enum entry_state state;
     int error; /* the error to report if the entry ends in ENTRY_FAILED */
-    /* The replica to read from next, and those that have been chosen so far. */
+    /* The shard to read from next. `tried` has the replicas that were selected so far. */
     uint32_t node, shard;
     bool holder;
     replica_mask_t tried;
@@ -73,7 +73,7 @@ static void entry_fail(struct page_entry *entry, int error)
     entry->error = error;
 }
 
-/* Keeps the key of a record that is not known to be the result. */
+/* Stores only the key of a record that may not be the final result, so that it can be settled. */
 static void page_store_key(struct client *client, struct page *page, uint32_t index,
                            const struct record *record)
 {
@@ -204,8 +204,8 @@ static bool entry_wants_value(const struct page *page, uint32_t index)
     return page->changes[index].chosen && page->entries[index].holder;
 }
 
-/* Notes that a replica has not supplied the record. If a holder failed for another reason than
- * damage, the listing is out of date, and a new one may succeed. */
+/* Notes that a replica has not supplied the record. If it had listed the record and reports no
+ * damage, the listing is out of date, and a new listing may succeed. */
 static void entry_missed(struct page_entry *entry, bool damaged)
 {
     entry->state = ENTRY_UNREAD;
@@ -302,8 +302,8 @@ static void page_settled(struct client *client, struct settle *settle, struct kh
     page->wake(client, page, now);
 }
 
-/* Starts to settle the next keys, unless a change before them has failed, or values that have grown
- * since they were listed have filled the page. */
+/* Starts to settle the next keys. Does nothing if an earlier change has failed, or if the page is
+ * already full because values have grown since they were listed. */
 static void page_settle(struct client *client, struct page *page, struct kho_now now)
 {
     int error = 0;

@@ -183,7 +183,7 @@ static unsigned failures_tolerated(const struct replica_set *set,
 /* What holds for at least one replica set of a partition. */
 struct findings {
     bool unreadable, unwritable, no_read_quorum, lost_if_stopped, single_if_stopped;
-    /* The working and the wanted replicas of the worst set. `wanted` is 0 if no set is short. */
+    /* The worst set's working and required replica counts. `wanted` is 0 if all replicas work. */
     uint32_t copies, wanted;
 };
 

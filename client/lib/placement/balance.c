@@ -238,7 +238,7 @@ static int equalise_by_chains(struct placement *p)
             break;
         list_cells_by_node(p, first, list);
         if (!chain_find(p, &chain, from, to, &steps) || !chain_move(p, &chain, from, to))
-            from++; /* this node cannot be relieved */
+            from++; /* no chain can take a cell from this node */
     }
     free(memory);
     return 0;

@@ -67,8 +67,8 @@ static void add_cell_edges(const struct placement *p, struct cycles *graph, uint
     for (uint32_t k = 0; row_moved && k < p->width; k++)
         if (previous[k] < graph->slack_node)
             consider_edge(p, graph, cell, previous[k], removes_original - 1);
-    /* Removing an original replica costs 1, the highest cost, so it is considered only where no
-     * edge exists yet. */
+    /* Moving a cell off its original node costs 1, the highest cost. That cannot improve an
+     * existing edge, so only missing edges are considered. */
     if (removes_original)
         for (const int8_t *to = best; (to = memchr(to, NO_EDGE, (size_t)(end - to))) != NULL; to++)
             consider_edge(p, graph, cell, (uint32_t)(to - best), 1);

@@ -14,7 +14,7 @@ struct fence_shard {
     bool wanted;       /* the shard gets a request in the current round */
     bool responded;    /* the response to that request was valid */
     uint64_t reported; /* the shard's highest promise */
-    uint64_t counter;  /* the promise that the shard gets; 0 in the first round */
+    uint64_t counter;  /* the counter that the shard is asked to promise; 0 in the first round */
     uint8_t body[WIRE_FENCE_BODY];
 };
 

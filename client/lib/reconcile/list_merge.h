@@ -32,7 +32,7 @@ struct merge_entry {
     uint8_t state;          /* TOMBSTONE, PRESENT, or VALUE_UNKNOWN if no replica has the value */
     replica_mask_t have;    /* replicas that have this version */
     replica_mask_t have_value; /* replicas that have this version and its value */
-    /* Replicas that have lost the value of their version, which may be a lower one. */
+    /* Replicas that listed a version without its value. That version may be below `version`. */
     replica_mask_t lost_value;
     bool large;            /* the replica that sends records omitted this one because of its size */
     const uint8_t *record; /* the encoded record, or NULL if it was not included */

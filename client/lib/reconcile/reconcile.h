@@ -88,8 +88,8 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* For a listing, this is Q, the votes and the holders that a version needs in each placement.
-     * It is 0 for a repair, which updates all responding replicas. */
+    /* For a listing, this is Q: in each placement, Q replicas must vote and Q must have the
+     * version. It is 0 for a repair, which updates all responding replicas. */
     uint8_t votes_needed;
     bool headers_only; /* the owner does not need the values; only for a listing */
     /* An admin has accepted a loss of data, so the newest version is copied even if it is not

@@ -16,7 +16,6 @@
 
 /* --- Read ------------------------------------------------------------------------------------- */
 
-/* Returns the limit on buffered record bytes. */
 static uint64_t reconcile_bytes_max(const struct reconcile *reconcile)
 {
     return reconcile->throttle != NULL && reconcile->throttle->max_rate != 0

@@ -26,7 +26,7 @@ struct reconcile_slot {
     uint8_t *key; /* owned; NULL unless the key waits to be settled */
     uint16_t key_len;
     int refusal; /* the first error with which a copy was refused */
-    /* What the owner listed: a version, its state, and the replicas that have it. */
+    /* The entry's `have`, `version` and `state` as the owner listed them, before any probe. */
     replica_mask_t listed;
     struct version listed_version;
     uint8_t listed_state;

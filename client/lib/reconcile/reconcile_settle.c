@@ -20,11 +20,11 @@
 
 /* --- Deciding --------------------------------------------------------------------------------- */
 
-/* The replicas that responded to the probe, grouped by how their version compares with another. */
+/* The replicas that responded to the probe, grouped by comparing their version with a given one. */
 struct holders {
     replica_mask_t same, newer;
-    replica_mask_t purged;     /* they lack the key, and their watermark has passed the version */
-    replica_mask_t lost_value; /* they have lost the value of their version, whichever that is */
+    replica_mask_t purged;     /* they lack the key, and may have purged the given version */
+    replica_mask_t lost_value; /* they reported a version, but have lost its value */
 };
 
 static struct holders holders_of(const struct reconcile *reconcile,
@@ -57,7 +57,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     bool repairing = reconcile->votes_needed == 0;
-    /* A listed version whose value is lost may have been discarded since. */
+    /* Require the listed version, unless no replica had its value: it may be discarded by now. */
     if (repairing)
         slot->at_least = slot->listed != 0 ? slot->listed_version : entry->version;
     struct holders newest = holders_of(reconcile, slot, entry->version);
@@ -84,7 +84,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
     else if (votes_status != 0 && slot->sources != 0)
         reconcile_finish(client, reconcile, slot, votes_status);
     else
-        slot->must_settle = true; /* without a source, reading the key fails */
+        slot->must_settle = true; /* there is no source, so the read will fail */
     return true;
 }
 

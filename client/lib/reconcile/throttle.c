@@ -6,8 +6,8 @@
  * threshold would double the latency of applications. */
 #define THROTTLE_LATE_FACTOR    2
 #define THROTTLE_LATE_MARGIN_NS 1000000ull
-/* The rate is reduced at most once per this interval, because a response may reflect traffic sent
- * before the last reduction. */
+/* The minimum time between two reductions of the rate. A slow response may be caused by traffic
+ * that was sent before the last reduction. */
 #define THROTTLE_REDUCE_INTERVAL_NS 50000000ull
 #define THROTTLE_MIN_DIVISOR        64.0 /* the minimum rate is `max_rate` divided by this */
 #define THROTTLE_START_DIVISOR      16.0 /* the initial rate is `max_rate` divided by this */

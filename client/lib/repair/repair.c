@@ -261,7 +261,6 @@ static uint64_t repair_placement_hash(const struct client *client)
                                 XXH3_64bits(map->nodes, nodes));
 }
 
-/* Returns true if the repair has a map update in flight. */
 static bool repair_is_updating_map(const struct repair *repair)
 {
     return repair->phase == REPAIR_RAISE || repair->phase == REPAIR_FINISH ||
@@ -297,7 +296,6 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
         repair_end(client, repair, status);
 }
 
-/* Reports the progress to the caller. */
 static void repair_report_progress(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_update_totals(client, repair);
@@ -350,7 +348,7 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
              repair->partitions != client->map.partitions)
         repair_restart(client, repair, now); /* another admin has also changed the map */
     else if (status != 0)
-        /* Records can be copied even if markers cannot be cleared. */
+        /* The epoch was not raised, so no marker can be cleared. Records can still be copied. */
         repair_begin_work(client, repair, now);
     else {
         repair->epoch_raised = true;

@@ -39,8 +39,8 @@
 #define BACKFILL_STREAMS_MAX    128u /* maximum number of streams */
 #define BACKFILL_ACTIVE_MAX     16u  /* maximum number of streams that run at once */
 #define BACKFILL_WANTED_DIVISOR 8u   /* the target must need at least 1/N of the source's bytes */
-/* A cluster with more nodes than this gets no backfill, because no node there holds enough of what
- * another lacks. */
+/* A cluster with more nodes than this gets no backfill, because two of its nodes share too few
+ * partitions to make reading a whole log worthwhile. */
 #define BACKFILL_NODES_MAX 64u
 /* A replica is backfilled only if it has at most 1/N of the partition's records, because the
  * backfill also sends the records that it already has. */
@@ -237,7 +237,7 @@ static void stream_limit_to_digests(const struct repair *repair, struct backfill
     while (query->node != stream->source || query->shard != stream->source_shard)
         query++;
     KHO_ASSERT(query < repair->marker_queries + repair->marker_query_count);
-    /* No segment has an id below 1. With the id 0, the source would choose the end by itself. */
+    /* Start at segment 1, the lowest id. With segment 0, the source would choose `until` itself. */
     stream->last_page.next = (struct wire_stream_position){.segment = 1, .until = query->durable};
     stream->connected_by_ns = query->responded_ns;
 }
@@ -448,8 +448,8 @@ static void write_frame(struct client *client, struct request *request,
     for (uint32_t i = 0; i < header->count && len >= WIRE_STATUS_RESPONSE; i++) {
         int32_t status = (int32_t)kho_load32(body);
         stored += status == 0;
-        /* These errors apply to all further records. The next pass encounters them again and
-         * reports them. */
+        /* After these errors, all further writes would fail too. The next pass encounters the error
+         * again and reports it. */
         if (status == KHO_ENOSPACE || status == KHO_EFULL || status == KHO_EREADONLY)
             write->stream->exhausted = true;
         body += WIRE_STATUS_RESPONSE;
@@ -581,8 +581,8 @@ static void read_ended(struct client *client, struct request *request, int statu
     const struct wire_stream_position *from = &query.from, *to = &stream->last_page.next;
     bool advanced =
         to->segment > from->segment || (to->segment == from->segment && to->offset > from->offset);
-    /* The source may be serving too many streams, or lack memory. The next pass then copies the
-     * records normally. */
+    /* A source that serves too many streams or lacks memory refuses the request. The stream then
+     * ends, and the next pass copies the records without a backfill. */
     stream->exhausted |= status != 0 || stream->last_page.done || !advanced;
     throttle_charge(&repair->throttle,
                     kho_min(stream->last_page.scanned, UINT64_C(2) * query.limit) /

@@ -163,7 +163,7 @@ static void clear_markers(struct client *client, struct repair *repair, struct k
 
 /* --- Passing on the promises ------------------------------------------------------------------ */
 
-/* Returns true if the pass may have relied on the node, which has failed since. */
+/* Returns true if the node returned its digests in this pass, but has failed since. */
 static bool node_failed_in_pass(const struct repair *repair, uint32_t node)
 {
     return repair->digest_set.nodes[node].status == 0 && repair->skip_reasons[node] != 0;

@@ -92,7 +92,7 @@ struct repair_unit {
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
     uint8_t quorum;
-    /* The map already records a loss in this collection after the damage (repair_loss.c). */
+    /* The collection's loss_epoch is later than all damage markers (repair_loss.c). */
     bool loss_recorded;
     replica_mask_t listed;  /* replicas that have returned every page of the listing so far */
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
@@ -150,7 +150,7 @@ struct repair {
      * epoch, it sets their loss_epoch. */
     uint32_t lossy_collections[KHO_MAP_COLLECTIONS_MAX];
     uint32_t lossy_count;
-    bool loss_unrecorded; /* this pass would have accepted a loss, had the map recorded it */
+    bool loss_unrecorded; /* this pass found a loss that the map must record first */
     /* A marker cannot be cleared, because too few replicas of its partition are undamaged to rule
      * out a loss (KHO_EOVERLAP). */
     bool too_many_damaged;

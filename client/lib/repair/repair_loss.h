@@ -8,7 +8,7 @@
  * `too_many_damaged` means that too few replicas of the partition are undamaged to rule out a loss.
  * If memory runs out, it ends the repair and returns false. */
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged);
-/* Returns true if the map need not change before a loss in the collection is accepted. */
+/* Returns true if the map already records a loss in the collection after all damage markers. */
 bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection);
 /* Returns true if the unit may give up data of its current collection. If the admin accepts the
  * loss but the map does not record it yet, it returns false, and the next pass updates the map. */

@@ -119,7 +119,7 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
         bool complete = (unit->listed & bit) != 0 && (unit->incomplete & bit) == 0;
         if (enough && complete)
             continue;
-        /* All replicas responded, but too many of them are damaged. */
+        /* The proof is impossible if all replicas responded, but too many are damaged. */
         bool unprovable = !enough && unit->listed == all;
         if (unprovable && complete && repair_accepts_loss(unit)) {
             unit->loss_accepted |= unit_replica_bit(unit, k);

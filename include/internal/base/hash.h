@@ -55,8 +55,8 @@ static inline XXH128_hash_t hash_wide128_seeded(const void *bytes, size_t len, X
 static inline void hash_wide128_update(XXH3_state_t *state, const void *bytes, size_t len)
 {
     XXH3_128bits_update_dispatch(state, bytes, len);
-    /* The state may hash earlier, buffered input too, so even a short update may have used the
-     * vector registers. */
+    /* An update may also hash input that earlier updates have buffered, so even a short one may
+     * have used the vector registers. */
     hash_clear_upper_vectors(SIZE_MAX);
 }
 

@@ -12,7 +12,7 @@
 struct config_format {
     const char *section;
     const char *const *command_line_only; /* the options that the file cannot set, ended by NULL */
-    bool paths_start_at_file; /* a relative FILE or DIR starts at the file's directory */
+    bool paths_start_at_file; /* FILE and DIR values are relative to the file's own directory */
     /* "arguments" lines list the positional arguments, separated by spaces. They apply if the
      * command line has none. */
     bool has_arguments;

@@ -102,8 +102,8 @@ enum audit_kind { AUDIT_CLIENT = 1, AUDIT_KEYS, AUDIT_RANGE, AUDIT_EVENT };
     X(CHANGES, "changes") /* RANGE: the versions of a round of the feed */                         \
     X(MAP, "map")         /* EVENT: what a new map changes, and who signed it */                   \
     X(ADMIN, "admin")     /* EVENT: another request that only an admin may send */                 \
-    X(DENIED, "denied")   /* EVENT: a refused connection or request, or how many were left out */  \
-    X(NOTE, "note")       /* EVENT: about the log itself, such as blocks that were dropped */
+    X(DENIED, "denied") /* EVENT: a refused connection or request, or a count of unlogged ones */  \
+    X(NOTE, "note")     /* EVENT: a note about the log itself, such as dropped blocks */
 
 enum audit_action {
     AUDIT_ACTION_NONE,

@@ -77,7 +77,7 @@ struct key_scheme {
     uint16_t separator; /* a byte value, or KHO_NO_SEPARATOR */
 };
 
-/* Returns the length of the key's placement key. */
+/* Returns the length of the placement key: the part of `key` before its first separator. */
 static inline size_t key_placement_len(uint16_t separator, const void *key, size_t key_len)
 {
     if (separator == KHO_NO_SEPARATOR)

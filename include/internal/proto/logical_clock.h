@@ -13,8 +13,8 @@ enum logical_clock_kind {
     LOGICAL_CLOCKS
 };
 
-/* Promises must be more than this far ahead of the wall clock to indicate a clock fault, because a
- * crash alone puts them up to 10 s ahead (R8.3). */
+/* Promises indicate a clock fault only if they are more than this far ahead of the wall clock,
+ * because a crash alone puts them up to 10 s ahead (R8.3). */
 #define LOGICAL_LEAD_MIN_MS 12000u
 
 /* A zeroed clock reads 0 until it is raised. */
@@ -38,7 +38,7 @@ static inline bool logical_clock_raise(struct logical_clock *clock, uint64_t ms,
     return true;
 }
 
-/* Returns true if another party's time `ms` is within the limit for copied versions (R6). */
+/* Returns true if another party's time `ms` is no further ahead than R6 allows for a copy. */
 static inline bool logical_clock_plausible(uint64_t ms, uint64_t wall_ms)
 {
     return version_counter_at(ms) < version_counter_limit(wall_ms, 0);

@@ -317,7 +317,7 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
                  plural(changes.omitted));
 }
 
-/* Lists the unaudited collections, because a crash may have lost the entries that named them. */
+/* Lists the unaudited collections, because a crash may have lost the audit entries about them. */
 static void unaudited_list(struct changes *changes)
 {
     add(changes, "the map in use, without a previous one to compare with");

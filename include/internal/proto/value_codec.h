@@ -144,7 +144,7 @@ static inline int value_unpack(const struct record *r, uint8_t *to)
 /* The state for verifying a value incrementally while it is being received. */
 struct value_check {
     XXH3_state_t hash;
-    uint32_t stored, raw; /* bytes processed so far */
+    uint32_t stored, raw; /* compressed and uncompressed bytes processed so far */
     bool malformed;
 };
 

@@ -533,7 +533,7 @@ enum {
     WIRE_CLOCK_TIMES = 16, /* size of a CLOCK statement without its attestation */
     WIRE_CLOCK_STATEMENT = 116,
     WIRE_STATUS_RESPONSE = 8,  /* size of a result of WRITE, MARKER_CLEAR, DISCARD or PURGE */
-    WIRE_PURGE_GENERATION = 8, /* size of the field before each record with KHO_FRAME_COPY */
+    WIRE_PURGE_GENERATION = 8, /* size of the purge generation before each copied record */
     WIRE_BLOCK_HEADER = 16,    /* size of the header of each block in WRITE_BLOCKS */
     WIRE_READ_REQUEST = 32,
     WIRE_READ_RESPONSE = 32,

@@ -13,7 +13,7 @@
 #include <kho/error.h>
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-"
-#define LAST_TIME_S     UINT64_C(253402300799) /* the end of the year 9999, where X.509 ends */
+#define LAST_TIME_S     UINT64_C(253402300799) /* the end of the year 9999, the limit of X.509 */
 
 static bool consists_of(const char *text, size_t len, size_t len_max, const char *characters)
 {
@@ -150,8 +150,8 @@ int certificate_principal(const STACK_OF(X509) * chain, const char *domain,
 X509_STORE *certificate_store_create(const STACK_OF(X509) * cas)
 {
     X509_STORE *store = X509_STORE_new();
-    /* A CA need not be a root. An organisation can thus trust the one intermediate CA that issues
-     * for kho, and not all the others below its root. */
+    /* A trusted CA need not be a root. An organisation can thus trust only the intermediate CA that
+     * issues kho's certificates, and not the other CAs below its root. */
     bool done = store != NULL && X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN) == 1;
     for (int i = 0; done && i < sk_X509_num(cas); i++)
         done = X509_STORE_add_cert(store, sk_X509_value(cas, i)) == 1;

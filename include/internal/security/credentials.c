@@ -97,7 +97,7 @@ static int crypto_verify(const struct crypto *crypto, struct crypto_bytes chain_
         status = certificate_name(sk_X509_value(chain, 0), &name);
     if (status == 0)
         status = certificate_verify(credentials->cas, chain, name.domain, time_s, &signer, &cause);
-    /* A forged signature must not be reported as merely expired. */
+    /* Check the signature even if the certificate has expired, so that a forgery is reported. */
     if (status == 0 || status == KHO_ECERTEXPIRED) {
         int error = signature_check(X509_get0_pubkey(sk_X509_value(chain, 0)), message, signature);
         status = error != 0 ? error : status;

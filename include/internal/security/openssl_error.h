@@ -1,4 +1,4 @@
-/* openssl_error.h: tells a lack of memory from OpenSSL's other failures. */
+/* openssl_error.h: distinguishes a lack of memory from OpenSSL's other failures. */
 #ifndef KHO_INTERNAL_SECURITY_OPENSSL_ERROR_H
 #define KHO_INTERNAL_SECURITY_OPENSSL_ERROR_H
 

@@ -71,9 +71,9 @@ struct tls {
 
 /* Each reason to refuse a certificate has one alert, so that both sides report the same error. */
 static const struct refusal {
-    int verify_error; /* makes OpenSSL send `alert` */
+    int verify_error; /* the verification error that makes OpenSSL send `alert` */
     uint8_t alert;
-    int of_client, of_node; /* the error if the refused certificate is the client's or the node's */
+    int of_client, of_node; /* the error to report for a client's, and for a node's certificate */
 } refusals[] = {
     {X509_V_ERR_CERT_HAS_EXPIRED, SSL_AD_CERTIFICATE_EXPIRED, KHO_ECERTEXPIRED, KHO_ENODEEXPIRED},
     {X509_V_ERR_INVALID_CA, SSL_AD_UNKNOWN_CA, KHO_ECERTISSUER, KHO_ENODEISSUER},
@@ -283,7 +283,7 @@ static void message_seen(int sent, int version, int type, const void *message, s
              ++tls->key_updates_received >
                  KEY_UPDATES_FREE + tls->plain_received / KEY_UPDATE_BYTES) {
         fail(tls, KHO_ETLS, "the peer updates its key too often");
-        tls->input = NULL; /* OpenSSL would otherwise work through all remaining updates */
+        tls->input = NULL; /* stops OpenSSL from processing the remaining updates */
     }
 }
 
@@ -443,8 +443,8 @@ int tls_send(struct tls *tls, const uint8_t *plain, size_t len)
             return fail_in_openssl(tls);
         tls->records_sent = 0;
     }
-    /* A peer may ask for smaller records (RFC 6066), so message_seen() counts the real ones. One
-     * chunk for all records lets the driver send them at once. */
+    /* Reserve one chunk for all records, so that the driver sends them at once. `records` is an
+     * estimate, because a peer may ask for smaller records (RFC 6066). */
     if (output_reserve(tls, len + records * RECORD_OVERHEAD) == NULL)
         return tls->error;
     if (SSL_write_ex(tls->ssl, plain, len, &written) != 1)

@@ -8,7 +8,7 @@
 
 #include <internal/security/credentials.h>
 
-/* The first byte of a TLS connection. A plain HELLO starts with another one. */
+/* The first byte of a TLS connection. A plain HELLO starts with a different byte. */
 #define TLS_FIRST_BYTE 0x16u
 
 struct tls;

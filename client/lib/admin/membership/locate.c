@@ -139,7 +139,7 @@ static int locate_update_relocation(struct client *client, const struct locate *
 {
     const struct endpoint *listed = locate_endpoint_at(locate, node->address, node->port);
     if (listed == NULL)
-        return 0; /* The address was not tried: it is from a map that arrived later. */
+        return 0; /* The address was not tried, because the map changed during the call. */
     int cause = attempt_result(client, listed, node);
     relocation_forget(client, &node->incarnation);
     for (size_t i = 0; cause != 0 && i < locate->count; i++) {

@@ -333,7 +333,8 @@ static int member_start_round(struct client *client, struct member *member,
         uint32_t new_replicas = row_count_new_nodes(to, from, p->width);
         member->result.replicas += new_replicas;
         member_count_transfer(client, member, partition, new_replicas);
-        /* A row that is already being rebalanced needs no more space in the map. */
+        /* Defer the row if the round is at its limit, or if the map has no space for it. A row that
+         * is already being rebalanced needs no more space. */
         if (member->result.partitions == rows || (previous_row == NULL && capacity == 0)) {
             member->result.partitions_left++;
             if (previous_row != NULL)
@@ -446,7 +447,7 @@ static int member_count_remaining_work(struct client *client, struct member *mem
             member_count_transfer(client, member, (uint32_t)(at / p->width), new_replicas);
     }
     client_release(client, target);
-    /* -EINVAL: too few nodes remain for a new table, so no work is left. */
+    /* -EINVAL means that too few nodes remain for a new table, so no work is left. */
     return rc == -EINVAL ? 0 : rc;
 }
 
@@ -559,8 +560,8 @@ static bool member_map_unchanged(const struct client *client, const struct map_u
     return true;
 }
 
-/* Returns true if the node to remove is gone after an attempt whose outcome is in doubt. That
- * attempt is then assumed to have removed it. */
+/* Returns true if the node to remove has left the map after an attempt whose outcome is in doubt.
+ * That attempt is then assumed to have removed it. */
 static bool member_already_removed(const struct member *member,
                                    const struct map_update_parts *parts)
 {

@@ -53,7 +53,7 @@ static size_t entry_position(const struct principals *call, const struct kho_pri
     return low;
 }
 
-/* Adds `entry` to `sum`. A connected certificate's dates override those of one only denied. */
+/* Adds `entry` to `sum`. If only one of the two has connections, its validity period is kept. */
 static void entry_merge(struct kho_principal *sum, const struct kho_principal *entry)
 {
     bool connected = entry->connections > 0;

@@ -20,9 +20,9 @@
 #define DEEP_PAUSE_NS     (200 * CLIENT_MS_NS) /* pause before a failed request is repeated */
 #define DEEP_PROGRESS_NS  (500 * CLIENT_MS_NS)
 enum {
-    DEEP_PAGE_MIN = 16, /* fewest entries requested per page; a higher rate requests more */
+    DEEP_PAGE_MIN = 16, /* minimum entries per page; a higher rate limit gives larger pages */
     DEEP_PAGE_MAX = 1024,
-    DEEP_FETCH_MAX = 4,         /* records per READ; each may have 16 MiB */
+    DEEP_FETCH_MAX = 4,         /* records per READ; each can be as large as 16 MiB */
     DEEP_ATTEMPTS_BUSY = 25,    /* limit on consecutive failures if the node is busy or behind */
     DEEP_ATTEMPTS_OTHERWISE = 2 /* limit on consecutive failures of any other kind */
 };
@@ -33,14 +33,14 @@ struct page {
     struct position next;
     bool complete;  /* the listing's last frame has arrived */
     bool shard_end; /* the shard has no further entries */
-    /* The records that the listing omitted. The first `fetched` have been checked. */
+    /* How many records were listed without their bytes, and how many of them are checked. */
     uint32_t omitted_count, fetched;
 };
 
 struct checker {
     struct deep *deep;
     struct kho_replica_check *checks; /* this node's results, one per collection */
-    uint32_t collection;              /* index in `checks`; deep->collection_count at the end */
+    uint32_t collection;              /* index in `checks`; collection_count when all are done */
     uint32_t shard;
     struct position from;
     bool busy; /* a request or a fetch is in flight */
@@ -276,8 +276,8 @@ static void checker_count_page(struct checker *checker)
     checker->page = (struct page){0};
 }
 
-/* Skips what is finished or has left the map. Returns the node's index in the map, or -1 if the
- * checker has no more work. */
+/* Moves past finished pages, and past collections that are finished or dropped. Returns the node's
+ * index in the map, or -1 if the checker has no more work. */
 static int checker_advance(const struct client *client, struct checker *checker)
 {
     const struct deep *deep = checker->deep;

@@ -23,15 +23,15 @@
 #define VALUES_STALL_NS     (30000 * CLIENT_MS_NS)
 #define VALUES_PAUSE_NS     (200 * CLIENT_MS_NS) /* pause before a page is repeated */
 #define VALUES_PROGRESS_NS  (500 * CLIENT_MS_NS)
-#define VALUES_KEPT_MAX     (4u << 20) /* bytes of references; the last one may exceed it */
+#define VALUES_KEPT_MAX     (4u << 20) /* limit on `kept_bytes`; the last record may exceed it */
 enum { VALUES_PAGE_MAX = 1024, VALUES_ATTEMPTS_MAX = 25 };
 
 /* What the call requested last: nothing, a listing, the references, or the other copies. */
 enum values_phase { VALUES_IDLE, VALUES_LISTING, VALUES_REFERENCES, VALUES_OTHERS };
 
-/* One key of a batch. */
+/* One key of a batch, with the record that the other replicas' records are compared with. */
 struct reference {
-    struct merge_entry *entry; /* its `have_value` has the holders that remain to be compared */
+    struct merge_entry *entry; /* its `have_value` is the replicas that remain to be compared */
     uint8_t *bytes;            /* the encoded record, or NULL */
     struct record record;      /* points into `bytes` */
     bool conflicts;
@@ -60,7 +60,7 @@ struct values {
     struct merge merge;
 
     /* The batch: those keys of the page whose records are being compared now. */
-    uint32_t source; /* the replica index of the references */
+    uint32_t source; /* index of the replica from which the references are read */
     uint32_t count, count_max;
     uint64_t kept_bytes;
     struct reference references[FETCH_MAX];
@@ -190,7 +190,7 @@ static void values_fetched(struct client *client, struct fetch *fetch, uint32_t 
     if (record != NULL)
         values_charge(values, record, now);
     if (k == values->source && values->kept_bytes >= VALUES_KEPT_MAX)
-        return; /* a later batch reads it again */
+        return; /* the memory limit is reached, so a later batch reads this record again */
     reference->entry->have_value &= (replica_mask_t)~replica_bit(k);
     /* The value was requested, so only a faulty node sends the record without it. */
     if (record != NULL && record->value == NULL && record->stored_len > 0)
@@ -259,7 +259,7 @@ static void values_end_batch(struct client *client, struct values *values)
     values->kept_bytes = 0;
 }
 
-/* Fills the batch with keys that have at least two holders left, and share their first holder. */
+/* Fills the batch with keys that have two or more holders left, and have the same first holder. */
 static void values_choose_batch(struct values *values)
 {
     for (uint32_t i = 0; i < values->merge.count && values->count < values->count_max; i++) {
@@ -286,8 +286,8 @@ static void values_stop(struct client *client, struct admin_call *base)
     values->phase = VALUES_IDLE;
 }
 
-/* Finds the collection to continue with, which is the one with the lowest id from the position on.
- * Returns false if none is left. */
+/* Finds the unfinished collection with the lowest id that is at least values->collection. Returns
+ * false if none is left. */
 static bool values_find_collection(const struct map *map, struct values *values,
                                    struct map_collection *ret_collection)
 {
@@ -349,7 +349,7 @@ static void values_end_page(struct client *client, struct values *values)
     values_stop(client, &values->base);
 }
 
-/* Forgets what the page has found, so that it is listed again. */
+/* Discards the results of the current page, so that the page is listed again after a pause. */
 static void values_repeat_page(struct client *client, struct values *values, struct kho_now now)
 {
     *values_result(values) = values->before_page;
