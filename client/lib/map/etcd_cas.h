@@ -57,7 +57,7 @@ struct etcd_cas {
     struct etcd_op *op;
     uint64_t epoch, hash; /* identify the map that was current when the exchange started */
     bool running;
-    bool final_swap; /* the swap in flight completes the exchange */
+    bool final_swap; /* if the SWAP in flight succeeds, the goal is reached */
 };
 
 /* Starts the exchange. Returns 0, or KHO_EETCD or -ENOMEM if nothing was started. */

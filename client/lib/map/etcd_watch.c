@@ -204,8 +204,7 @@ void etcd_watch_tick(struct client *client, struct kho_now now)
     if (watch->bytes == NULL && etcd_watch_must_distribute(client)) {
         etcd_watch_save_map(client, watch, client->map.bytes, client->map.length, now);
         if (watch->bytes == NULL)
-            /* The map could not be copied for lack of memory. The next repair or map update
-             * distributes it. */
+            /* Out of memory for a copy of the map. The next repair or map update distributes it. */
             client->undistributed_epoch = 0;
     }
     if (now.mono_ns >= watch->push_ns)

@@ -195,8 +195,8 @@ static void map_force_gathered(struct client *client, struct map_update *update,
     }
     const struct map_update_node *rival = map_force_rival(update, &rival_holders);
     bool rival_may_be_committed = rival != NULL && 2 * (rival_holders + silent) > voters_total;
-    /* The nodes are split between our map and another of the same epoch, and neither can be
-     * committed. Propose a successor of ours, which is newer than both. */
+    /* The nodes are split between our map and another of the same epoch, and neither map can reach
+     * a majority. Propose a successor of our map, which is newer than both. */
     if (!rival_may_be_committed && rival != NULL && 2 * (ours + silent) <= voters_total &&
         map_update_is_current(client, update)) {
         int rc = map_update_propose_raise(client, update, now);

@@ -26,8 +26,7 @@ struct map_push {
      * returns true. */
     bool (*relay_to)(struct client *client, const struct map *map, uint32_t node,
                      struct kho_now now);
-    /* The owner knows that the map is committed, so even a forced map goes to its authority at
-     * once. */
+    /* Set if the map is known to be committed. It is then never withheld from its authority. */
     bool committed;
 
     struct map_push_node *nodes; /* indexed like the nodes of the current map */
@@ -36,7 +35,7 @@ struct map_push {
     uint32_t target_count; /* nodes that the push goes to */
     uint32_t holders;      /* how many of those have stored the map durably */
     uint64_t epoch;        /* epoch of the pushed map */
-    int error;             /* the first failure */
+    int error;             /* the first error of the push, or 0 */
     /* The authority's index while a forced map is withheld from it (map_push_start()), or -1. */
     int withheld_authority;
 

@@ -482,12 +482,11 @@ static int map_update_prepare(struct client *client, const struct map_update *up
         map_node(&client->map, i, &node);
         lost += name_list_contains(update->lost_names, node.name);
     }
-    /* `lost_names` omits the authority, which is lost too if that list is not empty. */
+    /* If `lost_names` names any node, the authority is lost too, but is not in that list. */
     return signing_prepare(client, lost + (lost > 0), update->unconfirmed, update->started_ns, now);
 }
 
-/* Starts an attempt, with a new or a repeated proposal. If it returns an error, the attempt has not
- * started. */
+/* Starts an attempt, with a new or a repeated proposal. After an error, nothing has started. */
 static int map_update_try(struct client *client, struct map_update *update, struct kho_now now)
 {
     if (map_update_is_current(client, update) && !map_force_needed(client, update)) {

@@ -65,21 +65,19 @@ struct map_update {
     /* If set, the update commits in the configured etcd even if the current map names another etcd
      * cluster, or etcd has lost data (etcd_cas.h). */
     bool overwrite_etcd;
-    /* An ad hoc connection (routing.h) to the authority if its address in the map is outdated, or
-     * NULL. */
+    /* An ad hoc connection (routing.h) to the authority if the map has its old address, or NULL. */
     struct endpoint *adhoc;
     /* Set if the new map makes nodes discard records. No node may see such a map before it is
      * committed. If the update finds two different maps of one epoch, it is therefore not forced
      * (map_force.c), and ends with KHO_EMAP instead. */
     bool discards_records;
-    /* An erased data directory that may leave a signed map without being listed as lost, or 0. */
+    /* The id of an erased data directory, or 0. If it leaves the map, it is not listed as lost. */
     struct kho_id erased;
-    bool unconfirmed; /* the nodes need not confirm the current map (signing_prepare()) */
+    bool unconfirmed; /* sign without checking that the nodes hold the current map (signing.h) */
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
     uint64_t wake_ns;
-    /* The epoch of the latest proposal. An edit may use it to check whether that proposal has
-     * become current. */
+    /* The epoch of the latest proposal, so that an edit can check whether it has become current. */
     uint64_t proposed_epoch;
     bool in_doubt;                  /* a proposal was sent and its outcome is unknown */
     uint64_t already_applied_epoch; /* epoch at which the edit returned -EALREADY, or 0 */
@@ -96,7 +94,7 @@ struct map_update {
     uint64_t started_ns;
     struct map_push push;
     bool has_majority; /* a majority has the map; the other nodes get a grace period */
-    bool busy;         /* nodes were storing another client's push, so ours is repeated */
+    bool busy;         /* nodes were busy with another client's push, so we repeat ours */
     bool sealing; /* the proposal only raises the epoch, to confirm a forced map as committed */
     /* The authority holds a different map with our epoch, so it cannot commit the update. The
      * update must be forced (map_force.c). */
@@ -117,8 +115,7 @@ int map_update_check_authority(struct client *client, uint32_t node, struct kho_
 /* An edit that changes nothing but the epoch. */
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts);
-/* Runs the edit on the current map and discards the result. Returns 0, -ENOMEM, or the edit's
- * error. */
+/* Runs the edit on the current map and discards the result. Returns 0, -ENOMEM or its error. */
 int map_update_preview(struct client *client, struct map_update *update, struct kho_now now);
 /* Starts the update. Returns 0, or an error if nothing was started, such as -ENOMEM, the edit's
  * error, or KHO_EDENIED if the map must be signed and the client is not an admin. */

@@ -31,7 +31,7 @@ struct relay {
     uint64_t round_ns; /* when the next round is due, or CLIENT_NEVER */
     uint64_t push_ns;  /* the same push is not repeated before this time */
     uint64_t pause_ns;
-    uint64_t last_push_hash; /* a hash of the map and the nodes of the last push */
+    uint64_t last_push_hash; /* identifies the map and the target nodes of the last push */
     uint32_t rounds;         /* rounds since the relay was scheduled */
     bool authority_allowed;  /* the map's authority may get the map in this round */
     bool draining;

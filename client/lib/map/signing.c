@@ -20,7 +20,7 @@ int signing_check_node(const struct wire_hello_node *hello)
 
 /* --- What the nodes report -------------------------------------------------------------------- */
 
-/* An older report of a node's time does not date a map, as its clock may have been corrected. */
+/* Older reports of a node's time are not used for a map's time: the clock may have changed. */
 #define SIGNING_REPORT_AGE_MAX_NS (2000 * CLIENT_MS_NS)
 
 /* Inserts the times that the connected nodes have reported within `age_max_ns` among `count` sorted
@@ -51,7 +51,7 @@ static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
 }
 
 /* Returns the latest time that the clocks of a majority of the nodes have reached, or 0 if too few
- * have reported recently. A map that is dated too early does no harm, so this errs on that side. */
+ * have reported recently. The result may be too early, which is harmless for a map's time. */
 static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
 {
     uint64_t sorted[KHO_MAP_NODES_MAX];
@@ -93,8 +93,8 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
            (ends_soon || strcmp(self->name, signer.name) == 0);
 }
 
-/* Probes the connected nodes that last reported an older epoch before `since_ns`, because an idle
- * session does not learn that its node has stored a map. Returns the number of these nodes. */
+/* Probes each connected node whose last report is from before `since_ns` and has an older epoch. An
+ * idle session would not learn that its node has a new map. Returns the number of these nodes. */
 static uint32_t signing_probe_outdated(struct client *client, uint64_t since_ns, struct kho_now now)
 {
     uint32_t count = 0;
@@ -192,8 +192,8 @@ static void signing_prune_grants(struct map_parts *parts, const struct signing_e
     s->grant_count = grants;
 }
 
-/* Removes the revocations of expired certificates. All clocks may be ahead, so it removes only as
- * many as the map has no room for, in the order of their expiry. */
+/* Removes revocations of expired certificates, earliest expiry first. It stops once the list fits
+ * its limits, because a certificate may only seem expired if all clocks are ahead. */
 static void signing_prune_revocations(struct map_parts *parts, uint8_t *entries, uint64_t time_ms)
 {
     struct map_security *s = &parts->security;
@@ -280,8 +280,8 @@ static bool signing_fits(const struct map *current, const struct map_parts *part
     size_t rules = (size_t)s->grant_count * MAP_GRANT + (size_t)s->limit_count * MAP_LIMIT;
     bool grows = size - signing_reserve_bytes(s) >
                  current->length - signing_reserve_bytes(&current->security);
-    /* A full map must not prevent the readmission of a node, so its lost directory may use half of
-     * the reserve. */
+    /* Readmitting a node lists its old data directory as lost. That must work even if the map is
+     * full, so the entry may use half of SIGNING_RESERVE_BYTES. */
     size_t extra = s->lost_count > current->security.lost_count ? SIGNING_RESERVE_BYTES / 2 : 0;
     return !grows || (rules <= SIGNING_RULES_BYTES_MAX && size <= signing_size_max(parts) + extra);
 }

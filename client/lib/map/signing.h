@@ -8,7 +8,7 @@
 
 #define SIGNING_RULES_BYTES_MAX  (64u << 10) /* the most bytes for a map's grants and limits */
 #define SIGNING_RESERVE_BYTES    (4u << 10)  /* space in a map that is kept free for revocations */
-#define SIGNING_REVOCATIONS_KEPT 256u        /* expired revocations stay up to this list length */
+#define SIGNING_REVOCATIONS_KEPT 256u        /* expired revocations are pruned above this count */
 
 /* Editable copies of a map's entries, encoded as in map_security.h. Each array has capacity for one
  * more entry, and `lost` for one more per node. They are one allocation, which starts at `grants`.

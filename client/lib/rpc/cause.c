@@ -44,7 +44,7 @@ const char *cause_sentence(int cause)
 {
     if (cause == -ETIMEDOUT)
         return "no response";
-    if (cause == KHO_EDAMAGED) /* the usual description speaks of all replicas */
+    if (cause == KHO_EDAMAGED) /* kho_error_sentence() would blame all replicas */
         return "a replica is damaged; run 'kho repair'";
     const char *sentence =
         cause < 0 && cause > -1000 ? strerrordesc_np(-cause) : kho_error_sentence(cause);
@@ -170,7 +170,7 @@ static void denial_add_rights(char text[CLIENT_DENIAL_SIZE], uint32_t rights)
             denial_add(text, "%s%s", added++ > 0 ? "," : "", names[i].name);
 }
 
-/* The right that a call needs, and all rights of which one would be enough. */
+/* `right` is the right to suggest for a call. Any one right in `sufficient` allows the call. */
 struct need {
     uint32_t right, sufficient;
 };

@@ -19,8 +19,8 @@ const char *cause_sentence(int cause);
 
 /* Returns true if a node has refused this client's certificate with this error. */
 bool cause_is_own_certificate(int cause);
-/* Returns true for a refusal: an error about a certificate, about the lack of one, or about the
- * map's signature. Only an admin can fix it, so one attempt decides that the node is unusable. */
+/* Returns true for a refusal: an error about a certificate, a missing certificate or the map's
+ * signature. Only an admin can fix it, so the first such error makes the node unusable. */
 bool cause_is_refusal(int cause);
 /* Returns the refusal that has made the session unusable, or 0. */
 int session_refusal(const struct session *session);

@@ -34,7 +34,7 @@ static void relay_frame(struct client *client, struct request *request,
     if (!is_new || (map_is_signed(&client->map) &&
                     clock_statement_verify(client->crypto, &client->map, body) != 0))
         return;
-    /* The results of an earlier relay are dropped, because their node or epoch may be gone. */
+    /* The first statement of a relay replaces the old ones, whose node or epoch may be gone. */
     if (!clocks->answered)
         memset(clocks->latest, 0, sizeof clocks->latest);
     for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
@@ -92,7 +92,7 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
         return;
     client->clocks.next_relay_ns = now.mono_ns + RELAY_INTERVAL_NS;
     client->clocks.wall_ms = wall_ms;
-    /* A shard with a request in flight is not asked again, so its earlier statement must stay. */
+    /* Keep the old statements if a CLOCK request is in flight, as its shard is not asked again. */
     bool overlaps = false;
     QUEUE_FOREACH (link, &client->sessions)
         overlaps |= KHO_CONTAINER_OF(link, struct session, link)->clock_request.session != NULL;

@@ -13,8 +13,8 @@
 struct skew_reference {
     uint32_t nodes;    /* nodes whose clocks were compared */
     uint32_t agreeing; /* of those, how many agree with the cluster's time */
-    /* Whether the cluster's time is known. It is not if no node's clock is known, or only one and
-     * the client's clock disagrees with it. */
+    /* True if the cluster's time is known. It is unknown if no node has reported its clock, or if
+     * only one node has and the client's clock disagrees with it. */
     bool known;
     uint64_t offset_ms; /* the cluster's time minus the client's, modulo 2^64 */
 };
@@ -25,8 +25,8 @@ struct skew_reference skew_reference(const struct client *client, struct kho_now
  * KHO_CLOCK_SKEW_UNKNOWN. `session` may be NULL. */
 int64_t skew_of(const struct session *session, const struct skew_reference *reference,
                 struct kho_now now);
-/* Returns the latest time that a majority of the nodes have reported recently, or 0 if fewer have
- * responded. */
+/* Returns the latest time that a majority of the nodes have reached, going by their recent reports,
+ * or 0 if too few have reported. */
 uint64_t skew_majority_time(const struct client *client, struct kho_now now);
 /* Returns an estimate of the current time that a minority of wrong clocks cannot move ahead, or 0
  * if fewer than `nodes_min` nodes have responded recently. It is the time that a majority of the

@@ -42,7 +42,7 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
             view.hash = session->map_hash;
         }
     }
-    /* If one shard is unavailable, a later attempt to reach another will probably fail too. */
+    /* If one shard is unavailable, do not wait for the node's other shards to connect. */
     view.connecting &= !down;
     view.behind &= view.epoch != 0 && view.epoch < client->map.epoch;
     return view;
@@ -206,7 +206,7 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
         session_fetch_map(client, session, now);
         return 0;
     }
-    /* A node's first refusal of our epoch means that its map is new. Others may have it too. */
+    /* A first refusal means that the node just got the newer map. Check if others have it too. */
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
     return epoch_maybe_adopt(client, now);
@@ -288,7 +288,7 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
     if (map.epoch < client->map.epoch)
         return epoch_maybe_revert(client, &map, now);
     int status = routing_map_verify(client, &map);
-    /* An honest node may still hold a map whose signer the saved map revokes. */
+    /* `newer_map` may have revoked this older map's signer. That is not the node's fault. */
     if (status == KHO_EUNSIGNED && map.epoch < client->newer_map.epoch)
         return 0;
     if (status == 0)

@@ -7,13 +7,13 @@
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/session.h"
 
-/* A timer that is handled this much too late shows that the process was paused. */
+/* If a timer is handled at least this late, the process is assumed to have been paused. */
 #define REACHABILITY_PAUSE_NS (250 * CLIENT_MS_NS)
 /* A node that has been down for this long counts as failing. If most nodes are failing, routing.c
  * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
  * can arrive in time for the calls that wait. */
 #define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
-/* The longest wait for a handshake, whatever the deadline: a connection may be lost silently. */
+/* The cap on the wait for a handshake, because a connection may be lost without any error. */
 #define REACHABILITY_HANDSHAKE_MAX_NS (120000 * CLIENT_MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
@@ -79,7 +79,7 @@ void session_require(struct session *session, uint64_t until_ns)
         session->unreachable = session->unavailable = false;
 }
 
-/* Returns true if the node's machine has accepted the current attempt. */
+/* Returns true if the current connection attempt has established a TCP connection. */
 static bool attempt_accepted(const struct session *session)
 {
     return session->state == SESSION_HELLO ||
@@ -118,8 +118,8 @@ static uint64_t silence_ns(const struct client *client, const struct session *se
     return kho_min(kho_max(wanted_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
 }
 
-/* Returns the handshake's timeout once TCP has connected. A node that calls need (`awaited`) gets
- * as long as a call does, because reconnecting would lose our place in its queue of handshakes. */
+/* Returns the handshake's timeout once TCP has connected. For an `awaited` node it is at least the
+ * default deadline, because reconnecting would lose our place in the node's queue of handshakes. */
 static uint64_t handshake_ns(const struct client *client, const struct session *session)
 {
     uint64_t wanted_ns = session->awaited ? client->default_deadline_ms * CLIENT_MS_NS : 0;
@@ -150,7 +150,7 @@ static uint64_t unreachable_at(const struct client *client, const struct session
                    session->down_since_ns + client->unavailable_after_ns);
 }
 
-/* Returns when the node becomes failing, or when to check again that it is still awaited. */
+/* Returns when to set `failing`, or when to check again whether the node is still `awaited`. */
 static uint64_t failing_at(const struct session *session)
 {
     if (session_serving(session) || (session->failing && !session->awaited) || session->parked ||
@@ -174,7 +174,7 @@ void reachability_reset(struct session *session, struct kho_now now)
 
 void reachability_broke(const struct client *client, struct session *session, struct kho_now now)
 {
-    /* A node with too many handshakes closes connections without a response. */
+    /* A reset also counts as slow, because a node with too many handshakes drops connections. */
     session->slow =
         attempt_accepted(session) &&
         (session->error == -ETIMEDOUT || session->error == -ECONNRESET || session->error == -EPIPE);

@@ -124,8 +124,8 @@ void request_end_sent(struct client *client, struct session *session, int status
         /* A node that closes a connection because of its connection limit (an eviction) has
          * executed none of the unanswered requests, so they can be sent again. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
-        /* An error without a kho name is an errno value, so the connection itself failed. An
-         * expired or revoked certificate may have been replaced by now. */
+        /* Resend after a network error (an errno value, which has no kho name). Also resend after a
+         * certificate error, because the certificate may have been replaced by now. */
         bool stale = request->may_resend &&
                      (kho_error_name(session->error) == NULL || cause_is_refusal(session->error));
         if (session->endpoint != NULL && (evicted || stale)) {

@@ -141,7 +141,7 @@ static bool routing_most_nodes_failing(const struct client *client)
             const struct session *session = endpoint->sessions[shard];
             if (session == NULL || session->parked)
                 continue;
-            /* A slow node does not count, because querying the seeds would add more handshakes. */
+            /* Ignore a node with a slow handshake, as querying the seeds would add to its load. */
             fails |= session->failing && !(session->slow && session->error == 0);
             responds |=
                 !session->failing && (session->state == SESSION_UP || session_overloaded(session));
@@ -159,8 +159,8 @@ void routing_tick(struct client *client, struct kho_now now)
     bool lost = routing_most_nodes_failing(client);
     if (lost == (client->seeds != NULL))
         return;
-    /* If memory runs out, a later tick tries again. There will be one, because the failing sessions
-     * have reconnection timers. */
+    /* If memory runs out, a later tick tries again. The reconnection timers of the failing sessions
+     * guarantee such a tick. */
     if (!lost || routing_seeds_open(client, now) != 0)
         routing_seeds_close(client, now);
 }

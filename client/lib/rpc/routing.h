@@ -12,13 +12,13 @@ struct endpoint {
     char address[KHO_HOST_MAX + 1];
     uint16_t port;
     bool seed;
-    /* An ad hoc connection, which identifies the node at an address; `seed` is also set. */
+    /* True for a temporary connection from routing_adhoc_open(). Then `seed` is true as well. */
     bool adhoc;
     struct endpoint *next_adhoc;
-    uint32_t node;             /* index in the current map, or for a seed in client->seeds */
+    uint32_t node;             /* index in the current map; for a seed, in client->seeds */
     struct kho_id incarnation; /* zero for a seed */
     uint32_t shards;
-    bool other_zone;                   /* the client has a zone, and the node is in another */
+    bool other_zone;                   /* the client has a zone, and the node is not in it */
     struct node_observations observed; /* passed on to the endpoint that replaces this one */
     struct session *sessions[];        /* one per shard; NULL until needed */
 };
@@ -50,8 +50,7 @@ struct session *routing_session(struct client *client, uint32_t node, uint32_t s
 int routing_open(struct client *client, const char *seeds, struct kho_now now);
 /* Returns true if every seed that is queried is unreachable or belongs to another cluster. */
 bool routing_seeds_unusable(const struct client *client);
-/* Queries the seeds again while most nodes of the map are failing, and stops when the nodes
- * respond. */
+/* Queries the seeds again while most nodes of the map are failing, until the nodes respond. */
 void routing_tick(struct client *client, struct kho_now now);
 /* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
  * authority is unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true

@@ -156,8 +156,7 @@ static void session_backoff(struct client *client, struct session *session, stru
         kho_max(client->unavailable_after_ns / SESSION_TRIES, SESSION_BACKOFF_MIN);
     bool early = session->connect_attempts < 2 * SESSION_TRIES;
     session->connect_attempts += early;
-    /* Half of the delay is random, so that clients do not all reconnect to a recovered node at
-     * once. */
+    /* Half of the delay is random, so that clients do not all reconnect to a node at once. */
     uint64_t half =
         (early ? kho_min(session->backoff_ns, early_backoff_max) : session->backoff_ns) / 2;
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);

@@ -32,8 +32,8 @@ enum session_state {
     SESSION_CONNECTING,
     SESSION_HELLO, /* connected, and waiting for the node's HELLO */
     SESSION_UP,
-    /* The connection is being closed. BACKOFF follows, and a retired session is freed in that
-     * state. */
+    /* The connection is being closed. The session then enters BACKOFF, where it is freed if it is
+     * retired. */
     SESSION_CLOSING
 };
 
@@ -41,7 +41,7 @@ enum session_state {
 enum session_renewal {
     SESSION_RENEWAL_NONE,
     SESSION_RENEWAL_DRAINING,  /* the session is up, but starts no request */
-    SESSION_RENEWAL_CONNECTING /* the session reconnects; this lasts for one attempt */
+    SESSION_RENEWAL_CONNECTING /* the session makes one attempt to reconnect */
 };
 
 #define SESSION_INFLIGHT_MAX      128u /* requests in flight */
@@ -89,7 +89,7 @@ struct session {
      * epoch. The node may have been readmitted, so the client requests its map and sends nothing
      * else. */
     bool incarnation_mismatch;
-    bool was_up;      /* a connection has been accepted before, so the next one is a reconnect */
+    bool was_up;      /* the session has been up before, so the next connection is a reconnect */
     bool unavailable; /* the last result of session_unavailable() */
     /* The overloaded node closed or refused the connection; the session reconnects only when it has
      * work. */
@@ -113,15 +113,15 @@ struct session {
      * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
      * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
-    /* The node has been down for 500 ms or more. If most have, the seeds are queried again. */
+    /* The node has been down for 500 ms or more. If most nodes are, the seeds are asked again. */
     bool failing;
-    bool unreachable; /* the node is unreachable, as reachability.h defines it */
-    bool slow;    /* the node's machine has accepted the latest attempt, but no HELLO has come */
-    bool awaited; /* the node is slow, and the client cannot do without it */
+    bool unreachable;      /* the node is unreachable, as reachability.h defines it */
+    bool slow;             /* the latest attempt got a TCP connection, but no HELLO */
+    bool awaited;          /* `slow` is set, and the client waits as it needs this node */
     bool timeout_extended; /* the current wait was restarted because this process had been paused */
     uint64_t needed_until_ns;  /* the latest deadline of a call whose quorum needs every replica */
     uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
-    /* Since when requests have been in flight without a byte of a response. */
+    /* When the current wait for a response began. It restarts whenever response bytes arrive. */
     uint64_t waiting_since_ns;
     /* The value of `waiting_since_ns` when hedge.c last moved the queued reads to other replicas.
      * While the two are equal, the node has not responded since, and the reads are not moved
@@ -131,9 +131,9 @@ struct session {
     uint64_t paused_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
     uint64_t retry_ns;
     uint64_t backoff_ns;
-    uint32_t connect_attempts; /* connection attempts since the last successful response, capped */
+    uint32_t connect_attempts; /* attempts since the last successful response, up to a limit */
     uint64_t state_since_ns;   /* when the current state began */
-    uint64_t setup_ns;         /* how long the connection took from its attempt to its HELLO */
+    uint64_t setup_ns;         /* time from the start of the connection attempt to the HELLO */
 
     /* Renewal (trust.h). `crypto_serial` is client->crypto_serial as of the latest connect. */
     uint8_t renewal; /* enum session_renewal */
@@ -188,8 +188,7 @@ struct session {
     uint8_t hello_bytes[KHO_HELLO_CLIENT_SIZE];
 };
 
-/* Pauses the sending of key ops to this node for up to SESSION_BEHIND_NS, after a temporary
- * refusal. */
+/* Stops sending key ops to this node for up to SESSION_BEHIND_NS, after a temporary refusal. */
 void session_pause_key_ops(struct session *session, struct kho_now now);
 /* Makes a parked session connect at the next tick. It does nothing to other sessions. */
 void session_wake(struct session *session, struct kho_now now);
