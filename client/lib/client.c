@@ -231,8 +231,8 @@ void client_tick(struct client *client, struct kho_now now)
     routing_tick(client, now);
 }
 
-/* Queues the CLIENT_CAPACITY result if it was requested, at most half of the limit is in flight,
- * and the smallest refused call would now be accepted. */
+/* Queues the CLIENT_CAPACITY result if it was requested, at most half of `inflight_bytes_max` is in
+ * flight, and the smallest refused call would now be accepted. */
 static void client_capacity_check(struct client *client)
 {
     uint64_t used = client->inflight_bytes, max = client->inflight_bytes_max;

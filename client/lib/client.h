@@ -69,8 +69,7 @@ void client_completed(struct client *client, struct client_op *op, struct kho_no
 /* Passes in bytes from a connection. They are borrowed for the duration of the call. */
 void client_received(struct client *client, int32_t conn, const uint8_t *bytes, size_t len,
                      struct kho_now now);
-/* Reports that the peer closed the connection or that it broke. The core then queues
- * CLIENT_OP_CLOSE. */
+/* Reports that the connection was closed or has broken. The core then queues CLIENT_OP_CLOSE. */
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
 /* Replaces options.crypto after a reload. The old object is not used after the call. From the next
  * step on, the core renews its connections (rpc/trust.h). */

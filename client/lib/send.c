@@ -31,9 +31,9 @@
 /* A large value counts as at most this many bytes towards SESSION_BYTES_MAX, so that it does not
  * block small requests. */
 #define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
-#define SEND_READS_MAX   1024u /* READs per frame; low, as responses are larger than requests */
-/* A session stops deferring once this many writes wait, or after this time. The time limit keeps a
- * key whose replicas are silent from blocking the other keys of its call. */
+#define SEND_READS_MAX   1024u /* READs per frame; kept low because responses are large */
+/* A session sends its deferred writes once SEND_DEFERRED_MAX of them wait, or after SEND_DEFER_NS.
+ * Otherwise a key with silent replicas would block the other keys of its call. */
 #define SEND_DEFERRED_MAX 128u
 #define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
 
@@ -395,8 +395,8 @@ static void session_flush(struct client *client, struct session *session, struct
         if (!draining)
             send_requests(client, session, block, now);
         int status = key_ops ? send_key_ops(client, session, block, now) : 0;
-        /* If replica ops did not fit after the large value's DATA frame, they go before it in the
-         * next buffer. */
+        /* If some replica ops did not fit after the large value, they go first in the next
+         * buffer. */
         session->stream_goes_last =
             has_replica_ops && !stream_after_ops && send_has_replica_ops(session);
         if (stream_after_ops)

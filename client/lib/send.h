@@ -5,7 +5,7 @@
 #include "client/lib/rpc/session.h"
 
 /* Queues as many sends as the limits of each session allow. The client calls it at the end of a
- * step. A session breaks if memory is out. */
+ * step. If memory runs out, the affected session's connection is closed. */
 void sessions_flush(struct client *client, struct kho_now now);
 
 #endif

@@ -62,12 +62,12 @@ static int call_reject(int status, struct kho_completion *ret)
     return status;
 }
 
-/* Performs a request and returns its status, or with `single` the status of its only record. */
+/* Performs a request and returns its status. If `single` is set, returns its record's status. */
 static int call(struct kho_blocking *client, struct kho_request request, bool single,
                 struct kho_completion *ret)
 {
     struct kho_completion completion;
-    request.tag = (uintptr_t)&completion; /* no other call in flight has this address */
+    request.tag = (uintptr_t)&completion; /* unique among the calls in flight */
     request.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE;
     int status = kho_queue_submit(queue_of(client), &request);
     if (status == 0)

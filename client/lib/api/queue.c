@@ -32,7 +32,7 @@ enum {
     SPARE_JOBS_MAX = 4096,
     BUCKET_BITS_MIN = 8,
     BURST_MIN = 32, /* the fewest completions of one step that count as a burst */
-    /* Finding the expired waits takes a pass over the line, so it happens at most this often. */
+    /* The minimum time between two searches for expired jobs, as each visits all waiting jobs. */
     EXPIRY_INTERVAL_MS = 10
 };
 
@@ -206,7 +206,7 @@ static void line_advance(struct kho_queue *q)
     }
 }
 
-/* Ends a job in `line` or `reserved`. The caller then advances the line. */
+/* Ends a job in `line` or `reserved`. The caller must then call line_advance(). */
 static void line_leave(struct kho_queue *q, struct job *job, int status)
 {
     queue_remove(&job->line_link);
@@ -214,7 +214,7 @@ static void line_leave(struct kho_queue *q, struct job *job, int status)
         q->bytes -= job->cost;
     job->completion.status = status;
     if (job->state == JOB_RESERVED)
-        job_destroy(q, job); /* its one completion has been taken */
+        job_destroy(q, job); /* the caller has already taken the job's only completion */
     else
         job_announce(q, job, JOB_ENDED);
 }

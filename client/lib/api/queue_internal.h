@@ -17,7 +17,7 @@ struct queue_thread {
     pthread_t id;
     uv_loop_t loop;
     uv_poll_t wake;         /* polls the queue's `wake_fd` */
-    uv_timer_t timer;       /* ends the waits in line whose deadlines have passed */
+    uv_timer_t timer;       /* ends the jobs that still wait for room at their deadline */
     uv_timer_t burst_timer; /* ends the wait for a burst of requests */
     struct kho *client;
     bool closing;
@@ -41,8 +41,8 @@ struct kho_queue {
     struct job **buckets; /* all jobs that have a tag, as a hash table */
     unsigned bucket_bits;
     size_t job_count;
-    struct queue line;      /* jobs that wait for room, oldest first */
-    struct queue reserved;  /* jobs that have got room, but have not been submitted again */
+    struct queue line;      /* jobs that wait for room (bytes of `bytes_max`), oldest first */
+    struct queue reserved;  /* jobs that got room, which the caller has yet to submit again */
     struct queue accepted;  /* jobs that the client's thread has yet to start */
     struct queue cancelled; /* jobs that the client's thread has yet to cancel */
     struct queue completed; /* jobs whose completions kho_queue_take returns */
@@ -51,7 +51,7 @@ struct kho_queue {
     size_t event_count, spare_count;
     uint64_t bytes;        /* the bytes that jobs have reserved out of `bytes_max` */
     uint64_t expiry_ns;    /* when to look for expired jobs in `line` and `reserved` next */
-    size_t burst_expected; /* the requests to accept before the client's thread is woken */
+    size_t burst_expected; /* how many more requests must arrive to wake the client's thread */
     bool wake_wanted, wake_written;
     bool ready_written;
     bool shutting_down;
@@ -68,8 +68,8 @@ struct queue_work {
     bool shutting_down;
 };
 
-/* Ends the waits in line whose deadlines have passed, and hands over the work. The thread must
- * empty both lists before it calls queue_publish(). */
+/* Ends the jobs that still wait for room at their deadline, and moves the pending work to
+ * `ret_work`. The thread must empty both of its lists before it calls queue_publish(). */
 void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
 /* Gives the ended jobs' room to others, and makes their completions available. If the queue begins
  * to wait for a burst of requests, it returns their number, and otherwise 0. The thread must then

@@ -11,15 +11,15 @@
 #include <internal/base/base.h>
 #include <kho/queue.h>
 
-/* A request that fits goes through COPYING, ACCEPTED and ENDED. One that does not fit first goes
- * through IN_LINE, OFFERED and RESERVED. */
+/* A job has "room" once its cost is reserved within inflight_bytes_max. It then goes through
+ * COPYING, ACCEPTED and ENDED. If it must wait, IN_LINE, OFFERED and RESERVED come first. */
 enum job_state {
     JOB_IN_LINE = 1, /* waits for room */
-    JOB_OFFERED,     /* has room, and a completion with KHO_EBUSY that has not been taken */
-    JOB_RESERVED,    /* has room, and waits to be submitted again */
+    JOB_OFFERED,     /* has room; its KHO_EBUSY completion, which says so, is not taken yet */
+    JOB_RESERVED,    /* has room, and waits for the caller to submit the request again */
     JOB_COPYING,     /* the submitting thread is copying the request */
     JOB_ACCEPTED,    /* belongs to the client's thread */
-    JOB_ENDED        /* has its final completion, which has not been taken */
+    JOB_ENDED        /* the caller has yet to take the final completion */
 };
 
 /* The operation of the job that kho_queue_scan_close submits. It has no tag and no completion. */
@@ -37,7 +37,7 @@ struct job {
     uint64_t cost;          /* the bytes that the job counts towards inflight_bytes_max */
     pthread_cond_t *waiter; /* the thread that is blocked until the job has a completion, or NULL */
 
-    /* These members belong to the thread that has the job. */
+    /* Only the thread that currently owns the job (see enum job_state) uses these members. */
     struct queue link;
     struct kho_queue *queue;
     uint64_t deadline_ns;

@@ -18,7 +18,7 @@
 
 enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };
 
-/* The wait for a burst of requests grows with the time that a program needs to submit it. */
+/* The wait for a burst of requests is 1 ms per BURST_REQUESTS_PER_MS requests, up to a limit. */
 enum { BURST_REQUESTS_PER_MS = 32, BURST_WAIT_MAX_MS = 4 };
 
 /* A scan or a feed. Exactly one of the two pointers is set. */
@@ -33,7 +33,7 @@ struct open_scan {
 
 /* --- Ending a job ----------------------------------------------------------------------------- */
 
-/* Sets the completion's detail to the peers that the client cannot use, if there are any. */
+/* Sets the completion's detail to a text that names the unusable peers, if there are any. */
 static void job_blame_peers(struct job *job)
 {
     static const char *const kinds[] = {
@@ -115,7 +115,7 @@ static void on_scan(struct kho *client, int status, const struct kho_result *rec
 {
     struct job *job = arg;
     on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, job);
-    /* Closing a scan cancels its page, so the scan still exists if the page has succeeded. */
+    /* The scan still exists if `status` is 0, because closing it would have cancelled the page. */
     if (status == 0 && job->completion.status < 0)
         scan_find(&job->queue->thread, job->request.scan)->page_lost = true;
 }

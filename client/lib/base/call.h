@@ -6,8 +6,7 @@
 
 struct call;
 
-/* The callbacks of one kind of call. Every member except `timer`, `cancel` and `release` may be
- * NULL. */
+/* The callbacks of one kind of call. Only `timer`, `cancel` and `release` are required. */
 struct call_kind {
     /* Runs once at the time given to call_timer_set(), and may set the timer again. If the deadline
      * has passed, it must end the call. */
@@ -69,8 +68,7 @@ int call_register(struct client *client, struct call *call, const struct call_ki
 int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
                 enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
                 kho_call_id *ret_call);
-/* The `release` callback for a call that owns no memory except its own struct from
- * client_allocate(). */
+/* The `release` callback of a call that owns only its own struct from client_allocate(). */
 void call_free(struct client *client, struct call *call);
 /* Sets the call's timer, or clears it if `mono_ns` is CLIENT_NEVER. It cannot fail, because
  * call_begin() has reserved the memory. */

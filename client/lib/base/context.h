@@ -102,7 +102,7 @@ struct client {
     const struct rpc_hooks *hooks; /* how client/lib/rpc calls the directories above it */
     struct kho_random random;      /* a predictable generator; for ids, use client_random_id() */
     struct {
-        void (*fill)(void *to, size_t len); /* supplies random bytes for `ids`; NULL if simulated */
+        void (*fill)(void *to, size_t len); /* the random source for `ids`; NULL in simulations */
         struct kho_id ids[16];
         uint32_t left;
     } entropy;
@@ -129,7 +129,7 @@ struct client {
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
-    uint32_t linger_ms; /* 0: a closing client retains each write until its deadline */
+    uint32_t linger_ms; /* the linger time at close; 0 means until each write's deadline */
     uint32_t compress_min;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;
@@ -152,7 +152,7 @@ struct client {
     struct endpoint **endpoints; /* indexed like the nodes of the map */
     uint32_t endpoint_count;
     const struct crypto *crypto; /* NULL if the client has no certificate */
-    bool certificate_renewed;    /* our certificate has changed, and has signed no map yet */
+    bool certificate_renewed;    /* we have a new certificate, and have not signed a map with it */
     uint32_t crypto_serial;      /* counts the replacements of `crypto` */
     uint64_t trust_due_ns;       /* when trust_step() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
@@ -181,11 +181,11 @@ struct client {
 
     /* Calls. */
     struct queue calls;          /* the calls in flight, in order of submission */
-    struct queue ended;          /* calls ended in this step; its end moves them to `deliverable` */
+    struct queue ended;          /* calls that ended in this step; they become `deliverable` next */
     struct queue deliverable;    /* ended calls that wait for client_next_done() */
     struct call *last_delivered; /* the call whose result client_next_done() returned last */
-    /* The calls on records that the client makes for its own use: those in flight, and those whose
-     * owners are told at the end of the step. */
+    /* The calls on records that the client makes for its own use. The first list has those in
+     * flight. The second has those that have ended, whose callbacks run at the end of the step. */
     struct queue internal_calls, internal_ended;
     struct call_timers timers;
     struct call_table call_table;
@@ -198,7 +198,7 @@ struct client {
     struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;
     /* Deferred writes (send.c) are sent at `writes_due_ns`, or earlier if `writes_due` is set. A
-     * call sets it when it has finished its PREPAREs, or has backed off. */
+     * call sets `writes_due` when it has finished its PREPAREs, or has backed off. */
     bool writes_due;
     uint64_t writes_due_ns;
     uint64_t inflight_bytes;

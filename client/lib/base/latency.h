@@ -15,8 +15,8 @@
 #define LATENCY_BUCKETS    81u
 #define LATENCY_FIRST_BITS 14u   /* the first bucket ends at 2^14 ns */
 #define LATENCY_HALVED_AT  1024u /* all counts are halved when their total reaches this */
-/* The percentile is recomputed each time this many samples have been added, and is unknown until
- * the first time. */
+/* The percentile is recomputed after every this many samples. Before the first such update, it is
+ * unknown. */
 #define LATENCY_UPDATE_INTERVAL 16u
 #define LATENCY_STALE_NS        UINT64_C(5000000000)
 
@@ -36,8 +36,7 @@ uint64_t latency_p99(const struct latency *latency);
 
 #define LATENCY_MINUTE_NS UINT64_C(60000000000)
 
-/* The samples of the current and the previous minute of the monotonic clock. A zeroed struct is
- * empty. */
+/* The samples of the current and the previous minute (monotonic). A zeroed struct is empty. */
 struct latency_window {
     struct latency_minute {
         uint64_t number; /* the time divided by LATENCY_MINUTE_NS */

@@ -11,7 +11,7 @@
 /* Counts a problem that can recur with every record, such as a refused write. */
 struct incident {
     uint64_t count;
-    uint64_t seen;           /* the value of `count` when events.c last looked */
+    uint64_t seen;           /* the value of `count` at the last check by events.c */
     uint64_t quiet_until_ns; /* an occurrence before this time causes no event */
 };
 
@@ -65,11 +65,11 @@ struct client_observations {
     struct feed_observations feed;
     struct incident in_doubt;
     /* Counts the applied writes that some replica lacks. Unlike client->writes_abandoned, it omits
-     * writes in doubt. `lagging_node` names a node that lacks the latest one, or is empty. */
+     * writes in doubt. `lagging_node` names a node that lacks the latest such write, or is "". */
     struct incident abandoned;
     char lagging_node[33];
     uint64_t reported_epoch; /* the epoch of the latest map that an event has reported */
-    int etcd_error;          /* the status of the watch's latest GET */
+    int etcd_error;          /* the status of the latest GET of the etcd watch */
     struct outage etcd_outage;
 };
 

@@ -62,7 +62,7 @@ struct etcd {
     char *text; /* holds the copied option strings below */
     char members[MEMBERS_MAX][ADDRESS_URL_SIZE];
     int causes[MEMBERS_MAX];  /* why the latest request to each member failed, or 0 */
-    int member_count, member; /* `member` receives the next request */
+    int member_count, member; /* `member` is the index of the etcd member to use next */
     const char *user, *password, *ca, *cert, *key;
     char *token;
     bool authenticating;
@@ -481,7 +481,7 @@ static int status_of(const struct etcd_request *request, CURLcode code)
     case CURLE_SEND_ERROR:
     case CURLE_RECV_ERROR:
         /* In TLS 1.3 the server rejects a client's certificate, or its absence, only after the
-         * client has finished the handshake. Only the message tells that from a lost connection. */
+         * client has finished the handshake. Only libcurl's error text reveals the rejection. */
         return strstr(request->message, "alert") != NULL &&
                        (strstr(request->message, "certificate") != NULL ||
                         strstr(request->message, "unknown ca") != NULL)

@@ -6,8 +6,7 @@
 
 #include "client/lib/base/etcd_op.h"
 
-/* Returns the request body for an op, which the caller frees with free(). Returns NULL if memory
- * runs out. */
+/* Returns the request body for an op, or NULL if memory runs out. The caller must free() it. */
 char *etcd_json_request(const struct etcd_op *op);
 /* Returns the static URL path for this kind of op. */
 const char *etcd_json_path(enum etcd_op_kind kind);

@@ -38,12 +38,12 @@ enum {
     LOOP_HANDLES = 4,             /* the timer and the prepare, check and idle hooks */
     SLOW_POLL_NS = 50000000,      /* a slower poll defers the tick (net_may_tick()) */
     TICKS_DEFERRED_MAX = 3,
-    /* A step repeats its work (net_round()) at most this often. Further work waits for the next
-     * step, after a non-blocking poll. */
+    /* The most calls of net_round() in one step. Further work waits for the next step, which
+     * follows a non-blocking poll. */
     ROUNDS_PER_STEP = 8
 };
 
-/* How long the result of a lookup is cached. This exceeds the core's delay between two retries. */
+/* How long the result of a DNS lookup is cached. It is longer than the core's reconnect delay. */
 #define LOOKUP_TTL_NS UINT64_C(5000000000)
 
 /* The socket of one connection attempt, which becomes the connection's socket if it succeeds. It
@@ -529,7 +529,7 @@ static struct lookup *lookup_get(struct net *net, const char *host)
     memcpy(lookup->host, host, len);
     lookup->request.data = lookup;
     lookup->net = net;
-    /* A nonzero value means that the lookup is not running. It has no addresses yet. */
+    /* Mark the new lookup as not running, which any nonzero `ended_ns` does. */
     lookup->ended_ns = 1;
     queue_init(&lookup->waiting);
     queue_push(&net->lookups, &lookup->link);

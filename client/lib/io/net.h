@@ -39,9 +39,9 @@ struct net {
 
     struct conn **conns; /* indexed by handle; NULL if the handle is unused */
     uint32_t conn_capacity;
-    struct queue unsent;     /* connections with sends to try */
+    struct queue unsent;     /* connections with queued sends that were not tried yet */
     struct queue ended;      /* completed ops that are not reported yet */
-    struct queue lookups;    /* one per host name */
+    struct queue lookups;    /* the DNS lookups, one per host name */
     struct queue racing;     /* connections that have more addresses to try, by attempt_ns */
     size_t unreleased_count; /* sockets and lookups that libuv has not released yet */
     uint8_t *buffer;         /* the receive buffer that all connections share */
@@ -59,8 +59,7 @@ struct net {
     bool in_step, closing;
 };
 
-/* Initialises `net` and copies the heap. The loop is not used before net_start(). Returns 0 or
- * -ENOMEM. */
+/* Initialises `net` and copies the heap. It does not use the loop yet. Returns 0 or -ENOMEM. */
 int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
              const struct net_core *core, void *owner);
 void net_fini(struct net *net);

@@ -11,8 +11,8 @@ void *os_allocate_zeroed(const struct kho_heap *heap, size_t size);
 void os_release(const struct kho_heap *heap, void *memory);
 
 struct kho_now os_now(void);
-/* Starts counting forks. os_forks() then changes in each child, so a client can detect that it was
- * inherited without a system call per operation. Returns 0 or -ENOMEM. */
+/* Starts counting forks, so that os_forks() changes in each child process. A client can then detect
+ * a fork without a system call per operation. Returns 0 or -ENOMEM. */
 int os_forks_watch(void);
 unsigned os_forks(void);
 /* Gets up to 256 random bytes from the kernel. */

@@ -247,8 +247,8 @@ static void channel_sent(struct secure *secure, struct channel *channel, struct 
     channel->records.len = 0;
     if (result != 0) {
         channel->mute = true;
-        /* If the node has closed the connection, its alert is still to be read, and net.c then
-         * reports the disconnection. */
+        /* EPIPE and ECONNRESET mean that the node has closed the connection. Do not fail yet: its
+         * TLS alert may still be unread, and net.c reports the disconnection after reading it. */
         if (result != -EPIPE && result != -ECONNRESET)
             channel_fail(secure, channel, result, now);
         return;

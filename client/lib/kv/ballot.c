@@ -32,11 +32,11 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
-/* The longest mean pause, in round trips. The pause halves after each tenth of the time from the
- * first loss to the deadline, and at least once per BALLOT_BACKOFF_HALVING_NS. */
+/* The cap on the mean pause after a lost ballot, in round trips. The pause halves after each tenth
+ * of the time from the first loss to the deadline, and at least every BALLOT_BACKOFF_HALVING_NS. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
-/* How long a contended proposal waits for a replica that has promised its ballot. */
+/* After one replica refuses a proposal, the extra wait for the others that gave their promise. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
 /* How far a restricted client's ballot may be ahead of a node's clock (R11.7). */
 #define BALLOT_READER_LEAD_MS 15000u
@@ -44,16 +44,16 @@
 /* A node's reported time, or a ballot, is outdated once it is older than this. */
 #define BALLOT_AGE_MAX_MS KHO_BALLOT_AGE_MAX_MS
 
-/* The replicas of a ballot, by what can still be expected from them. */
+/* The replicas of a ballot, grouped by what can still be expected from them. */
 struct ballot_view {
     replica_mask_t available;
-    replica_mask_t able;    /* available, and could serve another ballot */
-    replica_mask_t trusted; /* able, and not suspect */
+    replica_mask_t able;    /* available, and has not failed in a way that rules out a new ballot */
+    replica_mask_t trusted; /* in `able`, and not suspect */
     replica_mask_t awaited; /* the response is outstanding, and worth waiting for */
-    replica_mask_t sent;    /* the request has left the client once, and has no response yet */
+    replica_mask_t sent;    /* the request was sent exactly once, and has no response yet */
 };
 
-/* Returns true if a replica refused a proposal only because its ballot is too low by now. */
+/* Returns true if a replica refused a proposal only because its ballot has become too low. */
 static bool ballot_was_overtaken(int status)
 {
     return status == KHO_EPROMISED || status == KHO_ESTALE;
@@ -70,7 +70,7 @@ static bool ballot_expects(const struct client *client, const struct replica_op 
     uint64_t wait_ns = CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns;
     if (!proposer->rewriting && (key_op->responded & replica_op_bit(replica_op)) != 0)
         wait_ns += BALLOT_COMMIT_WAIT_NS;
-    if (key_op->call->is_catch_up) /* it needs even the slowest replica, so its wait doubles */
+    if (key_op->call->is_catch_up) /* a catch-up needs all replicas; each loss doubles its wait */
         wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - proposer->losses);
     /* Half of the call's remaining time is kept for another ballot. */
     wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - proposer->drawn_ns) / 2);
@@ -99,8 +99,8 @@ static struct ballot_view ballot_summarise(const struct client *client, const st
     return view;
 }
 
-/* Waits for more responses. After a refusal, it also checks regularly that they are still worth
- * waiting for. */
+/* Waits for more responses. If a replica has refused, it sets a timer to check again whether the
+ * missing responses are still worth waiting for. */
 static void ballot_wait(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     if (proposer_of(key_op)->contended)
@@ -124,7 +124,7 @@ static uint64_t ballot_node_time(const struct client *client, const struct key_o
                                  struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
-    /* While the key op waits for the nodes' times, judge their age as of when it asked. */
+    /* While waiting for the nodes' times, measure a report's age at the time of our request. */
     uint64_t asked_ns =
         proposer->step == PROPOSER_AWAITING_CLOCKS ? proposer->drawn_ns : now.mono_ns;
     uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
@@ -159,15 +159,15 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     struct key_condition condition = key_op_condition(key_op);
     uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
     floor = kho_max(floor, proposer->at_least.counter);
-    /* Starting above the version of KHO_IF_VERSION only avoids one refused ballot. The caller may
-     * have invented that version, so it is ignored if it would push the key's promise far ahead. */
+    /* With KHO_IF_VERSION, starting above the given version only saves one refused ballot. The
+     * caller may have invented that version, so it is ignored if it is far ahead of the clock. */
     if (condition.kind == KHO_IF_NEWER ||
         condition.version.counter < version_counter_at(wall_ms + BALLOT_RECENT_MS))
         floor = kho_max(floor, condition.version.counter);
     if (proposer->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
         return floor;
-    /* A hostile reader can keep the promise ahead of the clock, so a slow write must draw its
-     * ballot `ahead_ms` above the promise too. */
+    /* A hostile reader can keep raising the key's promise ahead of the clock. A slow write
+     * therefore adds its lead, `ahead_ms`, to the floor as well as to the time. */
     uint64_t limit = version_counter_at(wall_ms + BALLOT_READER_LEAD_MS + BALLOT_AHEAD_MAX_MS);
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
@@ -180,8 +180,8 @@ static uint64_t ballot_counter_in(const struct client *client, const struct key_
                               lead_ms);
 }
 
-/* Notes a counter that a replica has reported, so that the next ballot exceeds it. If the counter
- * is ahead of all clocks that the client knows, the logical clocks have moved (R15). */
+/* Notes a counter that a replica has reported, so that the next ballot exceeds it. A counter ahead
+ * of all known clocks means that the logical clocks have advanced, so it starts a relay (R15). */
 static void ballot_note_counter(struct client *client, struct key_op *key_op, uint64_t counter,
                                 struct kho_now now)
 {
@@ -194,8 +194,8 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
         clock_relay_start(client, wall_ms, now);
 }
 
-/* Puts the replica in `far_replicas` if no attested ballot may exceed its `counter` (R11.7), and
- * removes it otherwise. */
+/* Adds the replica to `far_replicas` if its `counter` is so far ahead that nodes would refuse an
+ * attested ballot above it (R11.7). Otherwise it removes the replica from that set. */
 static void ballot_note_reach(const struct client *client, struct replica_op *replica_op,
                               uint64_t counter, struct kho_now now)
 {
@@ -283,7 +283,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         proposer->ballot.writer << 1 | (proposer->rewriting ? CAS_WRITER_REWRITE : 0);
     if (proposer->ballot.writer == KHO_WRITER_UNPREPARED)
         proposer->ballot.writer++;
-    /* Any response tells the node's time, so a PROBE serves to learn it. */
+    /* If the nodes' time is unknown, send PROBEs: every response carries its node's time. */
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         replica_op_submit(client, r, wall_ms != 0 ? REPLICA_OP_PREPARE : REPLICA_OP_PROBE, now);
     ballot_advance(client, key_op, now);
@@ -334,7 +334,7 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
     bool may_hold = proposer->step == PROPOSER_PREPARING && !key_op->attested;
     key_op_set_phase(client, key_op, KEY_OP_QUERY);
     key_op->call->has_backed_off = true;
-    client->writes_due = true; /* the call may have deferred proposals for other keys */
+    client->writes_due = true; /* do not defer the call's other writes during this pause */
     proposer->step = PROPOSER_BACKING_OFF;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (may_hold && (r->replied || r->stage == REPLICA_OP_SENT))
@@ -407,11 +407,11 @@ static bool ballot_is_outdated(const struct client *client, const struct key_op 
     return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(client, key_op, now);
 }
 
-/* Handles a catch-up's ballot that lacks a promise. It needs those of all replicas. */
+/* Handles a catch-up's ballot that some replica has not promised. A catch-up needs all of them. */
 static void ballot_await_all(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    proposer->contended = true; /* this limits the wait, during which the ballot holds the key */
+    proposer->contended = true; /* limits the wait, since our promises block other writers */
     struct ballot_view view = ballot_summarise(client, key_op, now);
     if (view.able != placements_all(key_op->placements)) {
         ballot_fail(client, key_op, now);
@@ -449,7 +449,7 @@ static void ballot_check_promises(struct client *client, struct key_op *key_op, 
             ballot_propose(client, key_op, now);
             return;
         }
-        /* A rewrite also needs the promise of a replica that has its record. */
+        /* A rewrite needs a promise that reports the version to rewrite, and none has yet. */
         proposer->contended = true;
     }
     struct ballot_view view = ballot_summarise(client, key_op, now);
@@ -631,7 +631,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
             cas_applied(client, key_op, now);
         return;
     }
-    /* Wait even if the ballot is lost, while refusals may still prove that nothing was stored. */
+    /* Wait while a quorum is possible, or while refusals may yet prove that nothing was stored. */
     struct ballot_view view = ballot_summarise(client, key_op, now);
     if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited, quorum) ||
         (key_op->acks == 0 && (view.awaited & view.sent) != 0)) {
@@ -648,7 +648,7 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
     ballot_note_loss(client, key_op, now);
     if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
-        /* Read at once to learn if the write was applied; two later writes would hide that. */
+        /* Read now to learn if the write was applied. After two more writes, nobody could tell. */
         key_op->sent_before = true;
         cas_attempt(client, key_op, now);
     } else {

@@ -63,7 +63,7 @@ static void cas_set_lineage(struct key_op *key_op, struct version ballot, struct
     lineage_encode((struct lineage){origin, parent}, key_op->lineage);
 }
 
-/* Ends a read's requests, and counts each replica that has its record as an acknowledgement. */
+/* Withdraws the read's requests. Each replica that has the version read counts as an ack. */
 static void cas_count_holders(struct client *client, struct key_op *key_op)
 {
     key_op->acks = 0;
@@ -167,7 +167,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
     bool in_doubt = key_op_in_doubt(key_op);
     KHO_ASSERT(key_op_running(key_op) && key_op->replica_ops != NULL);
     if (!kv_call_is_write(key_op->call)) {
-        /* A rewrite that keeps losing must not block this client's writes. */
+        /* A read whose rewrite lost leaves the key queue, so that our writes to the key can run. */
         if (proposer->step == PROPOSER_BACKING_OFF)
             key_queue_leave(client, key_op);
         chosen_read(client, key_op, now);
@@ -175,7 +175,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
         cas_save_own(key_op);
         if (in_doubt && !KHO_MUTATION(verdict_above))
             proposer->at_least = proposer->own.version;
-        /* If the write turns out to be applied, the record read is copied to lagging replicas. */
+        /* Fetch the value too. If the write was applied, lagging replicas get a copy of it. */
         key_op->want_value = in_doubt && !client_is_restricted(client);
         proposer->has_base = false;
         chosen_read(client, key_op, now);
@@ -193,7 +193,7 @@ static uint32_t cas_scope(const struct client *client, const struct key_op *key_
 static void cas_propose(struct client *client, struct key_op *key_op, struct version parent,
                         struct kho_now now)
 {
-    /* A second proposal could apply the write twice, and a token asks only for a verdict. */
+    /* Proposing again could apply the write twice. A retry with a token must never write. */
     KHO_ASSERT(!key_op->sent_before && !key_op->has_token);
     KHO_ASSERT(!proposer_of(key_op)->rewriting && !key_op->attested);
     cas_restore_own(key_op);
@@ -218,7 +218,7 @@ static void cas_read_parent(struct client *client, struct key_op *key_op, struct
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->replied)
             replica_op_submit(client, r, REPLICA_OP_READ, now);
-    /* The proposal must arrive within the hold of four round trips (R8.1), and by the deadline. */
+    /* Limit the wait, so that we propose before the hold (R8.1) ends and before the deadline. */
     uint64_t wait_ns = kho_max(2 * (uint64_t)proposer->round_trip_ns, CAS_PARENT_WAIT_MIN_NS);
     uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;
     cas_sleep(client, key_op, kho_min(wait_ns, left_ns / 2), now);
@@ -385,7 +385,7 @@ void cas_timer(struct client *client, struct kv_call *call, struct kho_now now)
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-/* Returns true if an item sets a new expiry time. A copy (KHO_IF_NEWER) only keeps its source's. */
+/* Returns true if an item sets a new expiry time. KHO_IF_NEWER items only copy an existing one. */
 static bool cas_sets_expiry(const struct kv_call *call)
 {
     for (uint32_t i = 0; call->has_expiry && i < call->count; i++) {

@@ -22,7 +22,7 @@ bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_
     if (key_op->acks == placements_all(key_op->placements) || !client_is_restricted(client))
         return false;
     if (call->internal_end != NULL && !call->is_catch_up)
-        return false; /* an erasure checks the replicas itself */
+        return false; /* the call belongs to an erasure, which checks the replicas itself */
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->refused && r->error != KHO_EPROMISED)
             return false;

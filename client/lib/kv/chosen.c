@@ -36,8 +36,8 @@ void chosen_read(struct client *client, struct key_op *key_op, struct kho_now no
 
 /* --- Finding a version ------------------------------------------------------------------------ */
 
-/* Narrows the view to the responses below its highest version. Returns false if they are no quorum,
- * so that no lower version can be current. */
+/* Narrows the view to the responses below its highest version. Returns false if those do not form a
+ * quorum, in which case no lower version can be current. */
 static bool chosen_look_below(const struct key_op *key_op, struct reader_view *view)
 {
     struct version highest = view->highest;
@@ -59,7 +59,8 @@ static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
     return false;
 }
 
-/* Returns true if the view's highest version only has to be copied for the read to return it. */
+/* Returns true if the read may return the view's highest version after copying it to more replicas,
+ * without a rewrite. */
 static bool chosen_may_copy(const struct key_op *key_op, const struct reader_view *view)
 {
     if (version_is_zero(view->highest) ||
@@ -113,15 +114,15 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
 {
     uint32_t collection = key_op->call->collection;
     if (!version_is_zero(view->highest)) {
-        /* Under a legal hold, a node cannot tell a service's rewrite from a new value, unless it is
-         * attested. */
+        /* Under a legal hold, nodes accept a service's rewrite only if it is attested. */
         if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now) ||
             (key_op->call->held && client_is_restricted(client)))
             return reader_want_attestation(client, key_op, now);
         reader_want_value(client, key_op, now);
         return true;
     }
-    /* No node attests the absence of a record, so only a client that may delete can rewrite it. */
+    /* Rewriting an absent key writes a tombstone. That cannot be attested, so it needs the right to
+     * delete. */
     if (kv_call_is_write(key_op->call) ||
         client_has_right(client, collection, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, now)) {
         key_op->attested = false;
@@ -132,8 +133,8 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
     return false;
 }
 
-/* Returns true if no other key op of this client may run a ballot for the key. Otherwise the key op
- * has ended, or waits in the key queue and then reads again. */
+/* Returns true if this key op is at the front of its key queue, and so may run a ballot. Otherwise
+ * it has ended, or it waits in the key queue and then reads again. */
 static bool chosen_take_turn(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     if (kv_call_is_write(key_op->call))
@@ -161,7 +162,7 @@ static struct reader_view chosen_target(const struct key_op *key_op, const struc
     return lower;
 }
 
-/* Begins the ballot of a rewrite. Its bound keeps replicas with a higher version from promising. */
+/* Begins the ballot of a rewrite. Replicas with a version above `bound` will refuse to promise. */
 static void chosen_rewrite(struct client *client, struct key_op *key_op,
                            const struct reader_view *view, struct kho_now now)
 {

@@ -17,7 +17,7 @@
 
 struct detail {
     struct detail *next; /* the next detail in the same hash bucket */
-    uint64_t hash;       /* identifies the culprits */
+    uint64_t hash;       /* a hash of the culprits (the peers that `text` blames) */
     char text[];
 };
 
@@ -177,7 +177,7 @@ static const char *detail_denial(struct client *client, struct kv_call *call)
 
 const char *key_op_detail(struct client *client, const struct key_op *key_op, int status)
 {
-    /* The last two codes replace KHO_EDEADLINE if a node is overloaded. */
+    /* KHO_ECONNLIMIT and KHO_ENODEBUSY replace KHO_EDEADLINE if a node is overloaded. */
     bool waited = status == KHO_EDEADLINE || status == KHO_ECANCELED || status == KHO_ECONNLIMIT ||
                   status == KHO_ENODEBUSY;
     struct culprits culprits = {0};

@@ -32,8 +32,7 @@ static void replica_op_reset(struct replica_op *replica_op, struct key_op *key_o
     replica_op->session = session;
 }
 
-/* Initialises one replica op per replica under the current map. Returns false if there is no memory
- * for a session. */
+/* Initialises one replica op per replica under the current map. Returns false if out of memory. */
 static bool key_op_init_replicas(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct kv_call *call = key_op->call;
@@ -176,8 +175,8 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
     bool doubt = key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
-    /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. Some errors are passed
-     * on, because a retry cannot help. */
+    /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. These two errors are
+     * reported unchanged, because a retry cannot help. */
     bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE;
     result->status = doubt && !reportable ? KHO_EINDOUBT : status;
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
@@ -329,8 +328,7 @@ static bool key_op_refusal_is_certain(int status)
     }
 }
 
-/* Returns true if the refusal is temporary or is caused by a difference in epochs. The write is
- * then sent again. */
+/* Returns true if the write should be sent again: the refusal is temporary, or epochs differ. */
 static bool key_op_refusal_is_transient(int status)
 {
     return status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
@@ -346,8 +344,8 @@ static void key_op_refused(struct replica_op *replica_op, int status)
             (uint32_t)kho_max(key_op->call->window - KEY_OP_WINDOW_STEP, KEY_OP_WINDOW_MIN);
     if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
         replica_op->maybe_stored = false;
-    /* A conflict means that one version names two values, which violates R6. No later refusal
-     * replaces that error. A higher promise never ends a write, so it is not the write's error. */
+    /* KHO_ECONFLICT (one version names two values, against R6) is never overwritten. KHO_EPROMISED
+     * is not recorded, because it leads to a new ballot and not to a failure. */
     if (key_op->refusal != KHO_ECONFLICT && status != KHO_EPROMISED)
         key_op->refusal = status;
 }

@@ -49,7 +49,7 @@ static inline bool key_op_running(const struct key_op *key_op)
 {
     return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
 }
-/* Sets the phase, and counts the call's key ops that are running or in the phase QUERY (send.c). */
+/* Sets the phase, and updates the call's `running_count` and `querying_count`. */
 static inline void key_op_set_phase(struct client *client, struct key_op *key_op,
                                     enum key_op_phase phase)
 {
@@ -63,7 +63,7 @@ static inline void key_op_set_phase(struct client *client, struct key_op *key_op
     call->running_count -= was_running;
     if (!was_running || key_op_running(key_op))
         return;
-    /* One waiter may take this key op's place, and another may fit if the window has grown. */
+    /* Wake two waiting key ops: one replaces this key op, and one more fits if the window grew. */
     for (int i = 0; i < 2 && !queue_empty(&call->waiters); i++)
         queue_push(&client->ready_key_ops, queue_pop(&call->waiters));
 }

@@ -6,8 +6,8 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* Returns true if the map is signed and the client's certificate is not an admin's. Such a client
- * must not send a copy. */
+/* Returns true if the map is signed and the client is not an admin. Such a client may not send a
+ * write as a copy (KHO_FRAME_COPY), which would bypass the replica's promise. */
 static inline bool client_is_restricted(const struct client *client)
 {
     return map_is_signed(&client->map) && client->crypto != NULL &&

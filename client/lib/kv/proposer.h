@@ -15,15 +15,15 @@
 
 struct reader_view;
 
-/* A read waits for the replicas to agree for the longer of this time and this many round trips. */
+/* A read waits for the replicas to agree for this time or this many round trips, if longer. */
 #define CAS_PATIENCE_NS          (20 * CLIENT_MS_NS)
 #define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
-/* The cap on a measured round trip. A slower response is a stall, and does not predict the next. */
+/* The cap on a measured round trip, so that one stalled response does not inflate later waits. */
 #define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
 #define BALLOT_LOSSES_MAX     8u /* the cap on `losses`, the count of lost ballots */
 
-/* This bit of a ballot's writer id marks a rewrite. It is only a hint that the record's origin is
- * not its ballot. */
+/* This bit of a ballot's writer id marks a rewrite. It tells the next writer that the record's
+ * origin may differ from its ballot, so that the origin must be read. */
 #define CAS_WRITER_REWRITE 1u
 
 enum proposer_step {
@@ -42,22 +42,22 @@ struct proposer {
     uint8_t step;                      /* enum proposer_step */
 
     /* The ballot. */
-    uint8_t losses;         /* ballots lost so far, which set the backoff */
+    uint8_t losses;         /* the number of lost ballots, which determines the backoff */
     uint8_t promised_state; /* enum wire_state of `promised_version` */
     bool rewriting : 1;     /* the ballot proposes the record that was read, not the caller's */
-    bool contended : 1;     /* a replica has refused the ballot, but may accept another one */
+    bool contended : 1;     /* a replica has refused this ballot, but may accept a later one */
     bool overtaken : 1;     /* a replica has refused the ballot because of a higher promise */
     bool beyond_limit : 1;  /* the ballot was too far ahead for a restricted client (R11.7) */
-    bool insist : 1;        /* replicas should accept a ballot over a day ahead (PREPARE, wire.h) */
+    bool insist : 1;        /* PREPARE asks replicas to allow a ballot over a day ahead (wire.h) */
     /* The write. */
     bool must_read : 1; /* the next attempt begins with a read */
     bool has_base : 1;  /* a read showed that the record of version `bound` meets the condition */
-    bool own_saved : 1; /* the caller's record is in `own`, because the key op holds another */
+    bool own_saved : 1; /* the caller's record is saved in `own` while the key op reads */
     /* The read. */
     bool overdue : 1; /* the replicas have disagreed for too long, so the read will rewrite */
-    uint8_t asks;     /* how often the read has asked again */
+    uint8_t asks;     /* how many times the read has repeated its requests */
 
-    replica_mask_t far_replicas; /* replicas whose promises an attested ballot may not exceed */
+    replica_mask_t far_replicas; /* replicas whose promise is too high for an attested ballot */
 
     uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
     uint32_t round_trip_ns; /* the response time of the latest PREPARE or read */
@@ -67,7 +67,7 @@ struct proposer {
     struct version bound;            /* a promise counts only if it reports at most this version */
     struct version promised_version; /* the highest version that the promises report */
     struct version at_least;         /* the lowest version that the read may return */
-    uint64_t disagreed_ns;           /* since when the read has found no chosen version, or 0 */
+    uint64_t disagreed_ns;           /* when the read first found no chosen version, or 0 */
 
     /* The members from here on are rarely used, and are not initialised. */
     struct version base_origin;
@@ -147,8 +147,8 @@ void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now no
 
 /* --- catch_up.c ------------------------------------------------------------------------------- */
 
-/* Takes an applied write that has no request outstanding. Returns true if it must stay retained for
- * a catch-up, which is then due at the call's `catch_up_ns`. */
+/* Handles an applied write that has no request outstanding. Returns true if it must stay retained
+ * for a catch-up, which is then due at the call's `catch_up_ns`. */
 bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the catch-up for the writes of an ended call that wait for one. This may free the call. */
 void catch_up_start(struct client *client, struct kv_call *call, struct kho_now now);

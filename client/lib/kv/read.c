@@ -425,8 +425,7 @@ static void reader_confirm(struct client *client, struct key_op *key_op,
             source = r;
     }
     if (source == NULL) {
-        /* The replicas that had the version are unreachable. Wait for the others, if any can still
-         * respond. */
+        /* The replicas that had the version are unreachable. Wait if others may still respond. */
         if (view->pending == 0)
             reader_restart_or_end(client, key_op, KHO_EUNAVAILABLE, now);
         return;

@@ -227,8 +227,7 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
         replica_op->stage = REPLICA_OP_WAITING;
         if (replica_op_submit_large(client, replica_op, now))
             return;
-        /* Nothing was sent, because the client is out of memory. Treat it as a refusal by this
-         * replica. */
+        /* The client is out of memory and sent nothing. Treat it as a refusal by this replica. */
         replica_op->stage = REPLICA_OP_IDLE;
         replica_op->refused = true;
         replica_op->key_op->refusal = -ENOMEM;
@@ -312,8 +311,7 @@ void request_frame_end(struct client *client, struct request *request, int statu
     }
     struct session *session = frame->session;
     client_release(client, frame);
-    /* The node's response ended without an error, but left some entries unanswered. That is a
-     * protocol error. */
+    /* A successful response that leaves some entries unanswered is a protocol error. */
     if (broken)
         session_break(client, session, KHO_EMALFORMED, now);
 }
@@ -340,8 +338,8 @@ static const struct replica_op *request_frame_peek(const struct request_frame *f
     return index < frame->count ? frame->replica_ops[index] : NULL;
 }
 
-/* Prefetches what the next responses will touch, if the entries are answered in order. It works in
- * three stages, each of which reads what the one before has fetched. */
+/* Prefetches the memory that the next responses will use, assuming that they come in order. There
+ * are three stages. Each follows the pointers in the memory that the previous stage prefetched. */
 static void request_frame_prefetch(const struct client *client, const struct request_frame *frame)
 {
     if (!prefetch_pays(client))

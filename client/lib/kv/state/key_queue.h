@@ -6,8 +6,8 @@
 
 /* Adds a write to the queue of its key. Returns true if it is at the front and may start. */
 bool key_queue_join(struct client *client, struct key_op *key_op);
-/* Adds a read that must rewrite its key, ahead of the writes that wait. Returns true if it is at
- * the front, which it may have been before. Otherwise it becomes ready when the front leaves. */
+/* Adds a read that must rewrite its key, ahead of the waiting writes. Returns true if the read is
+ * now, or already was, at the front. Otherwise it becomes ready when the front key op leaves. */
 bool key_queue_join_read(struct client *client, struct key_op *key_op);
 /* Prefetches the bucket that key_queue_join() will read. */
 void key_queue_prefetch(const struct client *client, const struct key_op *key_op);

@@ -78,7 +78,7 @@ enum key_op_phase {
 };
 
 struct key_op {
-    /* At the front of a key queue: the next key op in its bucket, and the pointer to this one. */
+    /* Only at the front of a key queue: the bucket's next key op, and the link to this key op. */
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
     struct queue
@@ -122,7 +122,7 @@ struct key_op {
     bool standalone : 1;     /* write: the record is not sent in a write block */
     bool attested : 1;       /* the record is read and written with attestations (proof.h) */
     uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
-    /* The error of the latest refusal by a replica. In a write, none replaces KHO_ECONFLICT. */
+    /* The error of the latest refusal by a replica. A write never overwrites KHO_ECONFLICT here. */
     int refusal;
     struct kho_id content_hash; /* the content hash of the value */
     /* The sum of `id_hash` over the sessions of the replica ops. A collision is harmless: the
@@ -172,7 +172,7 @@ struct kv_call {
     bool in_retained_list; /* in client->retained */
     bool is_catch_up;      /* the call brings writes to replicas that refused them (catch_up.c) */
     bool has_expiry;       /* some item has an expiry time */
-    bool has_backed_off;   /* a key op has backed off, so its writes are due at once (send.c) */
+    bool has_backed_off;   /* a key op has backed off, so writes are not deferred (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
     int unresolved_error;  /* why the call cannot use its collection under the current map */
     uint32_t collection;
@@ -185,8 +185,7 @@ struct kv_call {
     struct key_condition *conditions; /* NULL if no item has a condition or a token */
     uint8_t *copy_at;                 /* the destination of the next item's key and value */
     struct replica_op *replica_ops;
-    /* Replaces the replica ops in the call's own allocation if a later map needed more of them, or
-     * NULL. */
+    /* A larger array of replica ops, allocated if a later map needed more of them, or NULL. */
     struct replica_op *replica_ops_allocated;
     struct value_arena *arenas;
     struct detail **details; /* a hash table of the results' details (error_detail.c), or NULL */
