@@ -1,5 +1,5 @@
-/* models.h: the models. Each contains exactly the rules behind one guarantee. All model a single
- * key on three nodes, and all but `erasure` have three replicas and quorums of two. */
+/* models.h: the models. Each contains exactly the rules behind one guarantee. Most model a single
+ * key on three nodes, with three replicas and quorums of two. */
 #ifndef KHO_TESTS_MODEL_MODELS_H
 #define KHO_TESTS_MODEL_MODELS_H
 
@@ -17,5 +17,6 @@ extern const struct model model_attested_rewrite;
 extern const struct model model_erasure;
 extern const struct model model_erasure_groups;
 extern const struct model model_clocks;
+extern const struct model model_map_time;
 
 #endif
