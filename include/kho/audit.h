@@ -14,7 +14,7 @@ extern "C" {
 #endif
 
 struct kho_audit_request {
-    size_t struct_size;
+    size_t struct_size;      /* sizeof this struct, which the caller sets */
     uint8_t incarnation[16]; /* selects the node; see struct kho_map_node */
     uint32_t shard;
     /* The sequence of the first block to return. If the shard no longer has that block, it starts

@@ -9,7 +9,7 @@ void shard_options_init(struct shard_options *options)
         .shard = 0,
         .shard_count = 1,
         .seed = 1,
-        .segment_bytes = 256u << 20, /* kho-node init uses capacity_segment_bytes() instead */
+        .segment_bytes = SEGMENT_BYTES_DEFAULT,
         .alignment = 4096,
         .memory_max = 1ull << 30,
         .connections_max = 1024,

@@ -9,6 +9,8 @@
 enum { FOOTER_ENTRIES = 16384 };
 /* The default of shard_options.compact_rate. */
 enum { COMPACT_RATE_DEFAULT = 64 << 20 };
+/* The default of shard_options.segment_bytes. `kho-node init` lowers it for a small volume. */
+enum { SEGMENT_BYTES_DEFAULT = 256 << 20 };
 
 struct shard_options {
     uint32_t shard;       /* the index of this shard */

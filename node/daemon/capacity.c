@@ -10,6 +10,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "node/base/shard_options.h"
+
 static const uint64_t MIB = 1u << 20;
 
 /* A shard needs the segment that it writes to, the preallocated next one, and a full one that
@@ -213,7 +215,7 @@ uint64_t capacity_free_bytes(const char *path)
 
 uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint64_t reserve_bytes)
 {
-    uint64_t bytes = 256 * MIB;
+    uint64_t bytes = SEGMENT_BYTES_DEFAULT;
     while (bytes > 32 * MIB && needed_bytes(shards, bytes, reserve_bytes) > available_bytes)
         bytes /= 2;
     return bytes;

@@ -128,8 +128,8 @@ static void on_certs_reloaded(void *owner, const struct crypto *crypto, int erro
 
 void kho_reload_certs(struct kho *client)
 {
-    if (async_usable(client) && client->secure != NULL)
-        secure_reload(client->secure, os_now());
+    if (async_usable(client) && client->tls != NULL)
+        tls_filter_reload(client->tls, os_now());
 }
 
 const char *kho_denial(struct kho *client)
@@ -145,7 +145,7 @@ void async_destroy(struct kho *client)
     client_destroy(client->core);
     callbacks_free(client);
     cluster_info_fini(&client->cluster, &heap);
-    secure_destroy(client->secure);
+    tls_filter_destroy(client->tls);
     net_fini(&client->net);
     os_release(&heap, client);
 }
@@ -349,7 +349,7 @@ int async_create(struct uv_loop_s *loop, const struct client_options *options,
     if (error == 0)
         error = net_init(&client->net, loop, &options->heap, &kho_core, client);
     if (error == 0 && options->certs != NULL)
-        error = secure_create(&client->net, options->certs, on_certs_reloaded, &client->secure);
+        error = tls_filter_create(&client->net, options->certs, on_certs_reloaded, &client->tls);
     if (error == 0 && options->etcd != NULL)
         error = etcd_create(loop, options, on_etcd_report, client, &client->etcd);
     if (error != 0) {

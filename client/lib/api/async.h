@@ -41,7 +41,7 @@ struct kho {
     unsigned forks;                  /* the value of os_forks() when the client was opened */
     struct etcd *etcd;               /* NULL unless the option etcd is set */
     unsigned closing;                /* how many of `net` and `etcd` are still closing */
-    struct secure *secure;           /* NULL unless the option certs is set */
+    struct tls_filter *tls;          /* NULL unless the option certs is set */
     struct kho_event certs_event;    /* undelivered event of a certificate reload, or level 0 */
     char denial[CLIENT_DENIAL_SIZE]; /* the text that kho_denial() returns */
     struct callback capacity;

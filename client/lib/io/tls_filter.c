@@ -26,16 +26,16 @@ struct channel {
     struct queue sends;        /* the core's SEND ops */
     bool first_encrypted;      /* the first op in `sends` has been encrypted into `tls` */
     struct client_op records;  /* our SEND op for the TLS records; `len` is 0 unless in flight */
-    struct queue ready_link;   /* in secure->ready */
+    struct queue ready_link;   /* in filter->ready */
     bool ended; /* the channel has failed or is closing, so the core gets no more input */
     bool mute;  /* the channel sends nothing more */
 };
 
-struct secure {
+struct tls_filter {
     struct net *net;
     const struct net_core *core;
     void *owner;
-    secure_reloaded_fn reloaded;
+    tls_filter_reloaded_fn reloaded;
 
     struct channel **channels; /* indexed by handle; NULL if the handle is unused */
     uint32_t channel_capacity;
@@ -53,68 +53,68 @@ struct secure {
 /* --- Reloading -------------------------------------------------------------------------------- */
 
 /* Loads the certificate files again. Returns true if they have replaced the old credentials. */
-static bool reload(struct secure *secure, struct kho_now now)
+static bool reload(struct tls_filter *filter, struct kho_now now)
 {
     char problem[CREDENTIALS_ERROR_SIZE];
-    struct credentials *old = secure->certs.credentials;
-    int error = certs_load(&secure->certs, secure->certs.directory,
+    struct credentials *old = filter->certs.credentials;
+    int error = certs_load(&filter->certs, filter->certs.directory,
                            credentials_crypto(old)->self.role, problem);
     if (error == 0) {
-        secure->reloaded(secure->owner, credentials_crypto(secure->certs.credentials), 0, NULL);
+        filter->reloaded(filter->owner, credentials_crypto(filter->certs.credentials), 0, NULL);
         credentials_unref(old);
-    } else if (now.mono_ns >= secure->report_ns) {
-        secure->report_ns = UINT64_MAX;
-        secure->reloaded(secure->owner, NULL, error, problem);
+    } else if (now.mono_ns >= filter->report_ns) {
+        filter->report_ns = UINT64_MAX;
+        filter->reloaded(filter->owner, NULL, error, problem);
     }
     return error == 0;
 }
 
 /* Reloads the certificate files if they have changed. Rejected files are retried once per interval,
  * because a certificate that is not valid yet becomes valid without any change. */
-static void check_files(struct secure *secure, struct kho_now now)
+static void check_files(struct tls_filter *filter, struct kho_now now)
 {
-    uint64_t stamp = credentials_files_stamp(secure->certs.directory);
-    if (stamp == secure->rejected_stamp && now.mono_ns < secure->check_ns)
+    uint64_t stamp = credentials_files_stamp(filter->certs.directory);
+    if (stamp == filter->rejected_stamp && now.mono_ns < filter->check_ns)
         return;
-    secure->check_ns = now.mono_ns + CHECK_INTERVAL_NS;
-    if (stamp == secure->certs.stamp)
+    filter->check_ns = now.mono_ns + CHECK_INTERVAL_NS;
+    if (stamp == filter->certs.stamp)
         return;
-    if (stamp != secure->rejected_stamp)
-        secure->report_ns = secure->check_ns;
-    secure->rejected_stamp = reload(secure, now) ? 0 : stamp;
+    if (stamp != filter->rejected_stamp)
+        filter->report_ns = filter->check_ns;
+    filter->rejected_stamp = reload(filter, now) ? 0 : stamp;
 }
 
-void secure_reload(struct secure *secure, struct kho_now now)
+void tls_filter_reload(struct tls_filter *filter, struct kho_now now)
 {
-    secure->report_ns = now.mono_ns;
-    secure->rejected_stamp = credentials_files_stamp(secure->certs.directory);
-    if (reload(secure, now))
-        secure->rejected_stamp = 0;
-    net_request_step(secure->net);
+    filter->report_ns = now.mono_ns;
+    filter->rejected_stamp = credentials_files_stamp(filter->certs.directory);
+    if (reload(filter, now))
+        filter->rejected_stamp = 0;
+    net_request_step(filter->net);
 }
 
 /* --- Channels --------------------------------------------------------------------------------- */
 
-static struct channel *channel_find(const struct secure *secure, int32_t conn)
+static struct channel *channel_find(const struct tls_filter *filter, int32_t conn)
 {
-    return (uint32_t)conn < secure->channel_capacity ? secure->channels[conn] : NULL;
+    return (uint32_t)conn < filter->channel_capacity ? filter->channels[conn] : NULL;
 }
 
 /* Creates the channel for the connection handle `conn`. Returns false if memory runs out. */
-static bool channel_create(struct secure *secure, int32_t conn)
+static bool channel_create(struct tls_filter *filter, int32_t conn)
 {
-    const struct kho_heap *heap = &secure->net->heap;
-    KHO_ASSERT(conn >= 0 && channel_find(secure, conn) == NULL);
-    if ((uint32_t)conn >= secure->channel_capacity) {
+    const struct kho_heap *heap = &filter->net->heap;
+    KHO_ASSERT(conn >= 0 && channel_find(filter, conn) == NULL);
+    if ((uint32_t)conn >= filter->channel_capacity) {
         uint32_t capacity = 2 * (uint32_t)conn + 16;
         struct channel **channels = os_allocate_zeroed(heap, capacity * sizeof(void *));
         if (channels == NULL)
             return false;
-        if (secure->channel_capacity > 0)
-            memcpy(channels, secure->channels, secure->channel_capacity * sizeof(void *));
-        os_release(heap, secure->channels);
-        secure->channels = channels;
-        secure->channel_capacity = capacity;
+        if (filter->channel_capacity > 0)
+            memcpy(channels, filter->channels, filter->channel_capacity * sizeof(void *));
+        os_release(heap, filter->channels);
+        filter->channels = channels;
+        filter->channel_capacity = capacity;
     }
     struct channel *channel = os_allocate_zeroed(heap, sizeof *channel);
     if (channel == NULL)
@@ -122,125 +122,125 @@ static bool channel_create(struct secure *secure, int32_t conn)
     channel->records = (struct client_op){.kind = CLIENT_OP_SEND, .conn = conn};
     queue_init(&channel->sends);
     queue_init(&channel->ready_link);
-    secure->channels[conn] = channel;
+    filter->channels[conn] = channel;
     return true;
 }
 
-static void channel_destroy(struct secure *secure, struct channel *channel)
+static void channel_destroy(struct tls_filter *filter, struct channel *channel)
 {
-    secure->channels[channel->records.conn] = NULL;
+    filter->channels[channel->records.conn] = NULL;
     queue_remove(&channel->ready_link);
     fork_guard_enter();
     tls_destroy(channel->tls);
     fork_guard_leave();
-    os_release(&secure->net->heap, channel);
+    os_release(&filter->net->heap, channel);
 }
 
-static void channel_schedule(struct secure *secure, struct channel *channel)
+static void channel_schedule(struct tls_filter *filter, struct channel *channel)
 {
     if (queue_empty(&channel->ready_link))
-        queue_push(&secure->ready, &channel->ready_link);
+        queue_push(&filter->ready, &channel->ready_link);
 }
 
-static void op_end(struct secure *secure, struct client_op *op, int result, struct kho_now now)
+static void op_end(struct tls_filter *filter, struct client_op *op, int result, struct kho_now now)
 {
     op->result = result;
-    secure->core->completed(secure->owner, op, now);
-    net_request_step(secure->net);
+    filter->core->completed(filter->owner, op, now);
+    net_request_step(filter->net);
 }
 
-static void channel_end_connect(struct secure *secure, struct channel *channel, int result,
+static void channel_end_connect(struct tls_filter *filter, struct channel *channel, int result,
                                 struct kho_now now)
 {
     struct client_op *op = channel->connect;
     channel->connect = NULL;
-    op_end(secure, op, result, now);
+    op_end(filter, op, result, now);
 }
 
-static void channel_end_send(struct secure *secure, struct channel *channel, int result,
+static void channel_end_send(struct tls_filter *filter, struct channel *channel, int result,
                              struct kho_now now)
 {
     channel->first_encrypted = false;
-    op_end(secure, KHO_CONTAINER_OF(queue_pop(&channel->sends), struct client_op, link), result,
+    op_end(filter, KHO_CONTAINER_OF(queue_pop(&channel->sends), struct client_op, link), result,
            now);
 }
 
 /* Reports the first failure to the core, which then closes the connection. */
-static void channel_fail(struct secure *secure, struct channel *channel, int error,
+static void channel_fail(struct tls_filter *filter, struct channel *channel, int error,
                          struct kho_now now)
 {
     if (channel->ended)
         return;
     channel->ended = true;
     if (channel->connect != NULL)
-        channel_end_connect(secure, channel, error, now);
+        channel_end_connect(filter, channel, error, now);
     else
-        secure->core->disconnected(secure->owner, channel->records.conn, error, now);
-    net_request_step(secure->net);
+        filter->core->disconnected(filter->owner, channel->records.conn, error, now);
+    net_request_step(filter->net);
 }
 
 /* --- Receiving -------------------------------------------------------------------------------- */
 
-static void channel_receive(struct secure *secure, struct channel *channel,
+static void channel_receive(struct tls_filter *filter, struct channel *channel,
                             struct crypto_bytes input, struct kho_now now)
 {
     for (int len = PLAIN_BYTES; len == PLAIN_BYTES && !channel->ended;) {
         fork_guard_enter();
-        len = tls_receive(channel->tls, &input, secure->plain, PLAIN_BYTES);
+        len = tls_receive(channel->tls, &input, filter->plain, PLAIN_BYTES);
         fork_guard_leave();
         if (len < 0) {
-            secure->alert_queued |= channel->connect != NULL;
-            channel_fail(secure, channel, len, now);
+            filter->alert_queued |= channel->connect != NULL;
+            channel_fail(filter, channel, len, now);
         } else if (channel->connect != NULL && tls_peer(channel->tls) != NULL) {
             channel->connect->peer = *tls_peer(channel->tls);
-            channel_end_connect(secure, channel, 0, now);
+            channel_end_connect(filter, channel, 0, now);
         }
         if (len > 0)
-            secure->core->received(secure->owner, channel->records.conn, secure->plain, (size_t)len,
+            filter->core->received(filter->owner, channel->records.conn, filter->plain, (size_t)len,
                                    now);
     }
     if (tls_output(channel->tls).len > 0)
-        channel_schedule(secure, channel);
+        channel_schedule(filter, channel);
 }
 
-static void filter_received(void *filter, int32_t conn, const uint8_t *bytes, size_t len,
+static void filter_received(void *arg, int32_t conn, const uint8_t *bytes, size_t len,
                             struct kho_now now)
 {
-    struct channel *channel = channel_find(filter, conn);
+    struct channel *channel = channel_find(arg, conn);
     if (channel->tls != NULL)
-        channel_receive(filter, channel, (struct crypto_bytes){bytes, len}, now);
+        channel_receive(arg, channel, (struct crypto_bytes){bytes, len}, now);
     else /* a node sends nothing before the client has begun the handshake */
-        channel_fail(filter, channel, KHO_ENOTKHO, now);
+        channel_fail(arg, channel, KHO_ENOTKHO, now);
 }
 
-static void filter_disconnected(void *filter, int32_t conn, int error, struct kho_now now)
+static void filter_disconnected(void *arg, int32_t conn, int error, struct kho_now now)
 {
-    channel_fail(filter, channel_find(filter, conn), error, now);
+    channel_fail(arg, channel_find(arg, conn), error, now);
 }
 
 /* --- Ops that net.c has completed ------------------------------------------------------------- */
 
-static void channel_connected(struct secure *secure, struct channel *channel, struct client_op *op,
-                              struct kho_now now)
+static void channel_connected(struct tls_filter *filter, struct channel *channel,
+                              struct client_op *op, struct kho_now now)
 {
     if (op->result != 0 || channel->ended) {
         channel->ended = true;
-        op_end(secure, op, op->result != 0 ? op->result : -ECANCELED, now);
+        op_end(filter, op, op->result != 0 ? op->result : -ECANCELED, now);
         return;
     }
     /* Look for a new certificate: a node may have disconnected us because ours was revoked. */
-    check_files(secure, now);
+    check_files(filter, now);
     channel->connect = op;
     fork_guard_enter();
-    channel->tls = tls_create(secure->certs.credentials, TLS_CLIENT);
+    channel->tls = tls_create(filter->certs.credentials, TLS_CLIENT);
     fork_guard_leave();
     if (channel->tls == NULL)
-        channel_fail(secure, channel, -ENOMEM, now);
+        channel_fail(filter, channel, -ENOMEM, now);
     else
-        channel_receive(secure, channel, (struct crypto_bytes){NULL, 0}, now);
+        channel_receive(filter, channel, (struct crypto_bytes){NULL, 0}, now);
 }
 
-static void channel_sent(struct secure *secure, struct channel *channel, struct kho_now now)
+static void channel_sent(struct tls_filter *filter, struct channel *channel, struct kho_now now)
 {
     int result = channel->records.result;
     size_t len = channel->records.len;
@@ -250,43 +250,43 @@ static void channel_sent(struct secure *secure, struct channel *channel, struct 
         /* EPIPE and ECONNRESET mean that the node has closed the connection. Do not fail yet: its
          * TLS alert may still be unread, and net.c reports the disconnection after reading it. */
         if (result != -EPIPE && result != -ECONNRESET)
-            channel_fail(secure, channel, result, now);
+            channel_fail(filter, channel, result, now);
         return;
     }
     tls_sent(channel->tls, len);
-    channel_schedule(secure, channel);
+    channel_schedule(filter, channel);
     if (channel->first_encrypted && tls_output(channel->tls).len == 0)
-        channel_end_send(secure, channel, 0, now);
+        channel_end_send(filter, channel, 0, now);
 }
 
-static void channel_closed(struct secure *secure, struct channel *channel, struct kho_now now)
+static void channel_closed(struct tls_filter *filter, struct channel *channel, struct kho_now now)
 {
     KHO_ASSERT(channel->records.len == 0);
     if (channel->connect != NULL)
-        channel_end_connect(secure, channel, -ECANCELED, now);
+        channel_end_connect(filter, channel, -ECANCELED, now);
     while (!queue_empty(&channel->sends))
-        channel_end_send(secure, channel, -ECANCELED, now);
-    channel_destroy(secure, channel);
+        channel_end_send(filter, channel, -ECANCELED, now);
+    channel_destroy(filter, channel);
 }
 
-static void filter_completed(void *filter, struct client_op *op, struct kho_now now)
+static void filter_completed(void *arg, struct client_op *op, struct kho_now now)
 {
-    struct channel *channel = channel_find(filter, op->conn);
+    struct channel *channel = channel_find(arg, op->conn);
     if (op->kind == CLIENT_OP_CONNECT) {
-        channel_connected(filter, channel, op, now);
+        channel_connected(arg, channel, op, now);
     } else if (op->kind == CLIENT_OP_SEND) {
-        channel_sent(filter, channel, now);
+        channel_sent(arg, channel, now);
     } else {
         if (channel != NULL)
-            channel_closed(filter, channel, now);
-        op_end(filter, op, op->result, now);
+            channel_closed(arg, channel, now);
+        op_end(arg, op, op->result, now);
     }
 }
 
 /* --- Ops for net.c ---------------------------------------------------------------------------- */
 
 /* Returns the op that sends the channel's next records, or NULL. */
-static struct client_op *channel_next_op(struct secure *secure, struct channel *channel)
+static struct client_op *channel_next_op(struct tls_filter *filter, struct channel *channel)
 {
     if (channel->mute || channel->records.len > 0)
         return NULL;
@@ -297,7 +297,7 @@ static struct client_op *channel_next_op(struct secure *secure, struct channel *
         fork_guard_leave();
         channel->first_encrypted = error == 0;
         if (error != 0)
-            channel_fail(secure, channel, error, os_now());
+            channel_fail(filter, channel, error, os_now());
     }
     struct crypto_bytes output = tls_output(channel->tls);
     channel->records.data = output.data;
@@ -306,13 +306,13 @@ static struct client_op *channel_next_op(struct secure *secure, struct channel *
 }
 
 /* Takes an op of the core. Returns true if net.c must perform it. */
-static bool filter_submit(struct secure *secure, struct client_op *op)
+static bool filter_submit(struct tls_filter *filter, struct client_op *op)
 {
-    struct channel *channel = channel_find(secure, op->conn);
+    struct channel *channel = channel_find(filter, op->conn);
     if (op->kind == CLIENT_OP_CONNECT) {
-        if (channel_create(secure, op->conn))
+        if (channel_create(filter, op->conn))
             return true;
-        op_end(secure, op, -ENOMEM, os_now());
+        op_end(filter, op, -ENOMEM, os_now());
         return false;
     }
     if (op->kind == CLIENT_OP_CLOSE) {
@@ -322,60 +322,60 @@ static bool filter_submit(struct secure *secure, struct client_op *op)
     }
     KHO_ASSERT(channel != NULL && tls_peer(channel->tls) != NULL);
     queue_push(&channel->sends, &op->link);
-    channel_schedule(secure, channel);
+    channel_schedule(filter, channel);
     return false;
 }
 
 /* Returns the next op for net.c. If our handshake has failed, the alert that tells the node why
  * is sent one step before further ops, because a CLOSE op in the same step would cancel it. */
-static struct client_op *filter_next_op(void *filter)
+static struct client_op *filter_next_op(void *arg)
 {
-    struct secure *secure = filter;
+    struct tls_filter *filter = arg;
     for (;;) {
         struct client_op *op = NULL;
         struct queue *link;
-        while (op == NULL && (link = queue_pop(&secure->ready)) != NULL)
-            op = channel_next_op(secure, KHO_CONTAINER_OF(link, struct channel, ready_link));
+        while (op == NULL && (link = queue_pop(&filter->ready)) != NULL)
+            op = channel_next_op(filter, KHO_CONTAINER_OF(link, struct channel, ready_link));
         if (op != NULL)
             return op;
-        if (secure->alert_queued) {
-            secure->alert_queued = false;
-            net_request_step(secure->net);
+        if (filter->alert_queued) {
+            filter->alert_queued = false;
+            net_request_step(filter->net);
             return NULL;
         }
-        op = secure->core->next_op(secure->owner);
-        if (op == NULL || filter_submit(secure, op))
+        op = filter->core->next_op(filter->owner);
+        if (op == NULL || filter_submit(filter, op))
             return op;
     }
 }
 
 /* --- Steps ------------------------------------------------------------------------------------ */
 
-static void filter_tick(void *filter, struct kho_now now)
+static void filter_tick(void *arg, struct kho_now now)
 {
-    struct secure *secure = filter;
-    if (now.mono_ns >= secure->check_ns)
-        check_files(secure, now);
-    if (now.mono_ns >= secure->core->deadline(secure->owner))
-        secure->core->tick(secure->owner, now);
+    struct tls_filter *filter = arg;
+    if (now.mono_ns >= filter->check_ns)
+        check_files(filter, now);
+    if (now.mono_ns >= filter->core->deadline(filter->owner))
+        filter->core->tick(filter->owner, now);
 }
 
-static void filter_step_end(void *filter, struct kho_now now)
+static void filter_step_end(void *arg, struct kho_now now)
 {
-    struct secure *secure = filter;
-    secure->core->step_end(secure->owner, now);
+    struct tls_filter *filter = arg;
+    filter->core->step_end(filter->owner, now);
 }
 
-static uint64_t filter_deadline(void *filter)
+static uint64_t filter_deadline(void *arg)
 {
-    struct secure *secure = filter;
-    return kho_min(secure->check_ns, secure->core->deadline(secure->owner));
+    struct tls_filter *filter = arg;
+    return kho_min(filter->check_ns, filter->core->deadline(filter->owner));
 }
 
-static void filter_deliver(void *filter)
+static void filter_deliver(void *arg)
 {
-    struct secure *secure = filter;
-    secure->core->deliver(secure->owner);
+    struct tls_filter *filter = arg;
+    filter->core->deliver(filter->owner);
 }
 
 static const struct net_core filter_core = {.completed = filter_completed,
@@ -389,34 +389,34 @@ static const struct net_core filter_core = {.completed = filter_completed,
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
-int secure_create(struct net *net, const struct certs *certs, secure_reloaded_fn reloaded,
-                  struct secure **ret_secure)
+int tls_filter_create(struct net *net, const struct certs *certs, tls_filter_reloaded_fn reloaded,
+                      struct tls_filter **ret_filter)
 {
-    struct secure *secure = os_allocate(&net->heap, sizeof *secure);
-    if (secure == NULL)
+    struct tls_filter *filter = os_allocate(&net->heap, sizeof *filter);
+    if (filter == NULL)
         return -ENOMEM;
-    memset(secure, 0, offsetof(struct secure, plain));
-    secure->net = net;
-    secure->core = net->core;
-    secure->owner = net->owner;
-    secure->reloaded = reloaded;
-    secure->certs = *certs;
+    memset(filter, 0, offsetof(struct tls_filter, plain));
+    filter->net = net;
+    filter->core = net->core;
+    filter->owner = net->owner;
+    filter->reloaded = reloaded;
+    filter->certs = *certs;
     credentials_ref(certs->credentials);
-    queue_init(&secure->ready);
+    queue_init(&filter->ready);
     net->core = &filter_core;
-    net->owner = secure;
-    *ret_secure = secure;
+    net->owner = filter;
+    *ret_filter = filter;
     return 0;
 }
 
-void secure_destroy(struct secure *secure)
+void tls_filter_destroy(struct tls_filter *filter)
 {
-    if (secure == NULL)
+    if (filter == NULL)
         return;
-    for (uint32_t i = 0; i < secure->channel_capacity; i++)
-        if (secure->channels[i] != NULL)
-            channel_destroy(secure, secure->channels[i]);
-    credentials_unref(secure->certs.credentials);
-    os_release(&secure->net->heap, secure->channels);
-    os_release(&secure->net->heap, secure);
+    for (uint32_t i = 0; i < filter->channel_capacity; i++)
+        if (filter->channels[i] != NULL)
+            channel_destroy(filter, filter->channels[i]);
+    credentials_unref(filter->certs.credentials);
+    os_release(&filter->net->heap, filter->channels);
+    os_release(&filter->net->heap, filter);
 }

@@ -10,20 +10,20 @@
 #include "client/lib/io/certs.h"
 #include "client/lib/io/net.h"
 
-struct secure;
+struct tls_filter;
 
 /* Reports that the certificate files have changed. `crypto` replaces the previous object, which is
  * freed after the call. If the files are invalid, `crypto` is NULL and `problem` says why. */
-typedef void (*secure_reloaded_fn)(void *owner, const struct crypto *crypto, int error,
-                                   const char *problem);
+typedef void (*tls_filter_reloaded_fn)(void *owner, const struct crypto *crypto, int error,
+                                       const char *problem);
 
 /* Inserts the filter between `net` and its core. Call it before net_start(). `certs` is copied.
  * Returns 0 or -ENOMEM. */
-int secure_create(struct net *net, const struct certs *certs, secure_reloaded_fn reloaded,
-                  struct secure **ret_secure);
+int tls_filter_create(struct net *net, const struct certs *certs, tls_filter_reloaded_fn reloaded,
+                      struct tls_filter **ret_filter);
 /* Frees the filter, after `net` has closed or if it was never started. NULL is allowed. */
-void secure_destroy(struct secure *secure);
+void tls_filter_destroy(struct tls_filter *filter);
 /* Loads the files now, even if they seem unchanged. */
-void secure_reload(struct secure *secure, struct kho_now now);
+void tls_filter_reload(struct tls_filter *filter, struct kho_now now);
 
 #endif
