@@ -126,6 +126,10 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
  * some records may have been deleted; repeat the call. `cb` must not be NULL.
  *
+ * If a replica of a group is away, the call first waits until the cluster's time has passed the
+ * versions of all earlier writes (R14.10). Those can be 30 s ahead, which takes 60 s to pass after
+ * a clock fault. If the deadline ends first, the status is KHO_EDEADLINE.
+ *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,
  *   KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (the node to erase does not

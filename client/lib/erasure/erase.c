@@ -274,7 +274,8 @@ static void shard_frame(struct client *client, struct request *request,
         return;
     if (request->type == WIRE_LIST) {
         erasure_list_frame(client, call, shard, header, body, len);
-    } else if (request->type == WIRE_ERASE && len == ERASURE_STATEMENT_SIZE) {
+    } else if (request->type == WIRE_ERASE && len == ERASURE_RESPONSE_SIZE) {
+        shard->promised_ms = kho_load64(body + ERASURE_STATEMENT_SIZE) >> KHO_COUNTER_TIME_BITS;
         shard->status = shard_signed(client, call, shard, request->body[0], body);
         shard->answered = true;
     }
@@ -462,7 +463,11 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
     bool lagging = some_shard_has(call, KHO_EBEHIND) || some_shard_has(call, KHO_EBUSY) ||
                    (call->has_deleted && some_shard_has(call, KHO_ENOTDELETED));
     uint64_t retry_ns = now.mono_ns + (call->outdated ? 0 : RETRY_NS << call->retries);
-    bool retry = status == 0 && call->outdated;
+    bool early = status == -EAGAIN && call->request.time_ms <= call->promised_ms;
+    bool retry = early || (status == 0 && call->outdated);
+    if (early)
+        retry_ns +=
+            kho_min(call->promised_ms - call->request.time_ms, KHO_DEADLINE_MAX_MS) * CLIENT_MS_NS;
     lagging |= status == 0 && !retry && call->clock_serial != 0;
     if ((status == 0 || status == KHO_EUNAVAILABLE) && lagging && call->retries < RETRIES_MAX) {
         retry = true;

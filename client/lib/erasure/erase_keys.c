@@ -182,6 +182,27 @@ bool erasure_groups_are_fenced(const struct client *client, const struct erasure
     return true;
 }
 
+/* Returns true if a replica that has not listed its groups may hold an earlier write whose version
+ * is not below the erasure's time. That write would later be kept as a new one (R14.10). */
+static bool time_is_too_early(struct erasure_call *call)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    uint64_t promised_ms = 0;
+    bool absent = false;
+    for (uint32_t group = 0; group < claim->group_count; group++) {
+        uint32_t partition = group_partition(claim, group);
+        for (uint32_t i = 0; i < call->shard_count; i++) {
+            if (!shard_serves(call->receipt, &call->shards[i], partition))
+                continue;
+            absent |= call->shards[i].status != 0;
+            promised_ms = kho_max(promised_ms, call->shards[i].promised_ms);
+        }
+    }
+    if (call->promised_ms == 0)
+        call->promised_ms = promised_ms;
+    return absent && claim->time_ms <= call->promised_ms;
+}
+
 int erasure_list_end(struct client *client, struct erasure_call *call)
 {
     const struct receipt_claim *claim = &call->receipt->claim;
@@ -192,7 +213,7 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
     if (!call->started && claim->group_count > 0 && keys->count > FIRST_KEYS_MAX)
         return -E2BIG;
     if (!call->started && !call->has_time_limit)
-        return 0;
+        return time_is_too_early(call) ? -EAGAIN : 0;
     for (uint32_t i = keys->count; i-- > 0;) {
         if (KHO_MUTATION(receipt_late_keys))
             key_list_remove(client, keys, i);

@@ -25,6 +25,7 @@ struct erasure_shard {
     bool needs_boundary;
     bool has_new_boundary; /* the shard has signed a boundary in this attempt */
     bool answered;         /* a valid response has arrived, or the step needs none */
+    uint64_t promised_ms;  /* the time of its highest promise, or 0 */
 
     /* How far the shard has listed the keys of the groups. */
     uint32_t group;              /* the group being listed, as an index in the claim's groups */
@@ -47,6 +48,9 @@ struct erasure_call {
      * client->clocks.serial had then. It is 0 otherwise, and once erasure_groups_are_fenced() is
      * true. While it is not 0, the receipt is withheld, because it could erase later writes. */
     uint64_t clock_serial;
+    /* The time of the highest promise that the replicas of the groups had in the first attempt that
+     * listed them, or 0 before that. No write from before the call has a later version. */
+    uint64_t promised_ms;
     bool started;
     struct receipt *given; /* the receipt to advance, until it has been verified */
     struct receipt *receipt;
@@ -89,7 +93,8 @@ void erasure_list_frame(struct client *client, struct erasure_call *call,
 /* Moves the shard to its next page, after a complete response. */
 void erasure_list_continue(struct erasure_shard *shard);
 /* Ends the listing, and sets the conditions for deleting call->keys. Returns 0, -E2BIG,
- * or KHO_EUNAVAILABLE if too few replicas of some group have responded. */
+ * KHO_EUNAVAILABLE if too few replicas of some group have responded, or -EAGAIN if the erasure must
+ * begin again once its time can be above call->promised_ms. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
 /* Returns true if later writes to the groups will have versions above the receipt's time. If that
  * time is ahead of the wall clocks, a quorum of each group's replicas must have received the limit

@@ -14,6 +14,9 @@
  * Every shard gets all keys, and checks those of which it is a replica. During a rebalance, both
  * the old and the new placement count.
  *
+ * The response is a statement, and then a counter of 8 bytes that is above all of the shard's
+ * promises (R14.10). The signature does not cover the counter.
+ *
  * A statement (224 bytes)
  *     0  11 the text "kho erase" and two zeros
  *    11   1 kind
@@ -48,7 +51,8 @@ enum {
     ERASURE_KEY_SIZE = 36,
     ERASURE_KEYS_MAX = 4096,
     ERASURE_SIGNED_SIZE = 160,
-    ERASURE_STATEMENT_SIZE = ERASURE_SIGNED_SIZE + CRYPTO_NODE_SIGNATURE_SIZE
+    ERASURE_STATEMENT_SIZE = ERASURE_SIGNED_SIZE + CRYPTO_NODE_SIGNATURE_SIZE,
+    ERASURE_RESPONSE_SIZE = ERASURE_STATEMENT_SIZE + 8
 };
 
 enum erasure_kind { ERASURE_BOUNDARY = 1, ERASURE_PROGRESS = 2 };

@@ -83,18 +83,19 @@ static int statement_sign(const struct request *request, uint8_t to[ERASURE_STAT
 static void erase_finish(struct request *request, int status)
 {
     struct conn *conn = request->conn;
-    uint8_t statement[ERASURE_STATEMENT_SIZE], *to = NULL;
+    uint8_t response[ERASURE_RESPONSE_SIZE], *to = NULL;
     if (status == 0 && erase_of(request)->asked.now)
         store_erasure_start(conn->shared->store, conn->shared->now);
     if (status == 0)
-        status = statement_sign(request, statement);
+        status = statement_sign(request, response);
     if (status != 0)
         request_respond(request, status);
     else
-        to = conn_frame_reserve(conn, NULL, WIRE_ERASE, request->id, 0, sizeof statement);
+        to = conn_frame_reserve(conn, NULL, WIRE_ERASE, request->id, 0, sizeof response);
     if (to != NULL) {
-        memcpy(to, statement, sizeof statement);
-        conn_frame_added(conn, sizeof statement, 1);
+        kho_store64(response + ERASURE_STATEMENT_SIZE, store_highest_promise(conn->shared->store));
+        memcpy(to, response, sizeof response);
+        conn_frame_added(conn, sizeof response, 1);
         conn_frame_end(conn, 0, 0);
     }
     request_end(request);

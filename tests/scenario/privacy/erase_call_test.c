@@ -258,6 +258,77 @@ static void the_time_of_an_erasure_follows_a_small_lead(void **state)
     erase_after_clock_fault(5000, false);
 }
 
+/* A write with a ballot `lead_ms` ahead of the versions has all promises, but reaches only the node
+ * that is then away. The receipt must erase it, and must keep a record that is written later. */
+static void erase_after_high_ballot(int64_t fault_ms, uint64_t lead_ms)
+{
+    const struct kho_item group = {.key = "42", .key_len = 2};
+    const struct kho_erasure erasure = {"records", &group, 1, .flags = KHO_ERASE_GROUPS};
+    struct call_result result = {0};
+    uint8_t body[RAW_WRITE_MAX];
+    begin(3);
+    for (unsigned i = 0; i < 3; i++)
+        s->nodes[i].skew_ms = fault_ms;
+    story_put(s, "42/name", "An");
+    story_put(s, "42/name", "An");
+    uint32_t partition = raw_partition(s->cluster, "42");
+    uint64_t counter = version_counter_at(node_now(&s->nodes[0]).wall_ms + lead_ms);
+    struct wire_prepare_request prepare = {.key = {RECORDS, partition, {1, 1}},
+                                           .ballot = {counter, 1}};
+    wire_prepare_request_encode(&prepare, body);
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(
+            raw_request(&s->nodes[i], partition, WIRE_PREPARE, 0, body, WIRE_PREPARE_REQUEST), 0);
+    size_t len = raw_write_encode("42/late", "late", counter, false, body);
+    assert_int_equal(raw_request(&s->nodes[2], partition, WIRE_WRITE, 0, body, len), 0);
+    story_run_ms(s, 100);
+    for (unsigned i = 0; i < 3; i++)
+        s->nodes[i].skew_ms = 0;
+    node_kill(&s->nodes[2]);
+    sim_client_restart_as(officer, &officer_keys.crypto);
+
+    assert_int_equal(await(&result, officer, submit_erase(&result, officer, &erasure, 70000)), 0);
+    sim_client_restart_as(s->client, &s->cluster->admin.crypto);
+    story_put(s, "42/new", "new");
+    bring_back(2);
+    node_kill(&s->nodes[0]); /* so that the read must spread the record */
+    story_expect(s, "42/late", "late");
+    bring_back(0);
+    assert_int_equal(advance(officer, 0), 0);
+    assert_int_equal(story_repair(s, NULL), 0);
+    complete();
+    story_expect(s, "42/late", NULL);
+    story_expect(s, "42/new", "new");
+    end();
+}
+
+static void a_late_key_with_a_high_ballot_is_erased(void **state)
+{
+    (void)state;
+    erase_after_high_ballot(0, 29000);
+    erase_after_high_ballot(0, 500);
+    erase_after_high_ballot(3600 * 1000, 29000);
+}
+
+/* Only a late key needs the erasure's time, so a high ballot delays no erasure without one. */
+static void a_high_ballot_is_erased_at_once_if_all_replicas_respond(void **state)
+{
+    (void)state;
+    begin(3);
+    struct kho_item item = {"42/ahead", 8, .condition = KHO_IF_NEWER,
+                            .version = {counter_in(s, 0) + version_counter_at(20000), 0}};
+    struct call_result result = {0};
+    assert_int_equal(await(&result, s->client,
+                           submit_records(&result, s->client, CLIENT_PUT, "records", &item, 1, 0)),
+                     0);
+    uint64_t start_ms = node_now(&s->nodes[0]).wall_ms;
+    assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+    assert_in_range(node_now(&s->nodes[0]).wall_ms - start_ms, 0, 1000);
+    assert_non_null(entry("42/ahead"));
+    story_expect(s, "42/ahead", NULL);
+    end();
+}
+
 /* The other nodes get the old record after they have signed their boundaries, and no listing shows
  * it any more. They must still rewrite the segments that hold it. */
 static void a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries(void **state)
@@ -699,6 +770,8 @@ int main(void)
         cmocka_unit_test(the_time_of_an_erasure_follows_the_versions),
         cmocka_unit_test(the_time_of_an_erasure_follows_single_keys),
         cmocka_unit_test(the_time_of_an_erasure_follows_a_small_lead),
+        cmocka_unit_test(a_late_key_with_a_high_ballot_is_erased),
+        cmocka_unit_test(a_high_ballot_is_erased_at_once_if_all_replicas_respond),
         cmocka_unit_test(a_late_key_that_was_repaired_and_overwritten_needs_new_boundaries),
         cmocka_unit_test(a_late_key_that_is_written_during_the_check_is_kept),
         cmocka_unit_test(a_receipt_without_statements_deletes_nothing),

@@ -67,7 +67,7 @@ static struct erasure_statement statement_for(struct scene *scene, const struct 
     uint8_t subject[CRYPTO_DIGEST_SIZE];
     struct reply reply = ask(&scene->raw, m);
     assert_int_equal(reply.header.status, 0);
-    assert_int_equal(reply.header.length, KHO_FRAME_HEADER + ERASURE_STATEMENT_SIZE);
+    assert_int_equal(reply.header.length, KHO_FRAME_HEADER + ERASURE_RESPONSE_SIZE);
     assert_int_equal(erasure_statement_verify(crypto, reply.body, &statement), 0);
     assert_int_equal(erasure_subject(crypto, m->body, m->len, subject), 0);
     assert_memory_equal(statement.subject, subject, sizeof subject);
