@@ -11,12 +11,13 @@ import resource
 import shutil
 import socket
 import struct
+import time
 
 import pytest
 
 from certs import tls_context
 from guide import Site, blocks
-from harness import KHO, Program, connect, hello, path, receive, run, say, wait_for
+from harness import BIN, KHO, Program, connect, hello, path, receive, run, say, wait_for
 
 pytestmark = pytest.mark.guard
 
@@ -108,6 +109,42 @@ def site(clusters):
 def test_only_an_auditor_collects(site):
     site.kho("audit", "collect", "stolen", "--once", expect=10)
     assert not os.path.exists(path("stolen")), "an admin gets no archive"
+
+
+def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
+    def shifted(seconds):
+        with open(path("clock"), "wb") as file:
+            file.write(struct.pack("=q", seconds * 10 ** 9))
+        asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
+        return {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+                "KHO_CLOCK_SHIFT": path("clock"), "ASAN_OPTIONS": asan}
+
+    def complete_until_ms(**options):
+        return run(KHO, "audit", "who", "audit", "people", KEY, "--json", **options).json()["complete_until_ms"]
+
+    say("the collector stops while its clock is ahead")
+    collect(site, environment=shifted(3600))
+    assert complete_until_ms(environment=shifted(3600)) > (time.time() + 3000) * 1000, "the clock was ahead"
+    assert complete_until_ms() == 0, "a search does not believe the time"
+    assert verify()["complete_until_ms"] == 0, "a verification does not believe the time"
+
+    say("the clock is corrected while the collector runs and a node is away")
+    running = Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR,
+                      environment=shifted(3600))
+    site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+    wait_for("the collector to archive the put", lambda: summary(who()))
+    site.nodes[2].stop()
+    with open(path("clock"), "r+b") as file:
+        file.write(bytes(8))
+    wait_for("the collector to commit with the right time",
+             lambda: any(0 < shard["complete_until_ms"] < time.time() * 1000 for shard in who()["shards"]))
+    running.process.kill()
+    running.wait(expect=-9)
+    assert complete_until_ms(environment=shifted(7200)) == 0, "the time is not believed once it has passed"
+
+    site.nodes[2].start()
+    collect(site)
+    assert 0 < complete_until_ms() <= time.time() * 1000, "the archive is up to date again"
 
 
 def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):

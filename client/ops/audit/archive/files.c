@@ -11,6 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/clock.h>
+
 const char *archive_path(const char *dir, const char *name, struct path *path)
 {
     /* If `dir` is cut off, the path exceeds PATH_MAX, so it cannot open a wrong file. */
@@ -73,6 +75,7 @@ int archive_read_head(const char *dir, const struct crypto *crypto, struct check
     if (status == 0 && crypto != NULL)
         status = checkpoint_verify(crypto, file, ret_signer);
     file_unmap(&file);
+    checkpoint_forget_future(&head, wall_clock_ms());
     if (status == 0)
         *ret_head = head;
     else

@@ -23,8 +23,9 @@ void file_expect_random_reads(struct crypto_bytes bytes);
 /* Releases a mapping, which may be empty. */
 void file_unmap(struct crypto_bytes *bytes);
 
-/* Reads the head. If `crypto` is not NULL, checks its signature and stores the signer. Returns 0,
- * -errno, or an error of checkpoint_decode() or checkpoint_verify(). */
+/* Reads the head, and applies checkpoint_forget_future() with this machine's clock. If `crypto` is
+ * not NULL, checks its signature and stores the signer. Returns 0, -errno, or an error of
+ * checkpoint_decode() or checkpoint_verify(). */
 int archive_read_head(const char *dir, const struct crypto *crypto, struct checkpoint *ret_head,
                       struct principal *ret_signer);
 /* Reads the file `maps`. Returns -errno or the result of maps_load(). */

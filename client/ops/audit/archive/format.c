@@ -58,6 +58,13 @@ static bool chain_decode(const uint8_t *from, struct chain *ret)
     return map_name_valid(from + 16) && ret->sequence <= INT64_MAX;
 }
 
+void checkpoint_forget_future(struct checkpoint *checkpoint, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < checkpoint->chain_count; i++)
+        if (checkpoint->chains[i].collected_ms > now_ms)
+            checkpoint->chains[i].collected_ms = 0;
+}
+
 struct chain *checkpoint_find(const struct checkpoint *checkpoint, const struct kho_id *incarnation,
                               uint16_t shard)
 {

@@ -135,6 +135,9 @@ int checkpoint_verify(const struct crypto *crypto, struct crypto_bytes bytes,
 int checkpoint_sign(const struct checkpoint *checkpoint, const struct crypto *crypto,
                     uint8_t **ret_bytes, size_t *ret_len);
 void checkpoint_fini(struct checkpoint *checkpoint);
+/* Resets each collected_ms that is after `now_ms` to 0. The clock that gave such a time was ahead
+ * by an unknown amount, so the time says nothing about which entries the archive has. */
+void checkpoint_forget_future(struct checkpoint *checkpoint, uint64_t now_ms);
 
 /* Returns a shard's chain, or NULL. */
 struct chain *checkpoint_find(const struct checkpoint *checkpoint, const struct kho_id *incarnation,

@@ -82,6 +82,7 @@ static int head_write(struct writer *writer)
     uint8_t *bytes;
     size_t len;
     writer->head.time_ms = writer->now_ms;
+    checkpoint_forget_future(&writer->head, writer->now_ms);
     int status = checkpoint_sign(&writer->head, writer->crypto, &bytes, &len);
     if (status != 0)
         return status;
