@@ -20,7 +20,7 @@
  * HELLO from the client (64 bytes)
  *   off len field
  *     0   4 magic "khoH"
- *     4   2 protocol     2. A node refuses any other version with KHO_EVERSION
+ *     4   2 protocol     3. A node refuses any other version with KHO_EVERSION
  *     6   2 reserved
  *     8  16 cluster      zero if the client does not know it yet
  *    24   4 shard
@@ -32,7 +32,7 @@
  *
  * HELLO from the node (128 bytes)
  *     0   4 magic "khoH"
- *     4   2 protocol     2
+ *     4   2 protocol     3
  *     6   2 flags        KHO_HELLO_*
  *     8   4 status       0, or a code of error.h, after which the node closes the connection
  *    12   4 shard_count
@@ -366,7 +366,7 @@
 #include <kho/error.h>
 #include <kho/security.h>
 
-#define KHO_PROTOCOL               2u
+#define KHO_PROTOCOL               3u
 #define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
 #define KHO_HELLO_CLIENT_SIZE      64u
 #define KHO_HELLO_NODE_SIZE        128u
