@@ -127,8 +127,8 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * some records may have been deleted; repeat the call. `cb` must not be NULL.
  *
  * If a replica of a group is away, the call first waits until the cluster's time has passed the
- * versions of all earlier writes (R14.10). Those can be 30 s ahead, which takes 60 s to pass after
- * a clock fault. If the deadline ends first, the status is KHO_EDEADLINE.
+ * versions of all earlier writes (R14.10). That can take 60 s, so the default deadline for groups
+ * is 60 s longer than usual. If the deadline ends first, the status is KHO_EDEADLINE.
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,

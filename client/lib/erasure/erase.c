@@ -27,6 +27,9 @@
 /* A replica may need a moment to receive a tombstone or a map that has already been sent. */
 #define RETRY_NS    (20 * CLIENT_MS_NS)
 #define RETRIES_MAX 5u
+/* The wait of R14.10 can take this long, so an erasure of groups adds it to the default deadline.
+ */
+#define WAIT_MAX_MS 60000u
 
 static struct erasure_call *erasure_of(struct admin_call *base)
 {
@@ -112,7 +115,7 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     return status;
 }
 
-/* Resolves the names of a new erasure in the current map. */
+/* Looks up the node or collection to erase in the current map, and fills in `call->request`. */
 static int claim_resolve(const struct client *client, struct erasure_call *call)
 {
     const struct map *map = &client->map;
@@ -682,6 +685,9 @@ int client_erase(struct client *client, const struct kho_erasure *erasure, uint3
         memcpy(call->request.name, erasure->collection, strlen(erasure->collection));
     struct key_list *list = (erasure->flags & KHO_ERASE_GROUPS) != 0 ? &call->groups : &call->keys;
     call->has_time_limit = list == &call->groups && erasure->items[0].condition == KHO_IF_NEWER;
+    if (deadline_ms == 0 && list == &call->groups)
+        deadline_ms =
+            (uint32_t)kho_min(client->default_deadline_ms + WAIT_MAX_MS, KHO_DEADLINE_MAX_MS);
     if (call->has_time_limit)
         call->request.time_ms = erasure->items[0].version.counter >> KHO_COUNTER_TIME_BITS;
     for (size_t i = 0; i < erasure->count && status == 0; i++) {
