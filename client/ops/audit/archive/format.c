@@ -3,6 +3,7 @@
 #include "client/ops/audit/archive/format.h"
 
 #include <internal/proto/map_security.h>
+#include <internal/proto/wire.h>
 
 #include "client/ops/base/memory.h"
 
@@ -61,7 +62,7 @@ static bool chain_decode(const uint8_t *from, struct chain *ret)
 void checkpoint_forget_future(struct checkpoint *checkpoint, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < checkpoint->chain_count; i++)
-        if (checkpoint->chains[i].collected_ms > now_ms)
+        if (checkpoint->chains[i].collected_ms > now_ms + KHO_CLOCK_SKEW_MAX_MS)
             checkpoint->chains[i].collected_ms = 0;
 }
 

@@ -135,8 +135,8 @@ int checkpoint_verify(const struct crypto *crypto, struct crypto_bytes bytes,
 int checkpoint_sign(const struct checkpoint *checkpoint, const struct crypto *crypto,
                     uint8_t **ret_bytes, size_t *ret_len);
 void checkpoint_fini(struct checkpoint *checkpoint);
-/* Resets each collected_ms that is after `now_ms` to 0. The clock that gave such a time was ahead
- * by an unknown amount, so the time says nothing about which entries the archive has. */
+/* Resets each collected_ms that is over a minute after `now_ms` to 0. Its clock was ahead by an
+ * unknown amount, so such a time says nothing about which entries the archive has. */
 void checkpoint_forget_future(struct checkpoint *checkpoint, uint64_t now_ms);
 
 /* Returns a shard's chain, or NULL. */
@@ -156,7 +156,7 @@ static inline size_t item_size(const struct item *item)
 {
     return ITEM_HEADER + (size_t)item->header.length;
 }
-/* Returns the time of an entry, or that of the block if `after_ms` is 0. */
+/* Returns the block's time plus `after_ms`. Pass an entry's `after_ms` to get its time. */
 static inline uint64_t item_time_ms(const struct item *item, int32_t after_ms)
 {
     int64_t time_ms = (int64_t)kho_min(item->header.time_ms, ARCHIVE_TIME_MAX_MS) + after_ms;
