@@ -740,8 +740,8 @@ KHO_API int kho_principals(struct kho *client, uint32_t deadline_ms, kho_princip
 
 struct kho_set_authority {
     size_t struct_size;
-    /* The name of the node that takes over from etcd, or NULL to make etcd (the option etcd) the
-     * authority. */
+    /* The name of the node that takes over from etcd. If it is NULL, the authority becomes the etcd
+     * cluster that the client option `etcd` names. */
     const char *node;
     /* The meaning depends on the current authority:
      *

@@ -27,8 +27,8 @@ void sockets_adopt(struct sockets *sockets, const struct arrival *arrival);
 /* Sets the credentials that TLS connections must satisfy, and ends those that do not. They are
  * borrowed until the next call. */
 void sockets_set_credentials(struct sockets *sockets, const struct credentials *credentials);
-/* Ends the connections that were made with a certificate of the node that has since expired. Call
- * it once per step, before io_engine_reap(). */
+/* Ends each connection for which this node used a certificate that has since expired. Call it
+ * once per step, before io_engine_reap(). */
 void sockets_tick(struct sockets *sockets);
 /* Returns the monotonic time in ns at which sockets_tick() is due, or UINT64_MAX. */
 uint64_t sockets_deadline(const struct sockets *sockets);

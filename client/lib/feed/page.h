@@ -33,7 +33,7 @@ struct page {
     uint32_t fetch_count;
     struct settle settle;
     bool settling;
-    uint32_t settle_first; /* the first entry of the running settle */
+    uint32_t settle_first; /* index of the first entry that is being settled */
 };
 
 /* Begins a page for at least one change of `query`, except those found in `delivered`. `changes` is

@@ -16,7 +16,7 @@ struct reconcile_slot {
     replica_mask_t targets; /* replicas that need a copy */
     const uint8_t *bytes;   /* the encoded record, while it waits to be copied */
     uint32_t len;           /* the size of that record, or of the one that is being settled */
-    /* Equals `bytes` if the slot owns the record; NULL if it is borrowed from the owner. */
+    /* Equals `bytes` if the slot must free the record; NULL if the record is borrowed. */
     uint8_t *owned_bytes;
     /* The version may be neither delivered nor copied. The record is read only for its key, with
      * which the key is then settled. */

@@ -33,7 +33,7 @@ static void receipt_cb(struct kho *client, int status, const struct kho_receipt 
         receipt_call_fini(call);
         kho_receipt_read(receipt->bytes, receipt->len, NULL, &call->receipt, error);
         abort_if_null(call->receipt);
-        /* The client has verified these bytes. The signer's name is stored after the nodes. */
+        /* Copy the results of libkho's verification. One buffer holds the nodes and the signer. */
         call->nodes = abort_if_null(malloc(size + strlen(receipt->signer) + 1));
         call->receipt->nodes = memcpy(call->nodes, receipt->nodes, size);
         call->receipt->signer = strcpy((char *)call->nodes + size, receipt->signer);

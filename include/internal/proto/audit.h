@@ -288,9 +288,9 @@ static inline bool audit_entry_valid(const struct audit_entry *entry)
                                       : entry->kind == AUDIT_EVENT;
 }
 
-/* Decodes the entry at *offset, which starts as AUDIT_HEADER, and advances *offset. Returns 1, 0
- * after the last entry, or KHO_EMALFORMED. A node may lie, so the caller must check `client` before
- * it uses it, and must escape all text. */
+/* Decodes the entry at *offset and advances *offset; the first entry is at AUDIT_HEADER. Returns 1
+ * for an entry, 0 at the end, or KHO_EMALFORMED. A node may lie, so the caller must check the
+ * entry's `client` before using it, and must escape all text. */
 static inline int audit_entry_next(const uint8_t *block, const struct audit_header *header,
                                    uint32_t *offset, struct audit_entry *ret)
 {

@@ -151,7 +151,7 @@ struct value_arena {
 struct kv_call {
     struct call call; /* must be the first member */
     struct queue retained_link;
-    struct pooled_block proposers; /* one per key op, once the call is resolved (proposer.h) */
+    struct pooled_block proposers; /* one struct proposer per key op, once `resolved` is set */
     /* Set for a call that the client makes for its own use (kv_call_start_internal()). */
     void (*internal_end)(struct client *client, struct kv_call *call, struct kho_now now);
     enum client_verb verb;
