@@ -116,7 +116,8 @@ static void replica_op_write_response(struct client *client, struct replica_op *
 static void replica_op_mark_sent(struct replica_op *replica_op)
 {
     replica_op->stage = REPLICA_OP_SENT;
-    replica_op->error = 0;
+    if (!replica_op->no_value) /* a PROBE after a failed READ must not hide why that failed */
+        replica_op->error = 0;
     if (replica_op_writes(replica_op)) {
         replica_op->sent_twice = replica_op->maybe_stored;
         replica_op->maybe_stored = true;

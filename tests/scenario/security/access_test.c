@@ -416,7 +416,10 @@ static void erase_learns_nothing_about_values(void **state)
 
     sim_client_restart_as(client, &tax.crypto);
     assert_int_equal(story_read(s, client, CLIENT_STAT, "k", 0).status, 0);
-    assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status, KHO_EDENIED);
+    /* Its probes are allowed, and the status must not depend on the order of the responses. */
+    vnet_options(s->cluster->net)->delay_ns = 5 * SIM_MS;
+    for (unsigned i = 0; i < 100; i++)
+        assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status, KHO_EDENIED);
     assert_int_equal(story_write(s, client, CLIENT_DEL, "k", NULL, NULL, 0).status, 0);
     story_expect(s, "k", NULL);
     raw_close(&raw);
