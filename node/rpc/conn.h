@@ -15,7 +15,7 @@
 #ifndef KHO_NODE_RPC_CONN_H
 #define KHO_NODE_RPC_CONN_H
 
-#include "node/rpc/account.h"
+#include "node/rpc/account_limits.h"
 #include "node/rpc/buffers.h"
 
 #include <internal/proto/wire_codec.h>
@@ -43,7 +43,7 @@ enum conn_wait {
     CONN_WAIT_SIGNATURES, /* this step has reached its limit of signature operations */
     CONN_WAIT_POOL,       /* the pool of requests is exhausted */
     CONN_WAIT_AUDIT,      /* the audit log is slow, or its buffer is full (auditing.h) */
-    CONN_WAIT_RATE        /* the client has exceeded its rate limit (account.h) */
+    CONN_WAIT_RATE        /* the client has exceeded its rate limit (account_limits.h) */
 };
 
 /* The state that all connections of a shard share. */

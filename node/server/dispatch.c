@@ -12,9 +12,9 @@
 #include "node/server/dispatch.h"
 
 #include "node/rpc/access.h"
-#include "node/rpc/admission.h"
 #include "node/rpc/auditing.h"
 #include "node/rpc/backpressure.h"
+#include "node/rpc/conn_admission.h"
 #include "node/rpc/job.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"

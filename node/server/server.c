@@ -2,13 +2,13 @@
  *
  * The frames of an accepted connection are handled as they arrive (dispatch.c). Each step then
  * processes the store's completions, resumes paused connections, runs jobs and sends the responses.
- * A connection may be refused (admission.c), and a frame waits if there is no memory for its
+ * A connection may be refused (conn_admission.c), and a frame waits if there is no memory for its
  * request. */
 #include "node/server/server.h"
 
 #include "node/rpc/access.h"
-#include "node/rpc/admission.h"
 #include "node/rpc/auditing.h"
+#include "node/rpc/conn_admission.h"
 #include "node/rpc/job.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"

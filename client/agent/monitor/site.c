@@ -7,9 +7,9 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 
+#include "client/agent/common/status_json.h"
 #include "client/agent/monitor/metrics.h"
 #include "client/agent/monitor/page_files.h"
-#include "client/agent/monitor/snapshot_json.h"
 
 enum { HTTP_OK = 200, HTTP_NOT_FOUND = 404, HTTP_UNAVAILABLE = 503 };
 
@@ -42,7 +42,7 @@ void site_set_timing(struct site *site, uint32_t interval_ms, uint64_t stale_aft
 void site_publish(struct site *site, const struct snapshot *snapshot, json_t *derived,
                   uint64_t now_ms)
 {
-    json_object_set_new(derived, "snapshot", snapshot_json(snapshot));
+    json_object_set_new(derived, "snapshot", status_json(snapshot));
     char *text =
         abort_if_null(json_dumps(derived, JSON_COMPACT | JSON_EMBED | JSON_REAL_PRECISION(6)));
     json_decref(derived);

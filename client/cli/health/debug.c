@@ -18,8 +18,8 @@
 #include <zlib.h>
 
 #include "client/agent/common/kho_conf.h"
+#include "client/agent/common/status_json.h"
 #include "client/agent/common/target_args.h"
-#include "client/agent/monitor/snapshot_json.h"
 #include "client/cli/cluster/map.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/output/print.h"
@@ -108,7 +108,7 @@ static json_t *collect(const struct args *args, const struct target *target,
     json_t *bundle =
         json_pack("{s:i, s:o, s:s, s:o, s:o, s:o?}", "format", BUNDLE_FORMAT, "versions",
                   versions_json(*ret_snapshot), "seeds", target->seeds, "configuration",
-                  configuration_json(args), "status", snapshot_json(*ret_snapshot), "map",
+                  configuration_json(args), "status", status_json(*ret_snapshot), "map",
                   has_map ? map_json(&map) : NULL);
     connection_close(connection);
     return abort_if_null(bundle);

@@ -2,7 +2,7 @@
  * once or repeatedly. The exit code is the verdict. */
 #include <unistd.h>
 
-#include "client/agent/monitor/snapshot_json.h"
+#include "client/agent/common/status_json.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/health/snapshot_text.h"
@@ -58,7 +58,7 @@ static int show_once(struct observer *observer)
         print_set_error(status,
                         snapshot->problems.count > 0 ? snapshot->problems.items->message : "");
     if (args_flag(observer->args, "json"))
-        print_json_result(snapshot_json(snapshot), true);
+        print_json_result(status_json(snapshot), true);
     else
         print_text(observer->args, snapshot);
     if (observer->connection != NULL)
@@ -88,7 +88,7 @@ static int watch(struct observer *observer)
         const struct snapshot *snapshot = observe(observer);
         if (args_flag(observer->args, "json")) {
             json_t *line = json_pack("{s:s}", "code", status_code_name(verdict_status(snapshot)));
-            json_object_update_new(line, snapshot_json(snapshot));
+            json_object_update_new(line, status_json(snapshot));
             print_json_line(line);
         } else {
             print_refresh(observer->args, snapshot);

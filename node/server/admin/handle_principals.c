@@ -1,5 +1,5 @@
 /* handle_principals.c: PRINCIPALS, which lists the node's own certificate and the accounts that are
- * in use (account.h).
+ * in use (account_limits.h).
  *
  * The response is written at once. If there is no memory for it, the connection closes. */
 #include "node/server/admin/handle_principals.h"

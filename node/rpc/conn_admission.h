@@ -1,7 +1,8 @@
-/* admission.h: enforces the limit on a shard's connections, and shares its memory among principals.
+/* conn_admission.h: enforces the limit on a shard's connections, and shares its memory among
+ * principals.
  */
-#ifndef KHO_NODE_RPC_ADMISSION_H
-#define KHO_NODE_RPC_ADMISSION_H
+#ifndef KHO_NODE_RPC_CONN_ADMISSION_H
+#define KHO_NODE_RPC_CONN_ADMISSION_H
 
 #include "node/rpc/context.h"
 

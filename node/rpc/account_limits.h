@@ -1,10 +1,11 @@
-/* account.h: what each principal uses of a shard: its connections, its denials and its rate limit.
+/* account_limits.h: what each principal uses of a shard: its connections, its denials and its rate
+ * limit.
  *
  * All connections with the same role and name share one account, whatever their certificates are.
  * All plaintext connections share the account with the role KHO_ROLE_NONE. An account outlives its
  * connections, so a service cannot escape its limit by reconnecting. */
-#ifndef KHO_NODE_RPC_ACCOUNT_H
-#define KHO_NODE_RPC_ACCOUNT_H
+#ifndef KHO_NODE_RPC_ACCOUNT_LIMITS_H
+#define KHO_NODE_RPC_ACCOUNT_LIMITS_H
 
 #include "node/base/env.h"
 

@@ -1,4 +1,4 @@
-/* admission_test.c: tests the connection limit, the connections reserved for admins, and
+/* conn_admission_test.c: tests the connection limit, the connections reserved for admins, and
  * heartbeats. */
 #include "tests/lib/node/large_value.h"
 

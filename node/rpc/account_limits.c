@@ -1,9 +1,9 @@
-/* account.c: owns the table of accounts, and does the arithmetic of their token buckets.
+/* account_limits.c: owns the table of accounts, and does the arithmetic of their token buckets.
  *
  * The table has one entry more than the shard has connections, so a new principal always gets one.
  * Once it is full, the new principal replaces the least recently used one that is not connected.
  * Nothing can fail after the table is allocated. */
-#include "node/rpc/account.h"
+#include "node/rpc/account_limits.h"
 
 #include <internal/base/mutation.h>
 

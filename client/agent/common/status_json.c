@@ -1,5 +1,5 @@
-/* snapshot_json.c: see snapshot_json.h. A figure that was not measured is null. */
-#include "client/agent/monitor/snapshot_json.h"
+/* status_json.c: see status_json.h. A figure that was not measured is null. */
+#include "client/agent/common/status_json.h"
 
 #include "client/agent/common/json.h"
 #include "client/ops/cluster/peers.h"
@@ -387,7 +387,7 @@ static json_t *next_json(const struct finding *next)
     return json;
 }
 
-json_t *snapshot_json(const struct snapshot *snapshot)
+json_t *status_json(const struct snapshot *snapshot)
 {
     json_t *json = json_pack("{s:s}", "health", verdict_names[snapshot->verdict]);
     ADD_COUNT(json, snapshot, taken_at_ms);

@@ -1,4 +1,5 @@
-/* admission.c: decides which clients get the shard's connections and memory if those are short.
+/* conn_admission.c: decides which clients get the shard's connections and memory if those are
+ * short.
  *
  * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
  * the limit, a new client replaces the least recently used connection that has nothing in flight. A
@@ -12,7 +13,7 @@
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
  * its deadline. */
-#include "node/rpc/admission.h"
+#include "node/rpc/conn_admission.h"
 
 #include "node/rpc/access.h"
 #include "node/rpc/job.h"
