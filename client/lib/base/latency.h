@@ -5,7 +5,7 @@
  * and a sample after a gap of 5 s resets them. Its output is the 99th percentile, after which a
  * hedged request is worth its cost (Dean and Barroso, The Tail at Scale, CACM 56(2), 2013).
  *
- * struct latency_window is for the client's counters. Its samples expire by age and not by
+ * struct latency_window is for counters and request timeouts. Its samples expire by age and not by
  * count, so a service that reads it once per minute misses no slow period. */
 #ifndef KHO_CLIENT_LIB_BASE_LATENCY_H
 #define KHO_CLIENT_LIB_BASE_LATENCY_H

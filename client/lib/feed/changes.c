@@ -12,10 +12,9 @@
  * in flight and no missing replica can be expected to return. */
 #include "client/lib/feed/changes.h"
 
-#define CHANGES_TIMEOUT_NS (3000 * CLIENT_MS_NS)
-#define CHANGES_SLOW_NS    (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
-#define CHANGES_GRACE_NS   (20 * CLIENT_MS_NS)    /* extra wait for replicas beyond a quorum */
-#define CHANGES_RETRY_NS   (50 * CLIENT_MS_NS)
+#define CHANGES_SLOW_NS  (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
+#define CHANGES_GRACE_NS (20 * CLIENT_MS_NS)    /* extra wait for replicas beyond a quorum */
+#define CHANGES_RETRY_NS (50 * CLIENT_MS_NS)
 
 enum {
     CHANGES_BUFFERED_MAX = 1 << 17, /* entries in all sources together, which take 6 MiB */
@@ -171,7 +170,7 @@ static void source_request(struct client *client, struct changes *changes,
     wire_changes_request_encode(&request, source->body);
     uint64_t timeout_ns = source->status == KHO_EDEADLINE && source->state == SOURCE_FAILED
                               ? CHANGES_SLOW_NS
-                              : CHANGES_TIMEOUT_NS;
+                              : REQUEST_TIMEOUT_NS;
     source->request = (struct request){
         .type = WIRE_CHANGES,
         .count = 1,
@@ -220,7 +219,7 @@ static int source_final_error(struct client *client, const struct changes_source
     const struct session *session = routing_session(client, source->node, source->shard, now);
     if (session == NULL)
         return -ENOMEM;
-    return session_unavailable(client, session, now) ? KHO_EUNAVAILABLE : 0;
+    return session_lost(client, session, now) ? KHO_EUNAVAILABLE : 0;
 }
 
 /* --- The quorum of a partition ---------------------------------------------------------------- */

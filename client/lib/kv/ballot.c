@@ -109,7 +109,7 @@ static void ballot_wait(struct client *client, struct key_op *key_op, struct kho
 
 static void ballot_fail(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op_abort(client, key_op, key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
+    key_op_fail(client, key_op, key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
 }
 
 /* --- Drawing ---------------------------------------------------------------------------------- */

@@ -129,7 +129,7 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
         return true;
     }
     if (view->pending == 0)
-        key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
+        key_op_fail(client, key_op, KHO_EUNAVAILABLE, now);
     return false;
 }
 

@@ -51,8 +51,6 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
             session = routing_session(client, node, shard, now);
         if (session == NULL)
             return false;
-        if (call->quorum == call->replicas)
-            session_require(session, call->call.deadline_ns);
         replica_op_reset(&key_op->replica_ops[k], key_op, session);
         key_op->replica_set += session->id_hash;
     }
@@ -266,6 +264,27 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
         key_op_end_read(client, key_op, status);
 }
 
+static void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->phase == KEY_OP_READ)
+        reader_advance(client, key_op, now);
+    else
+        ballot_advance(client, key_op, now);
+}
+
+void key_op_fail(struct client *client, struct key_op *key_op, int status, struct kho_now now)
+{
+    const struct kv_call *call = key_op->call;
+    bool revived = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->session->unavailable && !call->is_catch_up)
+            revived |= session_require(r->session, call->call.deadline_ns);
+    if (revived)
+        key_op_advance(client, key_op, now);
+    else
+        key_op_abort(client, key_op, status, now);
+}
+
 void key_op_retained_end(struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
@@ -387,12 +406,8 @@ static void key_ops_check_quorums(struct client *client, struct queue *calls,
             continue;
         for (uint32_t i = 0; i < call->count && !call->all_ended; i++) {
             struct key_op *key_op = &call->key_ops[i];
-            if (!key_op_running(key_op) || !key_op_on_session(key_op, session))
-                continue;
-            if (key_op->phase == KEY_OP_READ)
-                reader_advance(client, key_op, now);
-            else
-                ballot_advance(client, key_op, now);
+            if (key_op_running(key_op) && key_op_on_session(key_op, session))
+                key_op_advance(client, key_op, now);
         }
     }
 }

@@ -30,6 +30,9 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status);
  * write that some replica may have stored ends in doubt. It does nothing if the key op has already
  * ended. */
 void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now);
+/* Handles a key op that the available replicas cannot complete. If the client has given up on a
+ * slow replica, the key op continues with that one. Otherwise it is aborted with `status`. */
+void key_op_fail(struct client *client, struct key_op *key_op, int status, struct kho_now now);
 /* Stops sending an applied write to its lagging replicas. */
 void key_op_retained_end(struct client *client, struct key_op *key_op);
 /* Sends a retained write again after the map has changed. A retained write is applied, but some

@@ -384,7 +384,7 @@ static void reader_restart_or_end(struct client *client, struct key_op *key_op, 
             return;
         }
     }
-    key_op_abort(client, key_op, status, now);
+    key_op_fail(client, key_op, status, now);
 }
 
 /* Returns the reason why no replica can supply the record. */
@@ -485,7 +485,7 @@ static void reader_no_majority(struct client *client, struct key_op *key_op, str
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->session->unavailable)
             status = KHO_EUNAVAILABLE;
-    key_op_abort(client, key_op, status, now);
+    key_op_fail(client, key_op, status, now);
 }
 
 void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now)

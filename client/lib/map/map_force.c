@@ -100,7 +100,8 @@ static void map_force_hand_over(struct client *client, struct map_update *update
         .count = 1,
         .body = update->body,
         .body_len = update->body_len,
-        .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
+        .deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS,
+        .stall_ns = REQUEST_TIMEOUT_NS,
         .end = map_force_handed_over,
         .owner = update,
     };
@@ -141,7 +142,7 @@ static void map_force_spread(struct client *client, struct map_update *update, s
         map_update_end(client, update, KHO_EMAP, now);
         return;
     }
-    update->push.deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS);
+    update->push.deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS;
     update->push.callback = map_force_spread_responded;
     update->push.owner = update;
     update->in_doubt = true;
@@ -279,7 +280,8 @@ int map_force_gather(struct client *client, struct map_update *update, struct kh
         to->update = update;
         to->request = (struct request){
             .type = WIRE_MAP,
-            .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
+            .deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS,
+            .stall_ns = REQUEST_TIMEOUT_NS,
             .frame = map_force_map_frame,
             .end = map_force_map_ended,
             .owner = to,

@@ -105,6 +105,7 @@ static int map_push_send(struct client *client, struct map_push *push, uint32_t 
         .body = push->body,
         .body_len = probe ? 0 : push->body_len,
         .deadline_ns = push->deadline_ns,
+        .stall_ns = push->stall_ns,
         .end = map_push_ended,
         .owner = node,
     };

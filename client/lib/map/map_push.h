@@ -18,7 +18,7 @@ struct map_push_node {
 
 struct map_push {
     /* The owner zeroes the struct and sets these members. */
-    uint64_t deadline_ns;
+    uint64_t deadline_ns, stall_ns; /* as in struct request */
     /* Runs after each node's response, including the last. It may stop the push. */
     map_push_fn callback;
     void *owner;

@@ -320,7 +320,7 @@ static void map_update_catch_up_responded(struct client *client, struct map_push
 static void map_update_catch_up_authority(struct client *client, struct map_update *update,
                                           struct kho_now now)
 {
-    update->push.deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS);
+    update->push.deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS;
     update->push.callback = map_update_catch_up_responded;
     update->push.committed = false;
     update->push.owner = update;
@@ -374,13 +374,20 @@ int map_update_commit(struct client *client, struct map_update *update, struct k
         .count = 1,
         .body = update->body,
         .body_len = update->body_len,
-        .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
+        .deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS,
+        .stall_ns = REQUEST_TIMEOUT_NS,
         .end = map_update_commit_responded,
         .owner = update,
     };
     int rc = map_update_send_to_authority(client, update, now);
     update->in_flight = rc == 0;
     return rc;
+}
+
+static bool map_update_authority_slow(struct client *client, struct kho_now now)
+{
+    const struct session *session = routing_session(client, client->map.authority, 0, now);
+    return session != NULL && session->slow;
 }
 
 void map_update_retry(struct client *client, struct map_update *update, int cause,
@@ -415,14 +422,16 @@ void map_update_retry(struct client *client, struct map_update *update, int caus
         }
         pause = true;
         break;
-    case KHO_EETCDUNREACHABLE: /* retry until the deadline */
+    case KHO_EETCDUNREACHABLE: /* these are retried until the deadline */
+    case KHO_EDEADLINE:
+    case KHO_EBUSY:
         update->tries = 0;
         pause = true;
         break;
     case KHO_EUNAVAILABLE:
-    case KHO_EDEADLINE:
-    case KHO_EBUSY:
     case KHO_ESTOPPING:
+        if (update->authority_unreachable && map_update_authority_slow(client, now))
+            update->tries = 0;
         pause = true;
         break;
     case KHO_EINCARNATION:
@@ -534,6 +543,7 @@ static int map_update_try(struct client *client, struct map_update *update, stru
 int map_update_start(struct client *client, struct map_update *update, struct kho_now now)
 {
     KHO_ASSERT(update->phase == MAP_UPDATE_IDLE && client_has_map(client));
+    update->push.stall_ns = REQUEST_TIMEOUT_NS;
     update->tries = 0;
     update->started_ns = now.mono_ns;
     update->already_applied_epoch = 0;

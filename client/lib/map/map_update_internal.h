@@ -4,9 +4,6 @@
 
 #include "client/lib/map/map_update.h"
 
-/* How long one request of an update may take. */
-#define MAP_UPDATE_REQUEST_NS (3000 * CLIENT_MS_NS)
-
 /* Enters a phase that may follow the current one. */
 void map_update_set_phase(struct map_update *update, enum map_update_phase to);
 /* Stops the update, and calls its `end`. */

@@ -376,6 +376,7 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
         .body = replica->body,
         .body_len = count * WIRE_PROBE_REQUEST,
         .deadline_ns = reconcile->deadline_ns,
+        .stall_ns = reconcile->stall_ns,
         .frame = reconcile_probe_frame,
         .end = reconcile_probe_ended,
         .owner = replica,

@@ -105,7 +105,7 @@ struct reconcile {
     uint64_t deadline_ns;
     /* Timeout of each request; if 0, deadline_ns applies to all requests. */
     uint64_t timeout_ns;
-    uint64_t stall_ns;          /* how long a read may make no progress (struct request) */
+    uint64_t stall_ns;          /* how long a request may make no progress (struct request) */
     struct throttle *throttle;  /* NULL means no rate limit, and the larger buffer limit */
     reconcile_record_fn record; /* may be NULL */
     reconcile_end_fn end;

@@ -349,6 +349,7 @@ static int reconcile_write_replica(struct client *client, struct reconcile *reco
         .body = replica->body,
         .body_len = size,
         .deadline_ns = reconcile->deadline_ns,
+        .stall_ns = reconcile->stall_ns,
         .frame = reconcile_write_frame,
         .end = reconcile_write_ended,
         .owner = replica,

@@ -66,17 +66,24 @@ bool session_unavailable(const struct client *client, const struct session *sess
             now.mono_ns >= session->epoch_refused_since_ns + client->unavailable_after_ns);
 }
 
+bool session_lost(const struct client *client, const struct session *session, struct kho_now now)
+{
+    return !session->slow && session_unavailable(client, session, now);
+}
+
 bool session_overloaded(const struct session *session)
 {
     return !session_serving(session) &&
            (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
 }
 
-void session_require(struct session *session, uint64_t until_ns)
+bool session_require(struct session *session, uint64_t until_ns)
 {
+    bool revived = session->slow && session->unavailable;
     session->needed_until_ns = kho_max(session->needed_until_ns, until_ns);
     if (session->slow)
         session->unreachable = session->unavailable = false;
+    return revived;
 }
 
 /* Returns true if the current connection attempt has established a TCP connection. */

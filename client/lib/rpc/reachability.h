@@ -38,14 +38,18 @@ bool session_unusable(const struct session *session);
  * has refused our epoch for `unavailable_after`. */
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now);
+/* Returns true if the node is unavailable and not merely slow. A call that cannot do without the
+ * node keeps trying until then. */
+bool session_lost(const struct client *client, const struct session *session, struct kho_now now);
 /* Returns the error for an unavailable session: KHO_EUNAVAILABLE, or why the node at the address is
  * not the node that the map names. */
 int session_unavailable_error(const struct session *session);
 /* Returns true if the node has closed or refused the last connection because it is overloaded.
  * `session->error` is then KHO_ECONNLIMIT or KHO_ENODEBUSY. */
 bool session_overloaded(const struct session *session);
-/* Notes that a call needs this node until `until_ns`, so the client waits for it if it is slow. */
-void session_require(struct session *session, uint64_t until_ns);
+/* Notes that a call needs this node until `until_ns`, so the client waits for it if it is slow.
+ * Returns true if that makes an unavailable node available again. */
+bool session_require(struct session *session, uint64_t until_ns);
 
 /* --- For session.c ---------------------------------------------------------------------------- */
 

@@ -12,6 +12,8 @@
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/epoch.h"
 
+#define REQUEST_SLACK_MAX_NS (30000 * CLIENT_MS_NS)
+
 static void request_finish(struct client *client, struct request *request, int status,
                            struct kho_now now)
 {
@@ -204,32 +206,40 @@ void session_epoch_changed(struct client *client, struct session *session, struc
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), KHO_EEPOCHOLD, now);
 }
 
+/* Returns true if the request has expired. Otherwise it lowers *earliest to when it will. */
+static bool request_expired(const struct request *request, uint64_t slack_ns, struct kho_now now,
+                            uint64_t *earliest)
+{
+    bool extended = request->stall_ns != 0 && request->deadline_ns != CLIENT_NEVER;
+    uint64_t at = request->deadline_ns + (extended ? slack_ns : 0);
+    *earliest = kho_min(*earliest, at);
+    return now.mono_ns >= at;
+}
+
 /* Detaches and returns a request whose deadline has passed. If there is none, it returns NULL, and
  * *ret_earliest is the earliest deadline. */
 static struct request *request_next_expired(struct session *session, struct kho_now now,
                                             uint64_t *ret_earliest)
 {
     struct queue *lists[2] = {&session->pending, &session->large_writes};
+    uint64_t longest_ns = latency_window_percentile(&session->response_times, 100, now.mono_ns);
+    uint64_t slack_ns = kho_min(2 * longest_ns, REQUEST_SLACK_MAX_NS);
     *ret_earliest = CLIENT_NEVER;
     for (int i = 0; i < 2; i++) {
         QUEUE_FOREACH (link, lists[i]) {
             struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-            if (now.mono_ns >= request->deadline_ns) {
+            if (request_expired(request, slack_ns, now, ret_earliest)) {
                 queue_remove(link);
                 return request;
             }
-            *ret_earliest = kho_min(*ret_earliest, request->deadline_ns);
         }
     }
     for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++) {
         struct request *request = session->inflights[i].request;
-        if (request == NULL)
-            continue;
-        if (now.mono_ns >= request->deadline_ns) {
+        if (request != NULL && request_expired(request, slack_ns, now, ret_earliest)) {
             session->inflights[i].request = NULL;
             return request;
         }
-        *ret_earliest = kho_min(*ret_earliest, request->deadline_ns);
     }
     return NULL;
 }
@@ -366,6 +376,7 @@ static bool request_response_is_last(const struct wire_header *header)
 static void request_note_response(struct session *session, const struct wire_header *header,
                                   const struct inflight *inflight, struct kho_now now)
 {
+    latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
     session->wall_ms = header->wall_ms;
     session->wall_received_ns = now.mono_ns;
     session->durable_sequence = kho_max(session->durable_sequence, header->durable);

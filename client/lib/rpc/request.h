@@ -4,6 +4,9 @@
 
 #include "client/lib/base/context.h"
 
+/* The timeout of a request that is then repeated or sent to another node (see `stall_ns`). */
+#define REQUEST_TIMEOUT_NS (3000 * CLIENT_MS_NS)
+
 struct request;
 struct inflight;
 
@@ -46,8 +49,9 @@ struct request {
     const uint8_t *data;
     uint32_t data_len;
     uint64_t deadline_ns; /* CLIENT_NEVER if there is none */
-    /* Each response frame with a body extends the deadline to at least this long after the frame's
-     * arrival. */
+    /* If not 0, the deadline only serves to detect a stall. Each response frame with a body extends
+     * it to at least this long after the frame's arrival. A slow node also gets twice its longest
+     * recent response time on top, up to 30 s. The owner must enforce its call's deadline. */
     uint64_t stall_ns;
     request_frame_fn frame; /* if NULL, response frames are ignored */
     request_end_fn end;

@@ -639,15 +639,13 @@ void session_tick(struct client *client, struct session *session, struct kho_now
         return;
     if (now.mono_ns >= session->pending_deadline_ns)
         request_expire(client, session, now);
-    bool unavailable = session_unavailable(client, session, now);
-    if (unavailable && !session->unavailable) {
-        session->unavailable = true;
+    bool was_unavailable = session->unavailable;
+    session->unavailable = session_unavailable(client, session, now);
+    if (session->unavailable && !was_unavailable)
         client->hooks->session_became_unavailable(client, session, now);
-    }
-    session->unavailable = unavailable;
     if (session_unusable(session) && !session->incarnation_mismatch)
         request_end_pending(client, session, session_unavailable_error(session), now);
-    if (unavailable)
+    if (session->unavailable)
         session_probe_other_epoch(client, session, now);
     client->hooks->session_tick(client, session, now);
 }

@@ -119,7 +119,7 @@ struct session {
     bool slow;             /* the latest attempt got a TCP connection, but no HELLO */
     bool awaited;          /* `slow` is set, and the client waits as it needs this node */
     bool timeout_extended; /* the current wait was restarted because this process had been paused */
-    uint64_t needed_until_ns;  /* the latest deadline of a call whose quorum needs every replica */
+    uint64_t needed_until_ns;  /* the latest deadline of a call that cannot do without the node */
     uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
     /* When the current wait for a response began. It restarts whenever response bytes arrive. */
     uint64_t waiting_since_ns;
@@ -158,6 +158,7 @@ struct session {
     uint64_t hedge_wait_ns;
     /* Until this time, reads prefer other replicas, because this one is slow. */
     uint64_t slow_until_ns;
+    struct latency_window response_times; /* of all requests, including those that timed out */
     /* A lower bound on the deadlines of the queued and sent requests. */
     uint64_t pending_deadline_ns;
     bool streaming; /* DATA frames of inflights[stream_inflight] are being sent */

@@ -51,7 +51,6 @@
 #define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
 #define LIST_TIMEOUT_DOUBLINGS_MAX 10u
-#define LIST_TIMEOUT_NS            (3000 * CLIENT_MS_NS)
 
 enum list_phase { LIST_WAIT, LIST_MERGE, LIST_RECONCILE, LIST_ENDED };
 
@@ -300,8 +299,7 @@ static void list_give_up(struct client *client, struct list *list, int status)
     list_end(client, list, list->complete_count > 0 || cursor_advanced ? 0 : status);
 }
 
-/* Returns true if at least Q replicas of the current partition are reachable, or are not yet known
- * to be unreachable. */
+/* Returns true if at least Q replicas of the current partition are not lost. */
 static bool list_quorum_reachable(struct client *client, const struct list *list,
                                   struct kho_now now)
 {
@@ -313,14 +311,14 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
     for (uint32_t k = 0; k < count; k++) {
         uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
         struct session *session = routing_session(client, nodes[k], shard, now);
-        if (session != NULL && !session_unavailable(client, session, now))
+        if (session != NULL && !session_lost(client, session, now))
             reachable |= replica_bit(k);
     }
     return placements_have_quorum(placements, reachable, list->quorum);
 }
 
 /* Returns true if a replica of the current partition is disconnected or has an outdated map, but
- * not yet for long enough to count as unavailable. It may be able to vote soon. */
+ * is not lost. It may be able to vote soon. */
 static bool list_replica_may_return(struct client *client, const struct list *list,
                                     struct kho_now now)
 {
@@ -333,7 +331,7 @@ static bool list_replica_may_return(struct client *client, const struct list *li
         struct session *session = routing_session(client, nodes[k], shard, now);
         bool not_ready = session != NULL &&
                          (session->state != SESSION_UP || session->epoch_refused_since_ns != 0);
-        if (not_ready && !session_unavailable(client, session, now))
+        if (not_ready && !session_lost(client, session, now))
             return true;
     }
     return false;
@@ -438,9 +436,7 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     reconcile->headers_only = !list->with_values;
     reconcile->entries = list->batch;
     reconcile->count = list->batch_count;
-    reconcile->deadline_ns =
-        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));
-    reconcile->stall_ns = LIST_TIMEOUT_NS << list->timeouts;
+    reconcile->timeout_ns = reconcile->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     reconcile->record = list_reconciled_record;
     reconcile->end = list_reconciled;
     reconcile->owner = list;
@@ -676,9 +672,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
                        : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
     merge->votes_needed = list->quorum;
     merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
-    merge->deadline_ns =
-        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));
-    merge->stall_ns = LIST_TIMEOUT_NS << list->timeouts;
+    merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
+    merge->deadline_ns = now.mono_ns + merge->stall_ns;
     merge->end = list_merged;
     merge->owner = list;
     if (merge_start(client, merge, now) != 0) {

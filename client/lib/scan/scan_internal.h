@@ -6,8 +6,6 @@
 #include "client/lib/scan/list_internal.h"
 #include "client/lib/scan/pending_set.h"
 
-#define SCAN_TIMEOUT_NS (3000 * CLIENT_MS_NS) /* timeout of one request to the source */
-
 enum scan_phase { SCAN_PLAN, SCAN_INDEX, SCAN_STREAM, SCAN_REMAINDER, SCAN_DONE };
 
 struct scan_partition {

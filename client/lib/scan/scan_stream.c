@@ -157,8 +157,8 @@ static void stream_request(struct client *client, struct kho_scan *scan, struct 
                                      .count = 1,
                                      .body = scan->request_body,
                                      .body_len = scan_query_bytes(scan->partition_count),
-                                     .deadline_ns = now.mono_ns + SCAN_TIMEOUT_NS,
-                                     .stall_ns = SCAN_TIMEOUT_NS,
+                                     .deadline_ns = now.mono_ns + REQUEST_TIMEOUT_NS,
+                                     .stall_ns = REQUEST_TIMEOUT_NS,
                                      .frame = stream_frame,
                                      .end = stream_ended,
                                      .owner = scan};

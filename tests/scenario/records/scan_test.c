@@ -210,7 +210,7 @@ static void test_at_once(void **state)
         }
     }
     assert_int_equal(records, SCANS * KEYS);
-    assert_true(reads(s) < KEYS / 20 && s->sim.now_ns - began_ns < SCAN_TIMEOUT_NS);
+    assert_true(reads(s) < KEYS / 20 && s->sim.now_ns - began_ns < REQUEST_TIMEOUT_NS);
     for (int i = 0; i < 3; i++)
         assert_int_equal(node_stat(&s->nodes[i], STAT_requests_refused), 0);
     story_end(s);
@@ -229,7 +229,7 @@ static void test_slow_link(void **state)
     vnet_options(s->cluster->net)->chunk_bytes_max = 16;
     vnet_options(s->cluster->net)->delay_ns = 8 * SIM_MS;
     expect(&scanning, 0, KEYS, 'a');
-    assert_true(s->sim.now_ns - began_ns > SCAN_TIMEOUT_NS);
+    assert_true(s->sim.now_ns - began_ns > REQUEST_TIMEOUT_NS);
     assert_int_equal(reads(s), 0);
     story_end(s);
 }

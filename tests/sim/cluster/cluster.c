@@ -386,7 +386,7 @@ static int net_node_listening(void *owner, uint32_t index)
     struct node *node = node_of(owner, index);
     if (!node->up)
         return node->powered_off ? -1 : 0;
-    if (paused_until(node) > 0)
+    if (paused_until(node) > 0 && !node->accepts_paused)
         return -1;
     return node_serving(node);
 }

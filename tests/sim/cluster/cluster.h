@@ -153,6 +153,7 @@ struct node {
     /* Cuts the power between the zeroing of a file and its sync, if cluster.may_crash allows it. */
     bool crash_on_zeroing;
     uint64_t paused_until; /* the process is suspended until this time */
+    bool accepts_paused;   /* its machine accepts connections while the process is suspended */
     int64_t skew_ms;
     uint64_t clock_changes; /* how often a fault has changed `skew_ms` */
     bool step_scheduled;
