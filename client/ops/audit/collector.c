@@ -36,8 +36,8 @@ struct source {
     uint32_t chain;
     uint64_t cursor; /* the first block to ask for */
     uint64_t acknowledged;
-    /* The blocks below the sequence `goal` hold all of the shard's entries up to the time
-     * `goal_ms`. `goal` is 0 once they are in the archive. */
+    /* When all blocks with a sequence number below `goal` are archived, the archive is complete for
+     * this shard up to the time `goal_ms`. `goal` is then reset to 0. */
     uint64_t goal, goal_ms;
     uint64_t asked_ms;
     double due_s;
@@ -92,7 +92,7 @@ static void warn_if_not_listed(const struct collector *collector, const char *ow
                own_name, own_name);
 }
 
-/* Archives the client's map if it has changed. The client has verified its signature. */
+/* Archives the cluster map if it has changed. libkho has already verified the map's signature. */
 static void map_follow(struct collector *collector)
 {
     struct writer *writer = &collector->writer;
@@ -211,7 +211,7 @@ static void source_advanced(struct source *source, const struct kho_audit_result
     /* Lower the goal if the shard has lost unwritten blocks in a crash. */
     source->goal = kho_min(source->goal, result->next);
     source->due_s = seconds_now() + (progressed && source->cursor < result->next ? 0 : POLL_S);
-    /* Test the chain, not the cursor: a skipped block is recorded only with the next block. */
+    /* Do not test the cursor here, because it also moves past blocks that were skipped. */
     if (chain->sequence + 1 >= source->goal && !source->rewound) {
         chain->collected_ms = source->goal_ms;
         source->goal = 0;
@@ -313,7 +313,7 @@ static bool collector_done(const struct collector *collector)
     return collector->once;
 }
 
-/* Commits, acknowledges, waits for all requests and frees the sources. Returns `error`. */
+/* Commits, sends the last acknowledgements, and frees the sources. Returns collector->error. */
 static int collector_finish(struct collector *collector)
 {
     collector->finishing = true;
@@ -377,9 +377,9 @@ static int certs_load(struct collector *collector, struct ops_error *error)
     return 0;
 }
 
-/* Returns false if the collector must stop, because the files have another auditor's certificate.
- * The client watches the same files, and would acknowledge blocks in that auditor's name. It also
- * reports why files are invalid, so other errors are ignored here. */
+/* Reloads the certificate. Returns false if it is now another auditor's. The collector must then
+ * stop, because libkho loads the same files and would acknowledge blocks in that auditor's name.
+ * Other errors are ignored here, because libkho reports them. */
 static bool certs_reload(struct collector *collector, struct ops_error *error)
 {
     (void)certs_load(collector, error);

@@ -6,7 +6,7 @@
 #include "client/ops/base/observer.h"
 #include "client/ops/cluster/connection.h"
 
-/* Something that the auditor should know, and that does not stop the collector. */
+/* A notification for the auditor. An event does not stop the collector. */
 struct collector_event {
     enum collector_severity { COLLECTOR_INFO, COLLECTOR_WARNING, COLLECTOR_ERROR } severity;
     const char *name; /* stable, such as "chain_broken" */
@@ -58,7 +58,7 @@ void collector_fini(struct collector *collector);
  * archive cannot be written. It may be called again if `retryable` is set. */
 int collector_run(struct collector *collector, struct connection *connection,
                   struct ops_error *error);
-/* Returns true if the running collector_run() has collected blocks, and all of them are durable. */
+/* Returns true if the current collector_run() call has collected blocks, and all are durable. */
 bool collector_has_committed(const struct collector *collector);
 /* Like kho_strerror(), for the error of one shard. */
 const char *collector_strerror(int status);

@@ -1,8 +1,8 @@
 /* backup.c: see backup.h.
  *
- * A point is one round of its feed: from the previous point's cursor if that chain can continue,
- * and otherwise from the start. The point is written to a temporary file, which is synced and
- * renamed. Then a report in kho.health tells `kho status` about it.
+ * A backup point holds one round of the collection's feed. An incremental point starts at the
+ * previous point's cursor, and a full one at the beginning. The point is written to a temporary
+ * file, which is synced and renamed. Then a report in kho.health tells `kho status` about it.
  *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
  * one collection fails, the others are still backed up. */
@@ -45,8 +45,8 @@ static bool is_selected(const struct backup_options *options, const char *collec
 
 /* --- Writing a point -------------------------------------------------------------------------- */
 
-/* Adds one round of the feed to the file. Returns 0 or an error. If the error is the
- * file's and not the cluster's, it also sets *ret_unwritable. */
+/* Writes the collection's feed to the backup file, up to the end of one round. Returns 0 or an
+ * error. Sets *ret_unwritable if the error came from writing the file. */
 static int write_records(struct backup *backup, struct point_writer *writer, bool *ret_unwritable)
 {
     struct point *point = &writer->point;
@@ -89,7 +89,7 @@ static int check_same_collection(struct backup *backup, const struct point *poin
     return rc == 0 && now.id != point->settings.id ? KHO_ECOLLECTIONGONE : rc;
 }
 
-/* Writes the point to `out`, and completes *point. Returns like write_records(). */
+/* Writes the backup point to `out`, and updates *point. Reports errors as write_records() does. */
 static int write_contents(struct backup *backup, FILE *out, struct point *point,
                           bool *ret_unwritable)
 {
@@ -110,7 +110,7 @@ static int write_contents(struct backup *backup, FILE *out, struct point *point,
     return rc;
 }
 
-/* Writes the point's file, and completes *point. */
+/* Writes the backup point's file, and stores its size, record count and end cursor in *point. */
 static int write_point(struct backup *backup, struct point *point, struct ops_error *error)
 {
     char *path = catalog_path(&backup->catalog, point);

@@ -66,8 +66,8 @@ void catalog_file_close(struct catalog_file *file);
 /* Reads and verifies a whole point, and returns its header.  */
 int catalog_verify(const struct catalog_entry *entry, const struct ops_observer *observer,
                    struct point *ret_point, struct ops_error *error);
-/* Checks that the incremental `point` of `entry` follows the entry before it, and returns the
- * header of that one. `ret_previous` may equal `point`. */
+/* Checks that `point`, the header of the incremental backup `entry`, continues the previous catalog
+ * entry. Stores that entry's header in *ret_previous, which may be the same as `point`. */
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
                      const struct point *point, struct point *ret_previous,
                      struct ops_error *error);

@@ -65,7 +65,7 @@ struct point {
     struct kho_collection_info settings; /* its `name` is not used */
     uint64_t started_ms, records, size;
     struct kho_feed_cursor from, to;
-    /* Not part of the header: the file is encrypted, and this is the short id of its master key. */
+    /* These two are not in the point's header. `key_id` is the short id of the master key. */
     bool encrypted;
     uint32_t key_id;
 };

@@ -138,7 +138,7 @@ static int copy_chain(struct restore *restore)
 
 /* --- The collection --------------------------------------------------------------------------- */
 
-/* Gives the complete collection its settings and its name. */
+/* Applies the final settings to the restored collection, and renames it to its final name. */
 static int publish(struct restore *restore)
 {
     struct remote *remote = &restore->remote;

@@ -32,7 +32,7 @@ int ops_fail(struct ops_error *error, int status, const char *format, ...)
 /* Adds a line to the details after ops_fail(). It omits a line that does not fit. */
 void ops_detail(struct ops_error *error, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* These fail with KHO_ENOCOLLECTION and OPS_ENONODE. */
+/* These two call ops_fail() with KHO_ENOCOLLECTION and OPS_ENONODE, respectively. */
 int ops_no_collection(struct ops_error *error, const char *name);
 int ops_no_node(struct ops_error *error, const char *name);
 

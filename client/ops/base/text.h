@@ -14,7 +14,7 @@ struct small_text {
 const char *human_bytes(uint64_t bytes, struct small_text *text); /* "12.3 MiB" */
 const char *human_count(uint64_t count, struct small_text *text); /* "63,666" */
 
-/* Returns the ending of a regular noun that follows `count`. */
+/* Returns the English plural suffix for `count` items: "" or "s". */
 static inline const char *plural(uint64_t count)
 {
     return count == 1 ? "" : "s";

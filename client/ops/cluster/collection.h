@@ -1,13 +1,13 @@
 /* collection.h: creates, changes, renames and drops collections.
  *
- * The caller has called connection_refresh(). Each function returns 0, or the error of the
- * library's call as connection_final_status() judges it. */
+ * The caller has called connection_refresh(). Each function returns 0, or the error of libkho after
+ * it has passed through connection_final_status(). */
 #ifndef KHO_CLIENT_OPS_CLUSTER_COLLECTION_H
 #define KHO_CLIENT_OPS_CLUSTER_COLLECTION_H
 
 #include "client/ops/cluster/connection.h"
 
-/* Creates a collection. With `if_missing`, it is no error if the collection certainly exists. */
+/* Creates a collection. If `if_missing` is set, a collection that already exists is no error. */
 int collection_create(struct connection *connection, const struct kho_collection_info *settings,
                       bool if_missing, struct ops_error *error);
 /* Changes the settings of a collection that `which` selects, as in kho_collection_set(). */

@@ -67,8 +67,8 @@ struct waited_status {
     int status;
 };
 void waited_status_cb(struct kho *client, int status, void *arg);
-/* Returns the status of such a call. `started` is the return value of the function that starts it.
- * Afterwards, `waited` is ready for another call. */
+/* Waits for a call that uses waited_status_cb, and returns its status. `started` is the return
+ * value of the function that started the call. Afterwards, `waited` can be reused. */
 int connection_await(struct connection *connection, int started, struct waited_status *waited);
 
 /* Fetches the committed map from the map authority, because a seed may hold an outdated one. If
@@ -83,7 +83,7 @@ int connection_final_status(const struct connection *connection, int status);
 int connection_plan_status(const struct connection *connection,
                            const struct ops_observer *observer);
 
-/* Returns a collection of the client's map, or NULL. See kho_cluster() for its lifetime. */
+/* Returns the named collection, or NULL. It is valid as long as a result of kho_cluster(). */
 const struct kho_collection_info *connection_collection(const struct connection *connection,
                                                         const char *name);
 /* Returns true if the client's map has a collection of that name. */

@@ -325,7 +325,7 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
     return 0;
 }
 
-/* Returns a free port above the cluster's highest. A lower one may belong to a stopped process. */
+/* Returns a free port above all ports of the cluster, which stopped processes may need again. */
 static uint16_t next_port(const struct local *local)
 {
     uint64_t port =

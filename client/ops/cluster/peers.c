@@ -127,8 +127,8 @@ void peers_locate(struct connection *connection, const char *address)
     free(list);
 }
 
-/* Returns true if a node's connection has failed, no search has run, and there is a sign of a move:
- * a seed address is not in the map, or a different node responded at a node's address. */
+/* Returns true if a node is unreachable, peers_locate() has not run, and an address may have
+ * changed: a seed address is not in the map, or a different node responded at a node's address. */
 bool peers_may_have_moved(const struct connection *connection)
 {
     struct peers failed = peers_get(connection->client);

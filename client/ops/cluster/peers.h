@@ -28,8 +28,8 @@ struct remedy_text {
 /* If a node is refused because it has a new data directory, writes the advice to readmit it to
  * `text`, and returns that. If there is no such node, returns `otherwise`. */
 const char *peers_remedy(struct kho *client, const char *otherwise, struct remedy_text *text);
-/* Adds the error of each peer in `failed` to the details of `error`. For a node that `located` has
- * found at another address, it adds that address instead. */
+/* Adds the error of each peer in `failed` to the details of `error`. If `located` lists a node at a
+ * new address, it adds that address instead of the node's error. */
 void peers_explain(const struct peers *failed, const struct peers *located,
                    struct ops_error *error);
 /* Adds one line per node that was found at another address, and how to record the addresses. */
@@ -43,7 +43,7 @@ void peers_locate(struct connection *connection, const char *address);
  * most `deadline_ms` for addresses that are silent. The search uses a second connection, so
  * `connection` keeps the addresses of the map. The caller frees the result. */
 struct peers peers_search(const struct connection *connection, uint32_t deadline_ms);
-/* These are the two steps of peers_search(). The second needs no open connection. */
+/* peers_search() calls these two in turn. peers_search_at() needs no open connection. */
 bool peers_may_have_moved(const struct connection *connection);
 struct peers peers_search_at(const struct target *target, uint32_t deadline_ms);
 

@@ -19,7 +19,7 @@
 #define HEALTH_PREFIX_MIRROR  "mirror/"
 
 enum { HEALTH_KEY_SIZE = 80 };
-/* Makes the key of a collection's record, and returns it. */
+/* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */
 const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
 
 /* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
@@ -27,7 +27,7 @@ bool collection_is_reserved(const char *name);
 /* Fails with OPS_EUSAGE if the collection is reserved, so that users may only read it. */
 int reserved_check(const char *name, struct ops_error *error);
 
-/* Returns the item for a record, which borrows both texts. `value` is NULL to read or delete it. */
+/* Returns an item that points to `key` and `value`. Pass NULL as `value` for a get or a delete. */
 struct kho_item reserved_item(const char *key, const char *value);
 /* Starts to write the text `value` under `key`, and frees it. It does not wait for the outcome, so
  * it may be called from a callback. Returns 0, KHO_ENOCOLLECTION if the client's map lacks the

@@ -20,7 +20,7 @@ static inline const char *rules_level_name(enum kho_security level)
     return level == KHO_SECURITY_ENFORCED ? "enforced" : "off";
 }
 
-/* Returns the name of a collection, which lies in `storage`, or "?" if the map lacks the id. */
+/* Copies the collection `id` to `storage` and returns its name, or "?" if the map lacks it. */
 static inline const char *rules_collection_name(const struct kho_map *map, uint32_t id,
                                                 struct kho_map_collection *storage)
 {

@@ -28,7 +28,7 @@ struct target {
     char *owned_seeds, *owned_password; /* the strings that target_fini() frees */
 };
 
-/* Frees the strings that the creator of the target has allocated. Do not call it for a copy. */
+/* Frees `owned_seeds` and `owned_password`. Do not call it for a copy of a target. */
 void target_fini(struct target *target);
 /* Returns the certificate directory that a connection uses, or NULL if it uses none. */
 const char *target_certs(const struct target *target);

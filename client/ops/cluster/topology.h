@@ -25,9 +25,9 @@ unsigned topology_node_count(struct kho *client);
 bool topology_seed_was_removed(const char *seeds, const char *before, const char *after);
 /* Warns of each address in the map that cannot work from other machines. */
 void topology_warn_addresses(struct kho *client, const struct ops_observer *observer);
-/* `entered` lists the addresses that the user gave, and `all` those of all nodes. Warns
- * of each host name in `entered` that resolves only to loopback, unless every address in `all` is
- * on loopback too. It blocks while it resolves names. */
+/* Warns about each host name in `entered` (the user's addresses) that resolves only to loopback,
+ * unless every address in `all` (those of all nodes) is on loopback too. It blocks while it
+ * resolves names. */
 void topology_warn_loopback_names(const char *entered, const char *all,
                                   const struct ops_observer *observer);
 /* Returns the number of zones that have a node whose state in the map is "up" or "joining". A node
@@ -43,9 +43,9 @@ struct topology_warning {
     char message[512];
 };
 
-/* Returns the warning "zones_unequal" if the zones make a node hold much more than its weight calls
- * for, once the cluster is balanced. If `change` is not NULL, it judges the nodes as that change
- * would leave them. */
+/* Returns the warning "zones_unequal" if, after rebalancing, unequal zones would give a node much
+ * more data than its share by weight. If `change` is not NULL, the check assumes that this change
+ * has been applied. */
 struct topology_warning topology_check_map(const struct kho_map *map,
                                            const struct kho_node_change *change);
 /* Like topology_check_map(), for the client's map. */

@@ -16,7 +16,7 @@ double copy_now_s(void)
     return (double)clock_read_ns(CLOCK_BOOTTIME) / 1e9;
 }
 
-/* Fills `items` with the batch's deletions, or with its other records. Returns their number. */
+/* Fills `items` with the batch's deletes if `deleted`, else with its puts. Returns the count. */
 static size_t select_items(const struct copy *copy, bool deleted, struct kho_item *items)
 {
     size_t count = 0;
@@ -56,7 +56,7 @@ void copy_start(struct copy *copy)
     free(items);
 }
 
-/* Returns a write's first error, or 0. KHO_ECHANGED (the copy is at least as new) is no error. */
+/* Returns a write's first error, or 0. Ignores KHO_ECHANGED: the stored record is new enough. */
 static int written_status(const struct kho_completion *written)
 {
     for (size_t i = 0; written->status > 0 && i < written->count; i++)
@@ -82,8 +82,8 @@ int copy_wait(struct copy *copy)
 
 bool copy_is_transient(int status)
 {
-    /* After KHO_ECOLLECTIONGONE the name belongs to another collection. After -ENOMEM, all later
-     * pages may fail. */
+    /* These two are not retried. After KHO_ECOLLECTIONGONE, the name belongs to another collection.
+     * After -ENOMEM, all later pages may fail too. */
     if (status == KHO_ECOLLECTIONGONE || status == -ENOMEM)
         return false;
     return kho_error_is_retryable(status) || status == KHO_EUNDECIDABLE || status == KHO_EPROMISED;

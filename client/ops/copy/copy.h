@@ -19,7 +19,7 @@ struct copy {
     int status;
 };
 
-/* Returns the time of a clock in seconds that also runs while the machine is suspended. */
+/* Returns seconds on a monotonic clock that keeps running while the machine is suspended. */
 double copy_now_s(void);
 
 /* Starts to write the batch. It blocks while the client's buffer is full. */

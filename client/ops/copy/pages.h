@@ -19,7 +19,7 @@ struct page {
     double requested_s; /* when the page was requested, by copy_now_s() */
 };
 
-/* Prepares to read the feed from a copy of `from`. `collection` is borrowed until pages_fini(). */
+/* Prepares to read the feed, starting at `from`. `collection` is borrowed until pages_fini(). */
 void pages_init(struct pages *pages, struct remote *remote, const char *collection,
                 const struct kho_feed_cursor *from);
 /* Waits at most `timeout_ms` for the next page. Returns 1 with a page whose completion the caller

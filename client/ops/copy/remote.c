@@ -164,8 +164,8 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
            text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
 }
 
-/* Returns the client for a change of the map, after it has fetched the newest map. It first runs
- * the idle event loop once, because deadlines count from the loop's cached time. */
+/* Fetches the newest map, and returns the client to use for changing it. It first runs the event
+ * loop once to update the loop's cached time, from which deadlines are measured. */
 static struct kho *admin_client(struct remote *remote)
 {
     struct waited_status waited = {.done = false};

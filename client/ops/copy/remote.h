@@ -27,13 +27,13 @@ void remote_fini(struct remote *remote);
 /* Like ops_strerror(), but names the missing right if a request was denied. */
 const char *remote_strerror(const struct remote *remote, int status);
 
-/* Starts a request, whose tag and flags are ignored, and stores its tag for kho_queue_wait(). */
+/* Starts a request with a new tag and fixed flags. Stores the tag for use with kho_queue_wait(). */
 int remote_submit(struct remote *remote, struct kho_request request, uint64_t *ret_tag);
 /* Performs a request. Returns its status, or that of its first record that failed. The caller
  * releases *ret_completion in any case. */
 int remote_call(struct remote *remote, struct kho_request request,
                 struct kho_completion *ret_completion);
-/* Lists the collections of the newest map that is reachable, like remote_call(). */
+/* Lists the collections in the newest available map. Release *ret_completion in any case. */
 int remote_collections(struct remote *remote, struct kho_completion *ret_completion);
 /* Looks up a collection's id and settings. The id is 0 if there is no such collection. */
 int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings);
@@ -47,7 +47,7 @@ uint64_t remote_random_id(void);
 /* The values for `purpose` in remote_staging_name(), which become part of the name. */
 #define MIRROR_STAGING  "mirroring"
 #define RESTORE_STAGING "restoring"
-/* Makes up the name of a collection that will become `name` once it is complete. */
+/* Generates a temporary name for a collection that is renamed to `name` when it is complete. */
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);
 /* Returns true if remote_staging_name() could have returned `text`. */
 bool remote_is_staging_name(const char *text, const char *name, const char *purpose);
@@ -69,8 +69,8 @@ int remote_drop(struct remote *remote, const char *name);
 
 /* Creates kho.health unless it exists. */
 int remote_prepare_reports(struct remote *remote);
-/* Writes a job's encoded record on a collection to kho.health and frees `text`, or deletes the
- * record if that is NULL. `prefix` is one of those in cluster/reserved.h. Without `wait`, the
+/* Writes `text`, a job's status for `collection`, to kho.health and frees it. If `text` is NULL, it
+ * deletes the status. `prefix` is a HEALTH_PREFIX_* of cluster/reserved.h. Without `wait`, the
  * outcome is ignored, so a cluster that is down does not delay the caller. */
 int remote_report(struct remote *remote, const char *prefix, const char *collection, char *text,
                   bool wait);

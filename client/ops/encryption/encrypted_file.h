@@ -67,7 +67,7 @@ ssize_t encrypted_reader_read(struct encrypted_reader *reader, uint8_t *to, size
  * until the reader is destroyed. */
 int encrypted_reader_error(const struct encrypted_reader *reader, const char **ret_problem);
 
-/* Returns true if an encrypted file starts here, and stores the short id of its master key. */
+/* Returns true if `start` is an encrypted file's header, and stores its master key's short id. */
 bool encrypted_key_id(const uint8_t start[ENCRYPTED_HEADER], uint32_t *ret_key_id);
 /* Returns the length of the contents of a complete file with this size. */
 uint64_t encrypted_contents_size(uint64_t file_size);

@@ -9,7 +9,7 @@
 #include "client/ops/base/error.h"
 
 int key_file_read(const char *path, struct keyring *ret_keyring, struct ops_error *error);
-/* Puts a new random key first. A missing file is created with mode 0600. */
+/* Adds a new random key at the top of the file. A missing file is created with mode 0600. */
 int key_file_add(const char *path, struct ops_error *error);
 /* Removes every line that has this key. It refuses to remove the first key. */
 int key_file_remove(const char *path, const struct cipher_key *key, struct ops_error *error);

@@ -30,8 +30,8 @@ void erase_fini(struct erase *erase)
     erase->items = NULL;
 }
 
-/* Adds the 16-byte form of each key that is a UUID text. `separator` is -1 unless groups are
- * erased. A form that contains the separator is skipped, because it would select another group. */
+/* For each key that is a UUID text, adds its 16 bytes as another key. If groups are erased
+ * (`separator` >= 0), it skips bytes with the separator, which would select another group. */
 static void add_binary_uuids(struct erase *erase, int separator)
 {
     for (size_t i = 0, count = erase->count; i < count; i++) {
@@ -123,7 +123,7 @@ static int erase_items(struct erase *erase, bool groups, const struct kho_receip
     return rc;
 }
 
-/* Prepares the receipts' directory. Stores the collection, or zeros if the map lacks it. */
+/* Creates the directory for receipts, and looks up the collection (all zero if it is unknown). */
 static int prepare(struct erase *erase, struct kho_collection_info *ret_collection,
                    struct ops_error *error)
 {
@@ -268,7 +268,7 @@ int erase_repeat(struct erase *erase, const struct erase_source *source, struct 
     return rc;
 }
 
-/* Returns true if most nodes have signed. One compromised node could sign for any keys. */
+/* Returns true if a majority of the nodes has signed. One signer alone could be compromised. */
 static bool majority_has_signed(const struct kho_receipt *receipt)
 {
     size_t nodes = 0, signers = 0;

@@ -25,8 +25,8 @@ struct erase {
 
 /* Adds a copy of a key. */
 void erase_add_key(struct erase *erase, const void *key, size_t key_len);
-/* Erases the added keys, of which there is at least one, or their groups. With `uuids`, a key in
- * the form of a UUID also stands for its 16 bytes. */
+/* Erases the keys from erase_add_key(), or their groups if `groups` is set. At least one key is
+ * required. With `uuids`, a key that is a UUID in text form is also erased in its 16-byte form. */
 int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error);
 /* Frees the added keys. */
 void erase_fini(struct erase *erase);
@@ -43,8 +43,8 @@ int erase_source_load(struct erase_source *source, const char *ca_file, struct o
 /* Repeats the loaded erasures, and keeps newer records. Do not call erase_add_key() before it. */
 int erase_repeat(struct erase *erase, const struct erase_source *source, struct ops_error *error);
 
-/* Asks the nodes for what a receipt lacks, and stores the result, even if the call fails in the
- * end. Afterwards `call->updated` says whether the file holds `call->receipt`. */
+/* Asks the nodes for the statements that a receipt still lacks, and saves any progress in its file,
+ * even after an error. `call->updated` then says whether the file holds `call->receipt`. */
 int erase_advance(struct connection *connection, const struct receipt_file *file, unsigned flags,
                   struct receipt_call *call, struct ops_error *error);
 /* Returns true if the receipt's collection was dropped; false for NULL or a node's receipt. */

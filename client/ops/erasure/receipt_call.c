@@ -10,7 +10,7 @@
 
 enum { PARTS_MAX = 1 << 15 };
 
-/* Returns the deadline of a whole call: up to six steps in turn, each limited by --deadline. */
+/* Returns the deadline of an erasure call. It has up to six steps, and each gets --deadline. */
 static uint32_t call_deadline_ms(const struct connection *connection)
 {
     return 6 * connection->deadline_ms;

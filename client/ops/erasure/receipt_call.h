@@ -23,14 +23,14 @@ int receipt_call_advance(struct connection *connection, const struct kho_receipt
                          unsigned flags, struct receipt_call *call);
 void receipt_call_fini(struct receipt_call *call);
 
-/* Receives the result of one call, and returns 0 to go on. `receipt` is borrowed, and is NULL if
- * the call has none. A call whose groups are split afterwards has the status 0, and may have
- * a receipt. */
+/* Receives the result of one kho_erase() call, and returns 0 to continue. `receipt` is borrowed,
+ * and may be NULL. If the call had too many keys and will be repeated in smaller parts, `status` is
+ * 0. */
 typedef int (*receipt_part_cb)(int status, const struct kho_receipt *receipt, void *arg);
 
-/* Erases one batch, or its given part. If its groups have too many keys for a receipt, it splits
- * them into two parts (struct kho_erasure), and repeats that for each part, depth first. Returns
- * 0, or the first other result of `cb`, which stops it. */
+/* Erases the items of `erasure`. If its groups have too many keys for one receipt, it splits the
+ * work in two (see `parts` in struct kho_erasure), recursively. Returns 0, or stops at the first
+ * nonzero result of `cb` and returns that. */
 int receipt_call_erase_parts(struct connection *connection, struct kho_erasure erasure,
                              receipt_part_cb cb, void *arg);
 

@@ -303,9 +303,9 @@ static void discard_overlong_part(struct splitter *s)
     splitter_skip(s, to);
 }
 
-/* Returns true if the record that ends at `to` exceeds the size limit. splitter_next() applies the
- * same limit to incomplete records, including their line ends. Both lengths are therefore checked
- * here, so that the result does not depend on how the input was divided into chunks. */
+/* Returns true if the record that ends at `to` exceeds the size limit. It checks the length both
+ * without and with the line ends. splitter_next() limits the latter for incomplete records, and the
+ * result must not depend on how the input was divided into chunks. */
 static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
 {
     return s->overlong || value_len > record_max(s) ||

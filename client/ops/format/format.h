@@ -241,8 +241,8 @@ int splitter_fail(struct splitter *s, uint64_t line, int code, const char *messa
 int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
                      size_t len);
 
-/* The result of format_fit(), which checks whether an exported value would be imported again as one
- * identical record. That function resets `s`, so it needs a splitter of its own. */
+/* format_fit() checks that an import would read an exported record back as one identical record. It
+ * resets `s`, so do not pass a splitter that is in use. */
 enum format_fit {
     FORMAT_FITS,
     FORMAT_OTHER_KEY, /* the value is preserved, but an import would derive a different key */

@@ -352,8 +352,8 @@ static int find_field(struct splitter *s, const struct format_record *row, const
         enum csv_mode next = next_mode(&s->csv, mode, *at);
         if (next == CSV_FIELD)
             break;
-        /* Text after a closing quote is an error, except in TSV, where a field may simply begin
-         * with a quotation. */
+        /* Text after a closing quote is an error, except in TSV, where the quotes may just be part
+         * of the field's text. */
         if (mode == CSV_CLOSED && next == CSV_PLAIN && s->csv.delimiter != '\t')
             return splitter_fail(s, row->line, KHO_EMALFORMED,
                                  "text follows a closing quote in the row that begins here; write "

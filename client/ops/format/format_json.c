@@ -40,7 +40,7 @@ static bool end_record(struct splitter *s, size_t value_end, size_t next)
     return true;
 }
 
-/* Ends an invalid record, whose brackets are still open at `at`, in a sequence. If the record's
+/* Ends a record whose brackets are still open at `at`, outside a top-level array. If the record's
  * line was cut off after '[', ',' or ':', the scanner has mistaken the next record for a nested
  * value. So if exactly one later line starts with '{', the broken record ends before that line,
  * which is scanned again. */

@@ -31,7 +31,7 @@ const char *json_text_check(struct json_text text, size_t *ret_offset);
  * there is no such value, or -ENOMEM. */
 int json_text_find(struct json_text text, const char *path, struct json_text *ret_value);
 
-/* Returns true if valid text is an object with a member that is an array of objects. */
+/* Returns true if `text` is a JSON object with a member that is an array of objects. */
 bool json_text_wraps_array(struct json_text text);
 
 /* Decodes a valid string, given with its quotes, and copies it to `to` if it fits. Returns its

@@ -3,7 +3,7 @@
 
 #include <jansson.h>
 
-/* What one observer last saw of one node. It is zero if there was no such observer. */
+/* What a program last saw of one node: when, and whether it was down. All zero if unknown. */
 struct sighting {
     uint64_t seen_at_ms;
     bool down;
@@ -27,8 +27,8 @@ static struct sighting stored_sighting(json_t *record, const char *name)
     return (struct sighting){(uint64_t)seen_at_ms, since_ms >= 0, (uint64_t)since_ms};
 }
 
-/* Returns the start of a node's current outage according to an earlier sighting, or 0 if it is
- * unknown. The sighting may come from a clock that is ahead. */
+/* Returns when a node that is down now went down, based on the `earlier` observation, or 0 if that
+ * is too old to tell. Its times may come from a clock that is ahead of `now_ms`. */
 static uint64_t down_since(struct sighting earlier, uint64_t now_ms)
 {
     if (kho_max(earlier.seen_at_ms, now_ms) - kho_min(earlier.seen_at_ms, now_ms) > DOWNTIME_GAP_MS)
@@ -36,9 +36,9 @@ static uint64_t down_since(struct sighting earlier, uint64_t now_ms)
     return earlier.down ? kho_min(earlier.since_ms, now_ms) : now_ms;
 }
 
-/* Combines this process's sighting with the stored one. The later start of the outage wins, because
- * either observer may have missed a short return of the node. A sighting of the node as up is
- * ignored if it is older than the outage that the other observer saw. */
+/* Returns when a node went down, based on this process's observation and the one stored in the
+ * cluster. The later time wins, because either may have missed that the node was briefly up. An
+ * observation of the node as up is ignored if it is older than the outage that the other saw. */
 static uint64_t latest_start(struct sighting own, struct sighting stored, uint64_t now_ms)
 {
     uint64_t own_ms = down_since(own, now_ms), stored_ms = down_since(stored, now_ms);

@@ -27,7 +27,7 @@ struct finding {
         const struct snapshot_collection *quota;
         const struct snapshot_directory *directory;
     };
-    size_t others; /* how many further subjects the warning applies to */
+    size_t others; /* how many more nodes, certificates or grants have the same warning */
     struct {
         const char *code; /* the status page's key for translating the text; NULL without advice */
         char *text;

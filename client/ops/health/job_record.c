@@ -13,7 +13,7 @@
 const char *const job_state_names[] = {
     [JOB_IDLE] = "idle", [JOB_RUNNING] = "running", [JOB_FAILED] = "failed"};
 
-/* The name and the place of a record's uint64_t member. A NULL name ends a list. */
+/* The name and offset of a uint64_t member of a record. A NULL name ends an array of these. */
 struct number {
     const char *name;
     size_t offset;
@@ -32,7 +32,7 @@ static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at
                                                {NUMBER(mirror_record, copied_until_ms)},
                                                {.name = NULL}};
 
-/* Adds the record's numbers to its other members in `json`, frees `json` and returns its text. */
+/* Adds the listed `numbers` of `record` to `json`, frees `json`, and returns it as text. */
 static char *encode(json_t *json, const struct number *numbers, const void *record)
 {
     for (; numbers->name != NULL; numbers++) {

@@ -54,8 +54,8 @@ bool repair_record_decode(const void *bytes, size_t len, struct repair_record *r
 bool backup_record_decode(const void *bytes, size_t len, struct backup_record *ret_record);
 bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *ret_record);
 
-/* Returns the age of a time in a record, rounded up. A time in the future counts like one in the
- * past, because it would otherwise hide a job that has stopped. */
+/* Returns the seconds between `at_ms` and `now_ms`, rounded up. The difference is absolute, because
+ * a timestamp in the future would otherwise hide that a job has stopped. */
 uint64_t job_age_s(uint64_t at_ms, uint64_t now_ms);
 /* Returns true if a record's age, as job_age_s() defines it, exceeds HEALTH_JOB_STALE_MS. */
 bool job_is_stale(uint64_t updated_at_ms, uint64_t now_ms);

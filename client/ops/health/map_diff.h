@@ -1,4 +1,4 @@
-/* map_diff.h: describes the difference between two cluster maps, in the words of a node's log. */
+/* map_diff.h: describes how two cluster maps differ, with the same wording as a node's log. */
 #ifndef KHO_CLIENT_OPS_HEALTH_MAP_DIFF_H
 #define KHO_CLIENT_OPS_HEALTH_MAP_DIFF_H
 

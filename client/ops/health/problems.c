@@ -12,7 +12,7 @@
 
 enum { COPY_BYTES_PER_SECOND = 64 << 20 }; /* the default of --max-rate */
 
-/* Adds a problem, which owns `message`. The result is valid until the next one is added. */
+/* Adds a problem, which takes ownership of `message`. The next call invalidates the result. */
 static struct finding *add(struct snapshot *snapshot, const char *code,
                            const struct snapshot_node *node, char *message)
 {
@@ -156,7 +156,7 @@ static void advise_on_moved(const struct snapshot *snapshot, struct finding *pro
     }
 }
 
-/* Advises on a wiped node. A wiped authority cannot change the map to readmit itself. */
+/* Gives advice for a node with a new data directory. A map authority cannot readmit itself. */
 static void advise_on_wiped(const struct snapshot *snapshot, struct finding *problem)
 {
     const struct snapshot_node *successor = NULL;
@@ -245,7 +245,7 @@ static void add_failures(struct snapshot *snapshot)
                 continue;
             struct finding *problem =
                 add(snapshot, failures[failure].code, node, failure_message(snapshot, node));
-            /* The certificate at a moved node's old address may be another node's. */
+            /* Skip certificate advice for a moved node: another node may have its old address. */
             if (failure == MOVED || !advise_on_refusal(snapshot, problem, node, node->cause))
                 failures[failure].advise(snapshot, problem);
         }
@@ -318,8 +318,7 @@ static void add_problems(struct snapshot *snapshot)
 
 /* --- The next step ---------------------------------------------------------------------------- */
 
-/* Returns the rank of a problem's remedy. The first problem of the highest rank is addressed first.
- */
+/* Returns how urgent a problem is. The most urgent one becomes the recommended next step. */
 static int urgency(const struct snapshot *snapshot, const struct finding *problem)
 {
     enum failure failure = failure_of(problem->node);

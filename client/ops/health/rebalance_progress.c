@@ -26,8 +26,8 @@ static void add_rate(struct snapshot_rebalance *after, const struct snapshot_reb
         after->bytes_per_second = (uint64_t)((double)(from->bytes_left - to->bytes_left) / seconds);
 }
 
-/* Fills in `why` if `node` blocks the rebalance. A node that responded to the survey does not count
- * as unreachable, because it may only have missed this query's short deadline. */
+/* Sets rebalance->why if `node` blocks the rebalance. A node that answered the earlier health query
+ * is not reported as unreachable, because it may only have missed this query's deadline. */
 static void explain(struct snapshot_rebalance *rebalance, const struct snapshot_node *node)
 {
     const struct kho_rebalance_status *status = &rebalance->status;

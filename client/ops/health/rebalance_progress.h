@@ -5,9 +5,9 @@
 #include "client/ops/cluster/connection.h"
 #include "client/ops/health/snapshot.h"
 
-/* Sets snapshot->rebalance, if the cluster is rebalancing and the query succeeds. The rate is the
- * progress since `previous`, which may be NULL. If that did not measure the same round and
- * `sample_ms` is not 0, the function waits that long for a second measurement. */
+/* Sets snapshot->rebalance if the cluster is rebalancing and the query succeeds. The copy rate is
+ * measured against the snapshot `previous`. If that is NULL or has no measurement for this map
+ * epoch, and `sample_ms` is not 0, the function waits that long and measures again. */
 void rebalance_progress_add(struct connection *connection, struct snapshot *snapshot,
                             const struct snapshot *previous, uint32_t deadline_ms,
                             uint32_t sample_ms);

@@ -33,7 +33,7 @@ void snapshot_destroy(struct snapshot *snapshot)
     free(snapshot);
 }
 
-/* Stores `copy` in a sorted list whose last place is free. */
+/* Inserts `copy` into `copies`, which is sorted oldest first. `count` includes the new element. */
 static void insert_by_age(struct snapshot_copy *copies, size_t count, struct snapshot_copy copy)
 {
     size_t place = count - 1;

@@ -70,7 +70,7 @@ struct snapshot_rebalance {
 };
 
 struct probe_result {
-    /* A probe is untested if it did not run, or if its error says nothing about the cluster. */
+    /* PROBE_UNTESTED: the probe did not run, or its error says nothing about the cluster. */
     enum { PROBE_UNTESTED, PROBE_PASSED, PROBE_FAILED } outcome;
     int status;               /* the error of the probe; 0 if it passed or was not requested */
     double write_ms, read_ms; /* 0 unless that step succeeded */
@@ -115,7 +115,7 @@ struct snapshot_copy {
 struct snapshot {
     enum kho_verdict verdict;
     uint64_t taken_at_ms;
-    LIST_OF(struct finding) problems; /* what lowers the verdict, most serious first */
+    LIST_OF(struct finding) problems; /* the findings that affect the verdict, most serious first */
     LIST_OF(struct finding) warnings;
     const struct finding *next; /* the finding whose advice to follow first, or NULL */
     struct finding rebalancing; /* `next` points here if a rebalance is the next thing to finish */
@@ -151,7 +151,7 @@ extern const char *const request_result_names[KHO_REQUEST_RESULTS];
 /* NULL is allowed. */
 void snapshot_destroy(struct snapshot *snapshot);
 
-/* These add `copy` unless its record has no time. The caller sets its collection and record. */
+/* These add a backup or mirror to the snapshot, unless its timestamp is 0. They set `age_s`. */
 void snapshot_add_backup(struct snapshot *snapshot, struct snapshot_copy copy);
 void snapshot_add_mirror(struct snapshot *snapshot, struct snapshot_copy copy);
 
@@ -174,7 +174,7 @@ bool snapshot_is_rebalancing(const struct snapshot *snapshot);
 /* Returns true if no node responds, and one has said that it belongs to another cluster. */
 bool snapshot_finds_other_cluster(const struct snapshot *snapshot);
 
-/* Returns the view of a node that the functions of node_conditions.h need. */
+/* Converts a node to the struct that the functions of node_conditions.h take. */
 struct kho_node_status snapshot_node_status(const struct snapshot_node *node);
 bool snapshot_node_has(const struct snapshot_node *node, const struct node_condition *condition);
 /* Returns the label of node_state(), or "moved" if the node was found at another address. */

@@ -155,8 +155,8 @@ static void probe(struct collector *collector)
 
 /* --- The contents of the collections ---------------------------------------------------------- */
 
-/* Stores the collections' contents, unless they may be incomplete: if some partition has no working
- * replica, or if more partitions were unreached than the nodes that are down explain. */
+/* Stores the collections' sizes, unless they may be incomplete. They may be if a partition has no
+ * working replica, or if the query missed more partitions than are known to lack a replica. */
 static void digests_cb(struct kho *client, int status, const struct kho_verify_result *results,
                        size_t count, void *arg)
 {
@@ -179,8 +179,7 @@ static void digests_cb(struct kho *client, int status, const struct kho_verify_r
     }
 }
 
-/* Takes the contents from the previous snapshot and returns true, if they are recent and complete.
- */
+/* Reuses the collections' sizes from `previous`. Returns false if they are old or incomplete. */
 static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *previous,
                            uint32_t interval_ms)
 {
@@ -262,7 +261,7 @@ static void exchange_records(struct collector *collector)
         snapshot->own_writes++;
 }
 
-/* Runs steps 2 to 6. */
+/* Runs steps 2 to 6 of the list at the top of this file. */
 static void measure(struct collector *collector)
 {
     const struct snapshot_options *options = collector->options;

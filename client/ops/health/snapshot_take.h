@@ -14,8 +14,8 @@ struct snapshot_options {
     /* How long to wait for a node that the cluster can do without, as in struct kho_health_options.
      * 0 waits until the connection's deadline. */
     uint32_t patience_ms;
-    /* The contents of the collections need a digest of every partition. A result that is younger
-     * than this is reused. 0 measures them for every snapshot. */
+    /* Measuring the collections' sizes needs a digest of every partition, so a measurement is
+     * reused for this long. With 0, every snapshot measures them. */
     uint32_t contents_interval_ms;
     /* The rate of a rebalance is measured between snapshots. If this is not 0 and there is no
      * earlier snapshot, the call takes a second sample after this time. */

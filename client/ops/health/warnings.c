@@ -16,7 +16,7 @@ enum {
     AUDIT_BACKLOG_PERCENT = 25
 };
 
-/* Adds a warning, which owns `message`. The result is valid until the next one is added. */
+/* Adds a warning, which takes ownership of `message`. The next call invalidates the result. */
 static struct finding *warn(struct snapshot *snapshot, const char *code,
                             const struct snapshot_node *node, char *message)
 {
@@ -26,7 +26,7 @@ static struct finding *warn(struct snapshot *snapshot, const char *code,
     return warning;
 }
 
-/* Records that the warning stands for `count` subjects, and says so in its message. */
+/* Adds "N more" to a warning that applies to `count` nodes, certificates or grants in total. */
 static void count_subjects(struct finding *warning, size_t count)
 {
     char *first = warning->message;
@@ -48,8 +48,8 @@ static bool audit_lags(const uint64_t *stats)
                AUDIT_BACKLOG_PERCENT * (double)stats[STAT_audit_limit_bytes];
 }
 
-/* Adds one warning for all nodes whose statistic is not 0, and that pass `filter` unless that is
- * NULL. It names the first, and counts the others. Returns NULL if there is none. */
+/* Adds one warning for all nodes whose `stat` is nonzero and that pass the optional `filter`. It
+ * names the first such node and counts the others. Returns NULL if there is no such node. */
 static struct finding *warn_nodes(struct snapshot *snapshot, const char *code, enum wire_stat stat,
                                   bool (*filter)(const uint64_t *stats), const char *predicate)
 {
@@ -153,7 +153,7 @@ static void warn_scrub_overdue(struct snapshot *snapshot)
     }
 }
 
-/* Warns if a version clock is ahead. It never goes back (R15), so there is nothing to advise. */
+/* Warns if new versions are ahead of real time. There is no remedy: they never go back (R15). */
 static void warn_version_lead(struct snapshot *snapshot)
 {
     uint64_t lead_ms = snapshot_max(snapshot, STAT_version_lead_ms);
@@ -174,8 +174,8 @@ static bool certificate_is_old(const struct snapshot_principal *principal, uint6
     return principal->ends_at_ms != 0 && left_ms * CERTIFICATE_LIFE_PARTS <= life_ms;
 }
 
-/* Warns of the certificate that signed the map, or of the others. Certificates that were issued
- * together also expire together, so they share one warning, which names the first to expire. */
+/* Warns about certificates that expire soon: the one that signed the map if `of_signer` is set,
+ * else all others. Those share one warning, which names the first to expire. */
 static void warn_certificates(struct snapshot *snapshot, bool of_signer)
 {
     const struct snapshot_principal *first = NULL;

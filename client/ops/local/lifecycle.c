@@ -41,7 +41,7 @@ static int create_master_keys(const struct local *local, struct ops_error *error
         if (access(local_path(local, node, LOCAL_KEY_FILE, key_file), F_OK) == 0 ||
             access(local_path(local, node, "data", path), F_OK) == 0)
             continue;
-        (void)mkdir(local_path(local, node, "", path), 0755); /* The next call reports a failure. */
+        (void)mkdir(local_path(local, node, "", path), 0755); /* key_file_add() reports errors. */
         rc = key_file_add(key_file, error);
     }
     return rc;

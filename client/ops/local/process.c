@@ -298,7 +298,7 @@ static int spawn_etcd(uv_loop_t *loop, struct start *start, const char *program,
     return spawn_daemon(loop, start, argv, log);
 }
 
-/* Returns `option` in a secured cluster. Otherwise it returns NULL, which ends the arguments. */
+/* Returns `option` if the cluster is secured, else NULL, which ends the argv array early. */
 static const char *if_secure(const struct start *start, const char *option)
 {
     return start->local->secure ? option : NULL;

@@ -10,9 +10,9 @@ int authority_move(struct connection *connection, const struct kho_set_authority
                    struct ops_error *error);
 /* Connects to the target, and makes its etcd the map authority. */
 int authority_move_to_etcd(const struct target *target, struct ops_error *error);
-/* Checks a forced handover between two nodes, after peers_locate(). It fails if a node that is
- * said to be lost is not in the map, or if the authority runs at another address. If an ordinary
- * handover would work, it clears wanted->force. It tells the observer which kind will follow. */
+/* Checks a forced handover between two nodes, after peers_locate(). It fails if a node that is said
+ * to be lost is not in the map, or if the authority runs at another address. If an ordinary
+ * handover would work, it clears wanted->force. It tells the observer whether force is used. */
 int authority_check_force(struct connection *connection, struct kho_node_change *wanted,
                           const struct ops_observer *observer, struct ops_error *error);
 

@@ -4,9 +4,9 @@
 
 #include "client/ops/repair/rebalance.h"
 
-/* Describes `status`, which rebalance_run() or rebalance_commit() has returned for `wanted`.
- * Returns 0 if it is 0. Otherwise it returns the status of `error`, which is more specific than
- * -ENOENT or -EINVAL. It may set rebalance->address_failed. */
+/* Describes `status`, the result of rebalance_run() or rebalance_commit() for `wanted`, in `error`.
+ * Returns 0 if `status` is 0, and otherwise error->status, which may be a more specific code than
+ * `status`. It may set rebalance->address_failed. */
 int change_error_describe(struct rebalance *rebalance, const struct kho_node_change *wanted,
                           int status, struct ops_error *error);
 

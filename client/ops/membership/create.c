@@ -21,7 +21,7 @@ static int fail(struct ops_error *error, int status, const char *message)
     return ops_fail(error, status, "cannot create the cluster: %s", cause(status, message));
 }
 
-/* Completes the plan with options that have only the certificate. The caller destroys them. */
+/* Sets the plan's addresses and certificate options. The caller destroys *ret_options. */
 static int complete_plan(const struct target *target, struct kho_cluster_plan *plan,
                          struct kho_options **ret_options, struct ops_error *error)
 {
@@ -81,8 +81,8 @@ int cluster_initialise(const struct target *target, struct kho_cluster_plan plan
     return rc == 0 ? creation.result : fail(error, rc, NULL);
 }
 
-/* Returns how many zones a partition can lose in the worst case, if it can lose `spare` replicas.
- */
+/* Returns how many zones may fail, in the worst case, without the partition losing more than
+ * `spare` replicas. */
 static unsigned zone_failures_tolerated(const struct preview *preview,
                                         const struct kho_map_partition *partition, unsigned spare)
 {

@@ -7,7 +7,7 @@
 
 #include "client/ops/repair/rebalance.h"
 
-/* Fails with OPS_EUSAGE if no map can contain the address "HOST:PORT". */
+/* Fails with OPS_EUSAGE if `text` is not a HOST:PORT that is allowed in a cluster map. */
 int node_address_check(const char *text, struct ops_error *error);
 /* Warns if the address is a host name that probably works only on this machine. */
 void node_address_warn(struct kho *client, const char *address,

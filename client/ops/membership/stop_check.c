@@ -1,5 +1,5 @@
-/* stop_check.c: see stop_check.h. A node does not notice that an idle disk hangs, so its own report
- * is not enough. */
+/* stop_check.c: see stop_check.h. The check makes a test write (the probe), because a node notices
+ * a hanging disk only when it uses the disk. */
 #include "client/ops/membership/stop_check.h"
 
 #include <stdlib.h>
@@ -45,9 +45,9 @@ static uint64_t writes_committed(const struct snapshot_node *node)
                         : 0;
 }
 
-/* Surveys the nodes again. Lists in check->unproven the remaining nodes that claim to accept
- * writes, but have committed none since `before`. Clears that list if the quorums hold without
- * those nodes, or if kho_flush() has succeeded, which shows that all replicas have the probe. */
+/* Queries the nodes again. Lists in check->unproven the nodes that will keep running and claim to
+ * accept writes, but have committed none since `before`. Clears the list if the quorums do not need
+ * those nodes, or if kho_flush() has confirmed that all replicas have the test write. */
 static int find_unproven(struct stop_check *check, const struct snapshot *before)
 {
     struct snapshot *without = NULL;
@@ -71,7 +71,7 @@ static int find_unproven(struct stop_check *check, const struct snapshot *before
     return rc;
 }
 
-/* Probes, and waits until enough nodes have committed the probe, or until the deadline. */
+/* Makes a test write, and waits until enough nodes have committed it, or until the deadline. */
 static int prove_writes(struct stop_check *check)
 {
     struct connection *connection = check->connection;

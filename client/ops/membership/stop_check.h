@@ -1,5 +1,5 @@
 /* stop_check.h: finds out whether every partition would still have its quorums if some nodes
- * stopped. It writes only the probe, and reserves nothing. */
+ * stopped. It writes only test records, and does not keep others from stopping nodes. */
 #ifndef KHO_CLIENT_OPS_MEMBERSHIP_STOP_CHECK_H
 #define KHO_CLIENT_OPS_MEMBERSHIP_STOP_CHECK_H
 

@@ -40,13 +40,13 @@ struct mirror {
     struct ops_error *error;
     struct side source, target;
     struct mirror_claim claim;
-    bool holding;                        /* this process is the stored state's holder */
+    bool holding;                        /* the stored state names this process as its owner */
     struct kho_collection_info settings; /* the settings of the source collection */
     uint32_t named_id;           /* id of the target's collection with the mirrored name, or 0 */
     uint32_t empty_id;           /* id of the staging collection while it is known to be empty */
     uint64_t checked_epoch;      /* epoch of the target's map when check_target() last passed */
     double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
-    /* The side of the latest call, which a failure is blamed on. */
+    /* The cluster that was called last. An error message names this cluster. */
     const struct side *calling;
     int failure;      /* the error that was reported last; 0 if a page has been copied since */
     double failing_s; /* when the failures began */
@@ -99,7 +99,7 @@ static bool recover(struct mirror *mirror, int status)
     return true;
 }
 
-/* Returns the side's cluster, and records the side so that a failure can name it. */
+/* Returns the connection to `side`, and remembers `side` for use in error messages. */
 static struct remote *call(struct mirror *mirror, struct side *side)
 {
     mirror->calling = side;
@@ -167,7 +167,7 @@ static int inspect_source(struct mirror *mirror)
     return 0;
 }
 
-/* Checks that the name in the target is free or belongs to the mirror's own copy. */
+/* Checks that the target has no collection of this name, unless it is the mirror's own copy. */
 static int inspect_target(struct mirror *mirror)
 {
     struct mirror_state *state = &mirror->claim.state;
@@ -209,7 +209,7 @@ static int check_target(struct mirror *mirror)
     return rc;
 }
 
-/* Abandons the cursor, and the staging collection that it may belong to. */
+/* Prepares a new full copy: drops any staging collection, picks a new name, resets the cursor. */
 static int plan_staging(struct mirror *mirror)
 {
     struct mirror_state *state = &mirror->claim.state;
@@ -248,7 +248,7 @@ static int create_staging(struct mirror *mirror)
     return save(mirror);
 }
 
-/* Gives the name to the staging collection, which is complete. The cursor is stored first, so that
+/* Renames the complete staging collection to the mirrored name. The cursor is stored first, so that
  * it is valid whichever name the collection has after a crash. */
 static int publish_staging(struct mirror *mirror)
 {
@@ -273,9 +273,9 @@ static int publish_staging(struct mirror *mirror)
 
 /* --- Following the feed ----------------------------------------------------------------------- */
 
-/* Stores the state and inspects the source when these are due. It runs before every write to the
- * copy, so that a process stops writing soon after another one has become the holder.
- */
+/* Saves the mirror's state and rereads the source's settings, if they are due. It runs before every
+ * write to the copy, so that this process stops soon after another one has taken over the
+ * mirror. */
 static int heartbeat(struct mirror *mirror)
 {
     int rc = supervise(mirror);
@@ -375,7 +375,7 @@ static bool can_resume(const struct mirror *mirror)
            memcmp(&state->cursor, &start, sizeof start) != 0;
 }
 
-/* Connects, and becomes the holder of a state that names an existing collection to write to. */
+/* Connects to both clusters, takes over the stored state, and ensures that the copy exists. */
 static int prepare(struct mirror *mirror)
 {
     struct mirror_state *state = &mirror->claim.state;
@@ -417,7 +417,7 @@ static int follow_feed(struct mirror *mirror)
     return rc;
 }
 
-/* Follows the feed. Returns 0 if the copy has caught up with --once, else why the mirror ends. */
+/* Follows the feed. Returns 0 once a --once mirror has caught up, or the error that ends it. */
 static int follow(struct mirror *mirror)
 {
     int rc;

@@ -10,7 +10,7 @@ enum mirror_event_kind {
     MIRROR_RESUMED,   /* a page has been copied after such a failure */
     MIRROR_RESTARTED, /* the feed cannot continue, so a new copy is needed */
     MIRROR_FILLING,   /* all records are being copied to the collection `staging` */
-    MIRROR_FILLED     /* `staging` has taken the name; `replaced_id` is its former owner, or 0 */
+    MIRROR_FILLED     /* `staging` was renamed; `replaced_id` is the collection it replaced, or 0 */
 };
 
 struct mirror_event {

@@ -106,7 +106,7 @@ static int state_read(struct mirror_claim *claim, struct mirror_state *ret_state
     return 0;
 }
 
-/* Replaces the version that this process knows with `text`, or deletes it if that is NULL. */
+/* Stores `text` as the state (NULL deletes it), if the stored version is still claim->version. */
 static int state_write(struct mirror_claim *claim, const char *text)
 {
     const struct kho_item item = {.value = text,
@@ -133,8 +133,8 @@ void mirror_claim_init(struct mirror_claim *claim, struct remote *target, const 
              (uint32_t)remote_random_id());
 }
 
-/* Returns true if the state has a holder other than this process that may still be running. A
- * holder on this machine is looked up, so that a restart after a crash does not have to wait. */
+/* Returns true if the state belongs to another process that may still be running. On the same
+ * machine, its pid is checked, so that a restart after a crash does not have to wait. */
 static bool has_rival(const struct mirror_claim *claim)
 {
     const char *holder = claim->state.holder;
@@ -149,7 +149,7 @@ static bool has_rival(const struct mirror_claim *claim)
 
 int mirror_claim_load(struct mirror_claim *claim)
 {
-    /* Between two heartbeats, a holder can spend one deadline on a page and one on the state. */
+    /* Between two saves of the state, a running mirror may spend up to two call deadlines. */
     double patience_s = 2.0 * (claim->target->connection->deadline_ms + MIRROR_HEARTBEAT_MS) / 1000;
     int rc = state_read(claim, &claim->state, &claim->version);
     const struct kho_version first = claim->version;
@@ -179,8 +179,8 @@ static int create_collection(struct mirror_claim *claim)
     return remote_find(claim->target, STATE_COLLECTION, &found);
 }
 
-/* Like state_write(). The stored version may also be that of an earlier write of this process,
- * which had ended in doubt. The write is then repeated on top of that one. */
+/* Like state_write(), but retries if the stored version has changed only through this process's own
+ * earlier write, whose outcome was unknown. Returns -EBUSY if another process changed it. */
 static int write_as_holder(struct mirror_claim *claim, const char *text)
 {
     int rc = claim->version.counter == 0 ? create_collection(claim) : 0;

@@ -29,7 +29,7 @@ struct mirror_state {
     struct kho_collection_info settings;
 };
 
-/* One process's access to the state. */
+/* The handle through which one process reads and writes the stored state of a mirror. */
 struct mirror_claim {
     struct remote *target;
     const char *name;

@@ -86,7 +86,7 @@ static struct cert_file issuer_file(const char *name, const struct issuer *issue
     return (struct cert_file){.name = name, .key = issuer->key, .certificate = issuer->certificate};
 }
 
-/* Makes a new root the issuer, and appends it to the roots. */
+/* Creates a new root certificate and key, uses them for issuing, and adds the root to ca.pem. */
 static int add_root(struct ca *ca, uint32_t lifetime_s, struct ops_error *error)
 {
     struct issuer old = ca->issuer, *issuer = &ca->issuer;
@@ -432,7 +432,7 @@ static int make_party_directory(const struct ca *ca, const struct ca_request *re
                        : cert_directory_make(party_directory(ca, request, ret_path), error);
 }
 
-/* Returns the certificate that a request asks for, or NULL. Without a key, it always fails. */
+/* Creates the requested certificate for `key`. Returns NULL on failure, or if `key` is NULL. */
 static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_PKEY *key,
                      struct principal *ret_principal)
 {
@@ -565,7 +565,7 @@ int ca_drop_old(struct ca *ca, struct ops_error *error)
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
-    /* Save the old roots: an admin needs them to connect while the map's signer has an old root. */
+    /* Save the old roots. An admin needs them while the map is still signed under one of them. */
     const struct cert_file old = {.name = CA_OLD_ROOTS, .bundle = ca->roots};
     if (sk_X509_num(ca->roots) > 0)
         status = cert_files_write(ca->directory, &old, 1, error);

@@ -63,7 +63,7 @@ int ca_issue(const struct ca *ca, const struct ca_request *request,
              const struct ops_observer *observer, struct ca_issued *ret_issued,
              struct ops_error *error);
 
-/* Creates a CA and a party's ROLE/NAME with the default settings, unless they exist. */
+/* Creates the CA and the certificate in its subdirectory ROLE/NAME, unless they exist. */
 int ca_ensure(const char *directory, enum kho_role role, const char *name,
               const struct ops_observer *observer, struct ops_error *error);
 
@@ -77,11 +77,11 @@ int ca_drop_old(struct ca *ca, struct ops_error *error);
 
 /* The functions below need neither an open CA nor its key. */
 
-/* Finds the CA's directory in which a certificate or a certificate directory lies. */
+/* Finds the CA directory that contains `path`, a certificate or a certificate directory. */
 bool ca_find(const char *path, struct cert_path *ret_directory);
 /* Returns true if one of the roots in the directory's ca.pem has signed the certificate. */
 bool ca_has_signed(const char *directory, const char *path);
-/* Appends the path of each copy of a party's certificates, in the order of expiry. */
+/* Appends the paths of all certificates in issued/ for this role and name, sorted by expiry. */
 int ca_list_copies(const char *directory, enum kho_role role, const char *name,
                    struct path_list *copies, struct ops_error *error);
 

@@ -3,7 +3,7 @@
  *
  * A change that the map already contains succeeds, so an interrupted command can be run again. The
  * exception is the removal of a grant or an auditor that does not exist. It fails with
- * KHO_ENOTFOUND, because a mistyped name must not look like the end of an access. */
+ * KHO_ENOTFOUND, because a mistyped name must not look as if access had been removed. */
 #ifndef KHO_CLIENT_OPS_POLICY_POLICY_H
 #define KHO_CLIENT_OPS_POLICY_POLICY_H
 

@@ -119,7 +119,7 @@ int revoker_revoke(const struct revoker *revoker, const char *path,
     struct cert_path ca;
     *ret_revocation = (struct revocation){0};
     int rc = credentials_read_issued(revoker->own, path, principal, cause);
-    /* Ask the CA whether it has dropped the root, because the admin's ca.pem may be outdated. */
+    /* Check the CA's own ca.pem for the root, because the admin's copy may be outdated. */
     if (rc == KHO_ECERTISSUER && ca_find(path, &ca) && !ca_has_signed(ca.text, path))
         ret_revocation->skipped = "its root is no longer in the CA's ca.pem";
     else if (rc != 0)

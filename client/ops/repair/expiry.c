@@ -40,8 +40,8 @@ static void note_error(struct expiry *expiry, int status)
 
 /* --- The policy ------------------------------------------------------------------------------- */
 
-/* Returns the settings of the first collection to examine whose id is at least `id`, or NULL. They
- * are valid until the client's next step. */
+/* Returns the first collection with an id >= `id` that this pass must scan for expired records, or
+ * NULL. The result is valid until the client next runs. */
 static const struct kho_collection_info *find_collection(struct expiry *expiry, uint32_t id)
 {
     struct kho_cluster_info info;
@@ -84,7 +84,7 @@ static uint64_t pause_ms(const struct expiry *expiry)
                    expiry->page_bytes * 1000 / rate);
 }
 
-/* Ends a page. A status other than 0 also ends the collection. */
+/* Finishes a page of the scan. After an error, the rest of the collection is skipped. */
 static void page_end(struct expiry *expiry, int status)
 {
     expiry->call = 0;
@@ -154,7 +154,7 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
     struct expiry *expiry = arg;
     const struct kho_collection_info *settings = find_collection(expiry, expiry->collection);
     (void)client;
-    /* The collection may have been dropped or renamed, or have lost its policy. */
+    /* The collection may have been dropped or renamed, or its expiry may have been turned off. */
     bool wanted = settings != NULL && settings->id == expiry->collection &&
                   strcmp(settings->name, expiry->name) == 0;
     expiry->scan_ended = done != 0 || !wanted;

@@ -1,7 +1,7 @@
 /* expiry.h: a pass that deletes the expired records of all collections that have a retention or
  * allow expiry times. It runs on the connection's event loop, beside the owner's other calls.
  *
- * Each delete is on condition of the version that was found to be expired (R8), so a record that is
+ * Each delete applies only if the record still has the expired version (R8), so a record that is
  * written meanwhile stays. A pass may therefore be interrupted, and several may run at once. */
 #ifndef KHO_CLIENT_OPS_REPAIR_EXPIRY_H
 #define KHO_CLIENT_OPS_REPAIR_EXPIRY_H
@@ -26,7 +26,7 @@ struct expiry {
     const char *only;          /* the one collection to examine, or NULL for all; borrowed */
     uint64_t bytes_per_second; /* as in struct kho_repair_options */
     bool dry_run;              /* count the expired records, but delete none */
-    /* Runs after each page, and at the end of the pass, when `idle` is set. */
+    /* Is called after each page, and once more when the pass has ended and `idle` is true. */
     void (*report)(struct expiry *expiry);
     void *owner;
 

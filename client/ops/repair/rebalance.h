@@ -19,7 +19,7 @@ struct rebalance {
     uint64_t copied_records, copied_bytes; /* totals of all rounds */
     uint64_t rounds;     /* each round moves some of the partitions; see rebalance.c */
     bool unchanged;      /* set by rebalance_run() if the map already contained the whole change */
-    bool address_failed; /* the error is that of the new address, not of a node in the map */
+    bool address_failed; /* the error came from connecting to the change's new address */
 
     kho_call_id call; /* the repair in flight, for kho_cancel() */
     struct waited_status waited;

@@ -18,8 +18,8 @@ struct export_options {
     bool ordered;                 /* use a listing, whose order is repeatable, instead of a scan */
     uint64_t memory;              /* the memory limit of the scan; 0 for the default */
     struct keyring keyring;       /* if it is not empty, the output is encrypted */
-    /* Receives each record that is omitted. The status is OPS_EFAILED if the format cannot hold its
-     * value, and otherwise that of its read. */
+    /* Is called for each omitted record. failure->status is OPS_EFAILED if the format cannot hold
+     * the value, and otherwise the error from reading the record. */
     void (*failed)(void *arg, const struct ops_error *failure);
     void *arg;
     const struct ops_observer *observer;

@@ -215,8 +215,8 @@ static void send_current(struct import *im)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-/* Counts and reports a duplicate key. `other` is "an earlier" or "a later": the position of the
- * other record with this key, relative to the current one. */
+/* Counts and reports a duplicate key. `other` is the text "an earlier" or "a later", and says where
+ * the other record with this key is in the file. */
 static void count_duplicate(struct import *im, const char *other)
 {
     struct key_text key;
@@ -390,8 +390,8 @@ static void readable_cb(uv_poll_t *poll, int status, int events)
     advance(im);
 }
 
-/* Sets up polling. libuv refuses to poll input that is always readable, so that is read like a
- * file. */
+/* Sets up polling of the input. If libuv cannot poll it because it is always readable, it is read
+ * like a regular file. */
 static void open_source(struct import *im)
 {
     if (im->looked_ahead)

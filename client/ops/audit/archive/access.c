@@ -72,7 +72,7 @@ static uint64_t distance_ms(const struct access *access, uint64_t time_ms)
                                      : time_ms - kho_min(time_ms, access->until_ms);
 }
 
-/* Returns true if `entry` is what another replica has logged for the same step of `access`. */
+/* Returns true if `entry` is another replica's log entry for the same action as `access`. */
 static bool is_same_step(const struct access *access, const struct access *entry)
 {
     if (entry->action != access->action || entry->action == AUDIT_ACTION_READ ||
@@ -97,7 +97,7 @@ static bool is_query_of(const struct access *access, const struct access *entry)
                                                  : !has_source(access, entry->sources[0]);
 }
 
-/* Returns the access nearest in time for which `accepts` allows the entry at `at`, or NULL. */
+/* Returns the access that is nearest in time to accesses[at] and passes `accepts`, or NULL. */
 static struct access *partner_find(struct access *accesses, size_t at, size_t end,
                                    bool (*accepts)(const struct access *, const struct access *))
 {

@@ -14,15 +14,14 @@ struct access {
     uint64_t time_ms, until_ms; /* the times of the first and the last entry */
     uint64_t place;             /* the position of the first entry in the archive */
     uint64_t entries;
-    /* These are interned, so equal contents have equal addresses. `client` is the body of a CLIENT
-     * entry, or NULL. `text` is that of an event, or NULL. Both come from a node, and must be
-     * escaped. */
+    /* `client` is the body of a CLIENT entry, and `text` is the body of an event. Either may be
+     * NULL. Equal contents share one copy. Both come from a node, so escape them for output. */
     const struct crypto_bytes *client, *text;
     uint32_t collection;
     struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
     struct kho_version version;         /* zero unless the action stores a record */
     uint8_t kind, action, outcome;      /* see proto/audit.h; a node may send any outcome */
-    bool uncertain;                     /* its group may not be the one searched for */
+    bool uncertain;                     /* the entry may belong to another group of keys */
     bool unverified;                    /* its block is not signed with the node's key */
     uint8_t source_count;
     struct access_source {

@@ -70,7 +70,7 @@ int chain_extend(struct chain *chain, const struct crypto *crypto, const struct 
     memcpy(chain->hash, hash, sizeof hash);
     chain->sequence = item->header.sequence;
     chain->time_ms = item_time_ms(item, 0);
-    /* A fork reuses sequence numbers, and this block must not count as committed yet. */
+    /* Sequence numbers can repeat after a fork, so keep `committed` below this new block. */
     chain->committed = kho_min(chain->committed, chain->sequence - 1);
     if ((item->flaws & FLAWS_BROKEN) != 0 && chain->breaks < UINT32_MAX)
         chain->breaks++;

@@ -19,14 +19,14 @@ struct gap_text {
     char text[320];
 };
 
-/* Judges the block of an item, of which the caller has set `block` and `header`. Sets the other
- * members, and makes the block the chain's last one, even if it has flaws. Returns 0 or -ENOMEM. */
+/* Checks item->block against the chain, and makes it the chain's last block even if it has flaws.
+ * The caller sets `block` and `header`, and this function sets the rest. Returns 0 or -ENOMEM. */
 int chain_extend(struct chain *chain, const struct crypto *crypto, const struct kho_id *cluster,
                  const struct maps *maps, struct item *item);
 
 /* Returns how many blocks have ever broken a chain, including those that have expired. */
 uint64_t archive_breaks(const struct checkpoint *head);
-/* Returns the gap of an item. `head` supplies the node's name. */
+/* Describes the flaws of an archived block as a gap. `head` supplies the node's name. */
 struct gap gap_of(const struct checkpoint *head, const struct item *item);
 /* Returns true if the node has left the cluster, and the archive has no block of this chain. */
 static inline bool chain_is_uncollected(const struct chain *chain)
@@ -38,7 +38,7 @@ static inline bool chain_is_uncollected(const struct chain *chain)
 bool gap_of_chain(const struct checkpoint *head, const struct chain *chain, struct gap *ret_gap);
 /* Returns the stable name of the gap's most serious flaw, such as "hole". */
 const char *gap_kind(const struct gap *gap);
-/* Returns a sentence that names the node, the shard, the block and that flaw. */
+/* Returns a sentence that names the gap's node, shard, block and most serious flaw. */
 const char *gap_describe(const struct gap *gap, struct gap_text *text);
 
 struct utc_text {

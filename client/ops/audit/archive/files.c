@@ -97,8 +97,8 @@ int archive_read_maps(const char *dir, const struct checkpoint *head, const stru
     return status;
 }
 
-/* Reads the head again. Returns a checkpoint with only its `first_volume` and `volume`, or with
- * those of `head` if the file is unreadable or is not this archive's. */
+/* Returns a checkpoint with only `first_volume` and `volume` set. They come from the file `head` as
+ * it is now, or from the argument `head` if that file is unreadable or from another archive. */
 static struct checkpoint current_volumes(const char *dir, const struct checkpoint *head,
                                          const struct archive_owner *owner)
 {

@@ -44,8 +44,8 @@ struct archive_owner {
 int archive_map_volume(const char *dir, const struct checkpoint *head,
                        const struct archive_owner *owner, uint32_t number,
                        struct crypto_bytes *ret_volume);
-/* Returns true if blocks follow the volume that the head names as the last one. No crash leaves
- * that state, so the head has been replaced with an older one. */
+/* Returns true if the volume after head->volume has blocks, and the file `head` does not list it. A
+ * crash cannot cause that, so somebody has replaced the file with an older version. */
 bool archive_head_is_outdated(const char *dir, const struct checkpoint *head,
                               const struct archive_owner *owner);
 

@@ -135,14 +135,14 @@ int checkpoint_verify(const struct crypto *crypto, struct crypto_bytes bytes,
 int checkpoint_sign(const struct checkpoint *checkpoint, const struct crypto *crypto,
                     uint8_t **ret_bytes, size_t *ret_len);
 void checkpoint_fini(struct checkpoint *checkpoint);
-/* Resets each collected_ms that is over a minute after `now_ms` to 0. Its clock was ahead by an
- * unknown amount, so such a time says nothing about which entries the archive has. */
+/* Resets each chain's collected_ms to 0 if it is over a minute after `now_ms`. Such a time came
+ * from a clock that was ahead, so it does not show which entries the archive has. */
 void checkpoint_forget_future(struct checkpoint *checkpoint, uint64_t now_ms);
 
 /* Returns a shard's chain, or NULL. */
 struct chain *checkpoint_find(const struct checkpoint *checkpoint, const struct kho_id *incarnation,
                               uint16_t shard);
-/* Returns a shard's chain, and adds it if necessary. That moves the other chains in memory. */
+/* Returns a shard's chain, and adds it if necessary. Adding invalidates pointers to chains. */
 struct chain *checkpoint_chain(struct checkpoint *checkpoint, const struct kho_id *incarnation,
                                uint16_t shard);
 

@@ -59,8 +59,8 @@ static inline bool periods_overlap(struct period a, struct period b)
     return a.from_ms <= b.until_ms && b.from_ms <= a.until_ms;
 }
 
-/* `group` is a tag from audit_group_tag(), or 0. Returns an odd number that stands for that group,
- * or for the tag 0 an even number that stands for the collection. */
+/* Returns the value for a row's `owner` field: an odd number derived from `group` (a hash from
+ * audit_group_tag()), or an even number derived from `collection` if `group` is 0. */
 static inline uint32_t index_owner(uint32_t collection, uint32_t group)
 {
     return group != 0 ? group | 1 : collection << 1;

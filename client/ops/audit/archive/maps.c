@@ -34,7 +34,7 @@ static bool maps_have_id(const struct maps *maps, uint32_t id)
     return false;
 }
 
-/* Begins or ends a period without auditing. Returns true if it has done either. */
+/* Records when the collection's auditing was turned off or on. Returns true if it has changed. */
 static bool setting_add(struct maps *maps, const struct map_collection *collection,
                         uint64_t time_ms)
 {

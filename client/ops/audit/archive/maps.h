@@ -33,9 +33,9 @@ struct maps {
 
 /* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new. */
 bool maps_add(struct maps *maps, const struct map *map);
-/* Adds the committed maps of the file `maps`. If `crypto` is not NULL, an admin must have signed
- * each, and they must be those that `head` names. Returns 0, -ENOMEM, KHO_ECHECKSUM if the file has
- * been changed, or the error of a signature. The maps that are valid are added in any case. */
+/* Adds the committed maps in `file` to `maps`. If `crypto` is not NULL, each needs an admin's
+ * signature, and together they must match head->maps_hash. Returns 0, -ENOMEM, KHO_ECHECKSUM for a
+ * changed file, or a signature error. Valid maps are added even after an error. */
 int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoint *head,
               const struct crypto *crypto);
 bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,

@@ -95,7 +95,7 @@ static bool row_matches(const struct index_row *row, const struct search_target 
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
     if (row->bucket != BUCKET_WIDE && row->bucket != target->partition)
         return false;
-    if (!row->is_range) /* Other groups' rows match too, because other_groups_drop() needs them. */
+    if (!row->is_range) /* Also accept other groups' rows, for other_groups_drop(). */
         return target->is_group ? tagged || in_collection
                                 : row->key == (uint32_t)target->first.high;
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
@@ -388,8 +388,8 @@ static int by_fingerprint(const void *left, const void *right)
                                         : compare_numbers(a->place, b->place);
 }
 
-/* Clears `uncertain` in each untagged entry whose fingerprint also has a tagged entry. Drops the
- * entries outside the period, and the duplicates of an entry that several targets have found. */
+/* Clears `uncertain` in an entry if another entry with the same key fingerprint is certain. Drops
+ * the entries outside the searched period, and any entry that was found twice. */
 static void entries_filter(struct search *search)
 {
     struct access *all = search->accesses, previous = {0};

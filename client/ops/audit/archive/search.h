@@ -19,7 +19,7 @@ struct search {
     /* The events that turned the collection's auditing off or on, up to the end of the period. */
     struct access *notes;
     size_t note_count;
-    /* The unaudited periods that overlap the search. Unlike `notes`, they never expire. */
+    /* Periods without auditing that overlap `period`. The archive keeps these forever. */
     struct unaudited_period *unaudited;
     size_t unaudited_count;
     struct gap *gaps; /* the gaps that overlap the period */

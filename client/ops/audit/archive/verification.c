@@ -83,7 +83,7 @@ static void chain_compare(struct replay *replay, const struct chain *signed_chai
     chain_changed(replay, signed_chain->node, signed_chain->shard, sequence, message.text);
 }
 
-/* Compares the replayed state with the checkpoint that has ended its volume. */
+/* Compares the replayed state with `end`, the checkpoint signed at the end of the volume. */
 static void checkpoint_compare(struct replay *replay, const struct checkpoint *end)
 {
     const struct checkpoint *state = &replay->state;

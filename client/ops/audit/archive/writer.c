@@ -36,7 +36,7 @@ static int failed(struct writer *writer, int status, const char *problem)
     return status;
 }
 
-/* Returns true if this auditor is the signer. It compares names, as a renewal changes the key. */
+/* Returns true if this auditor is the signer. Names are compared, because keys get renewed. */
 static bool is_own(const struct writer *writer, const struct principal *signer)
 {
     return strcmp(signer->name, writer->crypto->self.name) == 0;
@@ -91,7 +91,7 @@ static int head_write(struct writer *writer)
     return status == 0 ? sync_fd(writer->dir_fd) : status;
 }
 
-/* Returns false if the open volume no longer has its name. Writes to it would still succeed. */
+/* Returns false if the open volume's file was removed or replaced. Writes would not detect that. */
 static bool volume_is_in_place(const struct writer *writer)
 {
     struct path path;
@@ -352,9 +352,9 @@ int writer_add_map(struct writer *writer, const struct map *map)
     return failed(writer, status, "cannot write the file 'maps'");
 }
 
-/* Adds a departed chain for a data directory that no archived map lists. If its map is merely late,
- * writer_add_map() revives the chain. Once there are UNCOLLECTED_MAX such chains, the gap of the
- * last one is extended instead. */
+/* Adds a chain, marked as departed, for a data directory that no archived map lists. If a later map
+ * lists it, writer_add_map() clears the mark. If UNCOLLECTED_MAX such chains exist already, it only
+ * updates the time of the last one. */
 static void directory_add(struct writer *writer, const struct audit_directory *directory)
 {
     struct checkpoint *head = &writer->head;
@@ -377,7 +377,7 @@ static void directory_add(struct writer *writer, const struct audit_directory *d
         chain->time_ms = writer->now_ms;
 }
 
-/* Looks in a block for nodes that have joined and left between two maps that the collector saw. */
+/* Finds nodes in the block's map events that joined and left without the collector noticing. */
 static void directories_add(struct writer *writer, const struct item *item)
 {
     struct audit_entry entry;

@@ -17,7 +17,7 @@ struct writer {
     uint64_t now_ms;
     uint32_t volume_max; /* the size limit of a volume; at most VOLUME_MAX */
 
-    /* The state that the next commit signs. The caller may set the chains' collected_ms. */
+    /* The next commit signs this. The caller may update `collected_ms` in its chains. */
     struct checkpoint head;
     struct maps maps;
     int dir_fd, volume_fd; /* -1 if not open */
@@ -39,15 +39,15 @@ void writer_close(struct writer *writer);
 /* Updates the archive to a signed map that the caller has verified. Each of its shards gets a
  * chain, and the other chains are marked as departed. */
 int writer_add_map(struct writer *writer, const struct map *map);
-/* Judges a block and appends it to the chain at this position, whatever its flaws are. The caller
- * has set the item's `block` and `header`, and this function sets the rest. It adds a departed
- * chain for each unknown data directory that the block names. */
+/* Checks a block and appends it to head.chains[chain], even if it has flaws. The caller has set the
+ * item's `block` and `header`, and this function sets the rest. It adds a departed chain for each
+ * unknown data directory that the block names. */
 int writer_add_block(struct writer *writer, uint32_t chain, struct item *item);
-/* Makes everything durable, and raises the chains' `committed`. */
+/* Makes all appended data durable, and updates the `committed` sequence number of each chain. */
 int writer_commit(struct writer *writer);
 /* Ends the last volume if it began on an earlier day, and removes the volumes that ended more than
- * `retention_s` before `cluster_ms`, which comes from kho_cluster_time(). If either is 0, it
- * removes none. */
+ * `retention_s` before `cluster_ms`, which comes from kho_cluster_time(). If either argument is 0,
+ * no volume is removed. */
 int writer_expire(struct writer *writer, uint32_t retention_s, uint64_t cluster_ms);
 
 #endif
