@@ -1,7 +1,7 @@
 /* backup_job.c: keeps the latest point of each collection younger than an interval.
  *
- * The job runs several rounds per interval, and each backs up the collections that are due. The
- * schedule thus follows from the points themselves, so a restart neither adds nor misses one.
+ * Several times per interval, the job backs up the collections that are due. The times in the
+ * backup files determine the schedule, so a restart neither adds nor misses one.
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
  * and the next round comes early. That pause doubles while the failures last. */
@@ -14,8 +14,8 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 
-/* A point can be incremental only within the collection's --keep-deletes of the previous one. That
- * is one day by default, so the default interval is well below a day. */
+/* An incremental backup must follow the previous backup within the collection's --keep-deletes
+ * period. That is one day by default, so the default interval is well below a day. */
 enum { EVERY_MS = 6 * 3600 * 1000, ROUNDS_PER_INTERVAL = 12, PAUSE_MIN_MS = 100, RETRY_MS = 5000 };
 
 struct schedule {

@@ -2,8 +2,8 @@
  *
  * An option comes from the command line, or else from the file of --config, or else from the
  * environment and kho.conf. SIGHUP reads all of them again. If they are then invalid, the job logs
- * the cause and keeps its settings. Signals only set marks, so everything here runs in the job's
- * own thread, when it calls job_supervise(). */
+ * the cause and keeps its settings. Signal handlers only set flags, so everything here runs in the
+ * job's own thread, when it calls job_supervise(). */
 #include "client/agent/common/job.h"
 
 #include <stdarg.h>

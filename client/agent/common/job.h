@@ -76,8 +76,8 @@ bool job_supervise(struct job *job);
 /* Calls job_supervise() repeatedly for `ms` milliseconds, and returns its last result. It returns
  * early if the job must stop, and after a SIGHUP. */
 bool job_sleep(struct job *job, uint64_t ms);
-/* Like target_from_args() for job->started, but unusable certificate files give OPS_EUSAGE, which
- * prevents a restart. A refused certificate keeps its status, because the clock may be wrong. */
+/* Like target_from_args() for job->started. Unusable certificate files give OPS_EUSAGE, so that
+ * systemd does not restart the job. Other errors are kept, as a wrong clock can cause them. */
 int job_target(const struct job *job, struct target *ret_target, struct ops_error *error);
 /* Connects to the cluster of job->started, and retries until a node returns the map. The caller
  * closes *ret_connection, which becomes job->connections[0]. Returns 0, or else fills in `error`
@@ -85,8 +85,8 @@ int job_target(const struct job *job, struct target *ret_target, struct ops_erro
 int job_connect(struct job *job, struct connection **ret_connection, struct ops_error *error);
 
 /* Reports what the job is doing, or with a negative `status` why it cannot work. `systemctl status`
- * shows the latest report. It is also logged as by logger_event(), except that a failure is not
- * logged again until a report has had another status. */
+ * shows the latest report. It is also logged as by logger_event(), unless it repeats the error
+ * status of the previous report. */
 void job_report(struct job *job, enum log_level level, const char *event, int status, json_t *facts,
                 const char *format, ...) __attribute__((format(printf, 6, 7)));
 

@@ -37,8 +37,8 @@ const struct option_spec args_globals[] = {
     {NULL, NULL, NULL},
 };
 
-/* The settings that choose the cluster, by their rank within one file. "node-config" is the one
- * setting that is not a global option. It names a node's file, whose address is the seed. */
+/* The settings that select the cluster, highest priority first. All are global options except
+ * "node-config", which names a node's configuration file. That node is then used as the seed. */
 static const char *const cluster_choices[] = {"dir", "cluster", "node-config", NULL};
 
 /* The settings of all files. */
@@ -108,7 +108,7 @@ static bool read_node_file(struct args *node, const char *path)
     return config_read(node, path, &format);
 }
 
-/* Uses the node's "listen" address as the seed, which is the default value of "cluster". */
+/* Makes the node's "listen" address the default value of the option "cluster". */
 static bool add_seed(struct args *args, const struct args *node, const char *source)
 {
     const char *listen = args_flag(node, "listen") ? args_text(node, "listen") : "127.0.0.1";
@@ -134,8 +134,8 @@ static bool add_own_node(struct args *args, const struct args_default *setting)
     return good;
 }
 
-/* Returns true if the file belongs to a real node. Installing kho creates the file on every
- * machine, but not the data directory that it names. */
+/* Returns true if the data directory named in a node's configuration file exists. The file alone
+ * proves nothing, because installing kho creates it on every machine. */
 static bool node_exists(const struct args *args, const char *node_file)
 {
     char ignored[ARGS_ERROR_MAX];

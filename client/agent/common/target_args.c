@@ -14,7 +14,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/local_dir.h"
 
-/* Returns true if the current directory holds a local cluster to which not all seeds belong. */
+/* Returns true if ./kho-local holds a local cluster, and some seed is not one of its nodes. */
 static bool differs_from_local(const char *seeds)
 {
     struct address address;
@@ -128,8 +128,7 @@ static int read_etcd_password(const struct args *args, struct target *target,
     return 0;
 }
 
-/* Logs the client's events about its certificate. The daemons report the others in their own way.
- */
+/* Logs libkho's events about the certificate. The jobs report other events themselves. */
 static void event_cb(struct kho *client, const struct kho_event *event, void *arg)
 {
     (void)client, (void)arg;

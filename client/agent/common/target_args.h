@@ -16,7 +16,7 @@ int target_from_args(const struct args *args, struct target *ret_target, struct 
 int target_from_args_at(const struct args *args, const char *seeds, const char *local_dir,
                         struct target *ret_target, struct ops_error *error);
 
-/* The roles that may read the nodes' statistics, and the one that may change the map. */
+/* Role masks: the roles that may read the nodes' statistics, and those that may change the map. */
 #define ROLES_OBSERVING (1u << KHO_ROLE_MONITOR | 1u << KHO_ROLE_AUDITOR | 1u << KHO_ROLE_ADMIN)
 #define ROLES_ADMIN     (1u << KHO_ROLE_ADMIN)
 /* Fails with KHO_EDENIED if `option` names a certificate whose role is not among `roles`. The nodes

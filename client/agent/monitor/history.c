@@ -20,7 +20,7 @@ static void add_latency(uint64_t *buckets, const struct kho_latency *before,
         buckets[i] += increase(before->buckets[i], after->buckets[i]);
 }
 
-/* Adds the durations of a node's requests of one kind to `buckets`. Returns their record count. */
+/* Adds the latencies of one kind of request to `buckets`. Returns the increase in records. */
 static double add_operation(uint64_t *buckets, enum wire_operation kind,
                             const struct wire_metrics *before, const struct wire_metrics *after)
 {
@@ -72,8 +72,8 @@ void history_add(struct history *history, const struct snapshot *before,
         measure(point, before, after, duration_ms);
 }
 
-/* Returns the records per second without the monitor's own. Hedged reads, read repair and lagging
- * replicas make `own_records` inexact, so a difference below a tenth of it counts as 0. */
+/* Returns records per second, without the monitor's own records. `own_records` is inexact due to
+ * hedged reads, read repair and lagging replicas, so a remainder below a tenth of it is 0. */
 static json_t *rate_json(double all_records, uint64_t own_records, uint64_t duration_ms)
 {
     if (duration_ms == 0)

@@ -35,7 +35,7 @@ struct monitor {
     struct snapshot_options options;
     struct target target;
     struct connection *connection; /* NULL until a seed has returned the map */
-    bool reconnected;              /* reconnected since `snapshot`, perhaps to another cluster */
+    bool reconnected;              /* `snapshot` is from an earlier connection */
     struct snapshot *snapshot;     /* the latest one, or NULL */
     uint64_t snapshot_ms;          /* when the monitor began to take `snapshot` */
     struct history history;

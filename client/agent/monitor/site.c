@@ -1,5 +1,5 @@
-/* site.c: see site.h. The age of the data is added to each response, so that a monitor whose
- * snapshots have stopped says so. */
+/* site.c: see site.h. The age of the data is added to each response, so that clients notice if the
+ * monitor has stopped taking snapshots. */
 #include "client/agent/monitor/site.h"
 
 #include <stdlib.h>

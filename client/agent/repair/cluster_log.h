@@ -1,5 +1,5 @@
-/* cluster_log.h: logs how the cluster changes between the checks of the repair job. A job that is
- * not `active` follows the changes, but leaves the logging to the lease holder. */
+/* cluster_log.h: logs how the cluster changes between the checks of the repair job. If `active` is
+ * false, the functions only track the changes, because another repair daemon logs them. */
 #ifndef KHO_CLIENT_AGENT_REPAIR_CLUSTER_LOG_H
 #define KHO_CLIENT_AGENT_REPAIR_CLUSTER_LOG_H
 

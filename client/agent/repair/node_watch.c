@@ -90,9 +90,9 @@ bool node_watch_update(struct node_watch *health, const struct kho_node_status *
     return different;
 }
 
-/* Returns true if the node's zone has other nodes and none of them responds. A node that the daemon
- * has already tried and failed to replace is not counted, because its outage is a separate, earlier
- * event. For example, `node` may be the standby that failed while replacing it. */
+/* Returns true if the node's zone has other nodes and none of them responds. Nodes that the daemon
+ * has already failed to replace are ignored, because they went down in an earlier, separate outage.
+ * For example, `node` may be the standby that was meant to replace one of them. */
 static bool zone_is_unreachable(const struct node_watch *health, const struct watched_node *node)
 {
     size_t others = 0;

@@ -188,8 +188,8 @@ static void on_expiry(struct expiry *expiry)
     record_expiry_ended(&repaird->record, r->status, r->deleted, wall_clock_ms());
 }
 
-/* Starts a pass if one is due. A health check must just have ended, because it supplies the nodes'
- * time. If the pass cannot start or has nothing to do, the next check tries again. */
+/* Starts an expiry pass if one is due. Call it right after a health check, which supplies the
+ * nodes' time. If the pass cannot start or has nothing to do, the next check tries again. */
 static void start_expiry(struct repaird *repaird)
 {
     bool due = repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->expiry.idle &&
@@ -198,7 +198,7 @@ static void start_expiry(struct repaird *repaird)
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
 }
 
-/* Describes why a map change failed. The daemon is an admin, so a denial must come from etcd. */
+/* Describes why a map change failed. KHO_EDENIED must come from etcd: nodes allow an admin. */
 static const char *map_change_error(int status)
 {
     return status == KHO_EDENIED ? ETCD_DENIED : kho_strerror(status);
@@ -313,7 +313,7 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
     } else if (before == ROLE_PASSIVE) {
         job_report(repaird->job, LEVEL_INFO, "taking_over", 0, NULL,
                    "taking over as the active repair daemon");
-        repaird->record = (struct record){0}; /* so that the previous holder's record is replaced */
+        repaird->record = (struct record){0}; /* makes this daemon write its record soon */
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
                 cluster_log_node(repaird->connection->client, &repaird->health.nodes[i]);

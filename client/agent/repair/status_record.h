@@ -3,8 +3,9 @@
  * does no I/O.
  *
  * The record is an ordinary write, so it must be rare. A replica that misses it needs a repair, and
- * a shard that receives it makes repairs yield for a second. The record therefore describes only
- * repairs that found work, and its progress is written only every RECORD_PROGRESS_MS. */
+ * a shard that receives it looks busy, which pauses repairs for a second. The record therefore
+ * describes only repairs that found work, and its progress is written only every
+ * RECORD_PROGRESS_MS. */
 #ifndef KHO_CLIENT_AGENT_REPAIR_STATUS_RECORD_H
 #define KHO_CLIENT_AGENT_REPAIR_STATUS_RECORD_H
 
@@ -19,8 +20,8 @@ struct record {
     bool running;
     int status;                  /* the status of the last repair, whether or not it found work */
     struct repair_record counts; /* the record's counters and times; record_get() adds the rest */
-    /* The two members below are for the caller to set. It sets `written` and `written_ms` after it
-     * has written the record, and clears `written` to have it written again. */
+    /* The caller sets these two after it has stored the record in the cluster. Clearing `written`
+     * requests another write. */
     bool written;
     uint64_t written_ms;
 };
@@ -31,9 +32,9 @@ void record_progress(struct record *record, const struct kho_repair_result *resu
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
 /* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);
-/* Returns true if the record should be written now. `writes_accepted` says whether all responding
- * nodes accept writes. If they do not, the record is only refreshed, and not written after each
- * change. Otherwise each write would cause a repair, and each repair a write. */
+/* Returns true if the record should be written now. If `writes_accepted` is false, some node
+ * refuses writes, and the record is written only every HEALTH_JOB_REFRESH_MS. Otherwise each write
+ * would cause a repair, and each repair would cause another write. */
 bool record_due(const struct record *record, bool writes_accepted, uint64_t now_ms);
 struct repair_record record_get(const struct record *record, const char *holder,
                                 uint64_t now_at_ms);
