@@ -5,8 +5,9 @@
  * what comes back. The server gets the connection before the handshake, so its idle timeout and its
  * limit per address cover handshakes too.
  *
- * Any error closes only its connection. A client that never reads its response could outlast the
- * server's timeout, so a new connection replaces the oldest one if the table is full. */
+ * Any error closes only its connection. A client that never reads its response could keep its
+ * connection beyond the server's timeout, so a new connection replaces the oldest one if the table
+ * is full. */
 #include "client/http/https.h"
 
 #include <errno.h>
@@ -137,7 +138,7 @@ int https_reload(struct https *https, struct ops_error *error)
 
 /* --- One connection --------------------------------------------------------------------------- */
 
-/* Sets the poll() events after an SSL call moved no bytes. Returns true if it can be retried. */
+/* Sets the poll() events after an SSL call moved no bytes. Returns false after a fatal error. */
 static bool wait_for_client(struct relay *relay, int result)
 {
     int error = SSL_get_error(relay->ssl, result);

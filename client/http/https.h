@@ -13,7 +13,7 @@ int https_create(const char *certificate_file, const char *key_file, struct http
 /* Starts the thread, and takes over the listening socket even if that fails. `daemon` must run
  * until https_destroy(). Returns 0 or -errno. */
 int https_start(struct https *https, int listen_fd, struct MHD_Daemon *daemon);
-/* Loads the files again if they have changed. Returns 1 if it has, 0 if they are unchanged, or
+/* Loads the files again if they have changed. Returns 1 after a reload, 0 if they are unchanged, or
  * KHO_ECERTFILES. In that case the old certificate stays in use. Only the thread that has created
  * `https` may call this. */
 int https_reload(struct https *https, struct ops_error *error);

@@ -2,7 +2,7 @@
  *
  * A connection carries one request, whose body is never read. The number of connections, their
  * memory and their idle time are bounded. A client that sends or reads a byte now and then is never
- * idle, so the connection that takes the last free place makes the server close the oldest one. */
+ * idle, so the server closes the oldest connection when it reaches the connection limit. */
 #include "client/http/server.h"
 
 #include <errno.h>
@@ -196,8 +196,8 @@ static bool start_threads(struct http *http, int fd)
     if (http->https != NULL) {
         flags |= MHD_USE_NO_LISTEN_SOCKET;
         of_socket[0].option = MHD_OPTION_END;
-        /* libmicrohttpd 0.9.75 deadlocks if a burst of added connections reaches its limit. The
-         * relay and on_connection() bound their number instead. */
+        /* libmicrohttpd 0.9.75 deadlocks if a burst of added connections reaches its limit. So
+         * https.c and on_connection() limit the connections instead. */
         limit = INT_MAX;
     }
     http->daemon =
