@@ -9,7 +9,7 @@
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/files.h"
 
-/* Returns the chain of the cluster's present shards that is furthest behind, or NULL. */
+/* Returns the chain that was collected least recently, or NULL. Ignores nodes that have left. */
 static const struct chain *slowest_chain(const struct checkpoint *head)
 {
     const struct chain *slowest = NULL;
@@ -78,7 +78,7 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
         print_wrapped(stdout, 0, 2,
                       "The chain of node %s, shard %u has been broken %" PRIu32 " time%s.",
                       chain->node, chain->shard, chain->breaks, plural(chain->breaks));
-    /* Print nothing more for an uncollected chain, because it is already listed as a gap. */
+    /* Skip a shard whose log was never collected, because it is already listed as a gap. */
     if (!chain->departed || chain_is_uncollected(chain) ||
         (chain->collected_ms != 0 && chain->collected_ms < head->expired_ms))
         return;

@@ -12,7 +12,7 @@ void coverage_json(json_t *json, const struct checkpoint *head, const struct gap
 /* Prints the period that the archive covers, and at most `shown_max` of the gaps. */
 void coverage_print(const struct checkpoint *head, const struct gap *gaps, size_t gap_count,
                     size_t shown_max);
-/* Prints why the head or the maps cannot be read, and returns the exit code. */
+/* Prints why the archive's file `head` or `maps` cannot be read, and returns the exit code. */
 int report_unreadable_archive(const char *dir, int status);
 
 #endif

@@ -191,8 +191,8 @@ static void result_print(const struct search *search, bool group)
 
 /* --- The commands ----------------------------------------------------------------------------- */
 
-/* Parses a time in UTC, or a duration before now. With `last`, a date or a time stands for its last
- * millisecond. Returns false after printing an error. */
+/* Parses option `name` as a UTC time or a duration before now. With `last`, it takes the last
+ * millisecond of the given day, minute or second. Returns false after printing an error. */
 static bool time_option(const struct args *args, const char *name, bool last, uint64_t *ret_ms)
 {
     static const struct {

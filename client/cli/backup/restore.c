@@ -10,8 +10,8 @@
 #include "client/ops/copy/remote.h"
 #include "client/ops/erasure/erased.h"
 
-/* Returns false once SIGINT or SIGTERM has arrived. Before the first call, nothing needs cleaning
- * up, so a signal ends the process at once. A second signal always does. */
+/* Returns false once SIGINT or SIGTERM has arrived. The first call installs the signal handlers,
+ * because nothing needs cleaning up before then. Repeating a signal ends the process at once. */
 static bool proceed_cb(void *arg)
 {
     static bool catching;

@@ -49,7 +49,7 @@ static bool parse_switch(const struct args *args, const char *name, const char *
     return true;
 }
 
-/* Reads the options that can be changed later, and stores in *ret_which those that are given. */
+/* Parses the settings that `collection set` can change. *ret_which gets a flag per given one. */
 static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
                            unsigned *ret_which)
 {

@@ -126,7 +126,7 @@ static void report_done(const struct args *args, const struct rebalance *rebalan
     free(after);
 }
 
-/* Prints the warnings about a change, even with --plan. The JSON result must already be set. */
+/* Prints the warnings about a change or its plan. Call it after print_json_result(). */
 static void report_warnings(const struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     struct kho *client = rebalance->connection->client;

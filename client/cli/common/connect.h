@@ -5,7 +5,7 @@
 #include "client/agent/common/target_args.h"
 #include "client/ops/cluster/connection.h"
 
-/* Makes all connections record what may explain the failure of a command. */
+/* Installs hooks that save a connection's errors, so that a failed command can explain them. */
 void connect_init(void);
 
 /* Opens the cluster that the arguments name and waits for its map. The caller closes the

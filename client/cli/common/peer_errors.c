@@ -27,7 +27,7 @@ void peers_save(const struct connection *connection)
 {
     forget_saved();
     if (!connection->opened)
-        return; /* The error of connection_create() has named the seeds. */
+        return; /* connection_create() has already reported the seeds' errors. */
     saved = peers_get(connection->client);
     saved_may_have_moved = peers_may_have_moved(connection);
 }

@@ -8,7 +8,7 @@
 
 /* Saves the peer errors of a connection that is about to close, in place of those saved before. */
 void peers_save(const struct connection *connection);
-/* Keeps the errors from being printed, for a command whose own message has named the cause. */
+/* Stops the saved errors from being printed. Use it if the command has reported the cause. */
 void peers_suppress(void);
 /* Runs after a command has ended with the exit code `code`. If the saved errors can explain that
  * code, it prints them. Before that, it looks for moved nodes if the seeds or the errors suggest

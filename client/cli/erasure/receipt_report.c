@@ -48,7 +48,7 @@ static size_t count_superseded(const struct kho_receipt *receipt)
     return count;
 }
 
-/* Returns the time of the latest statement, or 0 if no shard has signed a boundary. */
+/* Returns the time of the latest statement that a node has signed for the receipt, or 0. */
 static uint64_t receipt_signed_ms(const struct kho_receipt *receipt)
 {
     uint64_t latest_ms = 0;

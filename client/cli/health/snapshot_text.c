@@ -231,8 +231,8 @@ static void add_node_cells(struct table *table, const struct snapshot *snapshot,
     table_add(table, !reachable ? "-" : node->health.safe_to_stop ? "yes" : "no");
 }
 
-/* Returns true if the table fits the screen. A wider one is printed in parts that repeat the first
- * column, which must then be the node's name. */
+/* Returns true if the table of nodes fits the screen. A wider table is printed in several parts
+ * that each repeat the first column, so the caller then puts the node's name first. */
 static bool table_fits(const struct snapshot *snapshot)
 {
     size_t zone = strlen("ZONE"), name = strlen("NODE"), state = strlen("STATE");

@@ -32,7 +32,7 @@ static const struct snapshot *observe(struct observer *observer)
     return observer->snapshot;
 }
 
-/* Returns the status that stands for the snapshot's verdict. */
+/* Converts the snapshot's verdict (healthy, degraded or unavailable) to a status code. */
 static int verdict_status(const struct snapshot *snapshot)
 {
     static const int statuses[] = {

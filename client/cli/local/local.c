@@ -191,7 +191,7 @@ static int check_directory(const struct args *args, const struct local *local)
     return EXIT_USAGE;
 }
 
-/* Tells a user whose machine belongs to another cluster which commands reach the local one. */
+/* If a kho.conf names another cluster, tells the user when commands will use that one instead. */
 static void report_other_cluster(const struct args *args)
 {
     if (args->cluster_file == NULL)

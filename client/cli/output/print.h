@@ -51,7 +51,7 @@ bool print_flush(void);
 void print_json_result(json_t *json, bool pretty);
 /* Adds a member to the JSON result, if the command has set one. Takes ownership of `value`. */
 void print_json_member(const char *name, json_t *value);
-/* Prints the object of one record immediately, on one line. Takes ownership of it. */
+/* Prints a JSON object on one line of stdout at once. Takes ownership of `json`. */
 void print_json_line(json_t *json);
 /* Selects the stream on which print_finish() prints JSON. With NULL, the default, it prints none.
  */
@@ -63,7 +63,7 @@ void print_finish(int code);
 /* Records the text of kho_denial(), which print_finish() adds if the exit code is EXIT_DENIED. NULL
  * is ignored. */
 void print_set_denial(const char *denial);
-/* Records the service's rate limit, which print_finish() adds if the command may have timed out. */
+/* Records the service's rate limit. print_finish() mentions it as a possible cause of timeouts. */
 void print_set_limit(const struct kho_limit *limit);
 /* Reports that an allocation has failed, and ends the process with EXIT_OTHER. */
 void exit_out_of_memory(void);

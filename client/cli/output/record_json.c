@@ -30,7 +30,7 @@ json_t *result_json(const struct kho_result *result, bool is_write)
         json_object_set_new(json, "written_ms",
                             json_integer((json_int_t)(result->version.counter >> 20)));
     }
-    /* With KHO_ECHANGED, the version is the record's current one, whose value was not read. */
+    /* With KHO_ECHANGED, only the record's current version is known, not its length or hash. */
     if (result->version.counter != 0 && result->status != KHO_ECHANGED) {
         hex_encode(result->hash, sizeof result->hash, hash);
         json_object_set_new(json, "length", json_integer((json_int_t)result->value_len));

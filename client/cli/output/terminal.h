@@ -8,8 +8,8 @@
 /* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
 bool print_colored(FILE *file);
 
-/* Collects what is printed on stdout, until print_screen_end() replaces the terminal's content with
- * as much of it as fits above one last line. That function returns false if it omitted lines. */
+/* print_screen_begin() starts to buffer stdout. print_screen_end() clears the terminal, prints what
+ * fits above the last row, and returns false if it had to omit lines. */
 void print_screen_begin(void);
 bool print_screen_end(void);
 

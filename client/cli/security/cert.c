@@ -63,7 +63,7 @@ static int batch_add_list(struct batch *batch, enum kho_role role, const char *l
     return status;
 }
 
-/* Prints what was issued, or appends it to `list` if that is not NULL. */
+/* Prints an issued certificate's details, or appends them to the JSON array `list` if given. */
 static void report_issued(const struct ca_issued *issued, json_t *list)
 {
     const struct principal *party = &issued->principal;
@@ -184,7 +184,7 @@ static int ca_run(const struct args *args)
     return create_ca(args, lifetime_s);
 }
 
-/* Parses what all requests of `kho cert issue` share. Returns false after printing an error. */
+/* Parses the role and options of `kho cert issue`. Returns false after printing an error. */
 static bool parse_request(const struct args *args, struct ca_request *ret_request)
 {
     const char *role = args->words[0];

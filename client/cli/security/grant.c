@@ -24,7 +24,7 @@ static bool parse_service(const char *text, char ret_name[KHO_PRINCIPAL_NAME_MAX
     return true;
 }
 
-/* Parses the grant's --purpose. It ignores a configured default, which is for the admin's calls. */
+/* Parses --purpose from the command line only. A default in kho.conf is not meant for grants. */
 static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_MAX + 1])
 {
     if (!args_given(args, "purpose"))
@@ -91,7 +91,7 @@ static bool parse_until(const char *text, uint64_t *ret_until_s)
     return problem == NULL;
 }
 
-/* Formats the rounded time left with its unit in full, since "3m" could be read as three months. */
+/* Formats the time until `until_s`. Units are spelled out, because "3m" could mean months. */
 static const char *time_left_text(uint64_t until_s, struct small_text *text)
 {
     static const struct {

@@ -11,7 +11,7 @@
 /* The part of a command that needs the cluster. It returns an exit code. */
 typedef int policy_step(const struct args *args, struct connection *connection,
                         struct kho_security_change *change);
-/* Connects, and runs the step. `change` is what the command has parsed so far. */
+/* Connects to the cluster, calls `step` with `change`, and returns an exit code. */
 int policy_run(const struct args *args, policy_step *step, struct kho_security_change *change);
 /* Takes ownership of `members`, adds "changed" and "epoch", and makes it the JSON result. */
 void policy_json_result(const struct connection *connection, json_t *members, bool changed);

@@ -19,8 +19,8 @@ static void print_word(const char *word)
     fputc('\'', stderr);
 }
 
-/* Names the valid certificates that the CA has for the principals of the arguments, and prints the
- * command that revokes them. Returns their files as a JSON list. */
+/* Finds the unrevoked certificates of the principals whose certificates were given as arguments,
+ * and prints the command that revokes them. Returns their paths as a JSON array. */
 static json_t *report_remaining(const struct args *args, struct revoker *revoker)
 {
     static const char *const options[] = {"cluster", "dir", "etcd", "certs"};

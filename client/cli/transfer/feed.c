@@ -50,7 +50,7 @@ struct following {
 
 /* --- The cursor ------------------------------------------------------------------------------- */
 
-/* Makes the first cursor from --from and --part. Returns false after printing an error. */
+/* Initialises the cursor from --from and --part. Returns false after printing an error. */
 static bool cursor_from_options(const struct args *args, struct following *f)
 {
     const char *from = args_text(args, "from"), *text = args_text(args, "part");
@@ -73,7 +73,7 @@ static bool cursor_from_options(const struct args *args, struct following *f)
     return true;
 }
 
-/* Replaces the first cursor with the one in the file, if that exists. Returns an exit code. */
+/* Loads the cursor from its file, if that exists. Returns an exit code. */
 static int cursor_load(struct following *f)
 {
     char line[LINE_SIZE] = {0};
@@ -102,8 +102,8 @@ static int cursor_load(struct following *f)
     return EXIT_USAGE;
 }
 
-/* Stores the cursor, once the output that it covers has left the process. If the output is a file,
- * it is synced first. Returns an exit code. */
+/* Writes the cursor to its file. The caller has flushed stdout. If stdout is a file, it is synced
+ * first, so that the cursor is never ahead of the output. Returns an exit code. */
 static int cursor_store(struct following *f)
 {
     char hex[CURSOR_DIGITS + 1], line[LINE_SIZE];
@@ -196,7 +196,7 @@ static bool may_pass(int status)
 }
 
 /* Prints pages until the feed has caught up, or with `follow` until it is interrupted. Returns an
- * exit code for a failure of the output or the cursor's file, and leaves any other in f->status. */
+ * exit code for output and cursor file errors. Errors of the feed itself go to f->status. */
 static int print_pages(struct following *f, struct connection *connection, struct kho_feed *feed,
                        bool follow)
 {

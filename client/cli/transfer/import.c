@@ -114,7 +114,7 @@ static bool has_delimiter(const struct csv_dialect *dialect)
            (dialect->columns > 1 || dialect->allow_ragged);
 }
 
-/* Shows how a CSV file was read, above all which row was taken for the header and not stored. */
+/* Prints the CSV file's delimiter and key column, and the row that was skipped as its header. */
 static void print_layout(const struct csv_layout *layout)
 {
     enum { SHOWN_MAX = 200 };
