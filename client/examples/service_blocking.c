@@ -139,8 +139,7 @@ static int run(struct kho_blocking *client)
     struct worker workers[THREADS];
     pthread_t threads[THREADS];
     int failures = 0, started = 0;
-    /* The arguments -1, 0, 0 select no key separator, and the default replica count and deadline.
-     */
+    /* -1: no key separator. 0, 0: the default replica count and the default deadline. */
     int error = kho_blocking_collection_create(client, "dossiers", -1, 0, 0);
     if (error != 0 && error != KHO_ECOLLECTIONEXISTS) {
         fprintf(stderr, "collection dossiers: %s\n", kho_strerror(error));

@@ -2,8 +2,9 @@
  *
  *   example_service_epoll --cluster HOST:PORT[,HOST:PORT...]
  *
- * The service creates a collection, and then submits all its readings at once. The client's memory
- * limit is small, so most of them wait in line. The exit code is 0 if every reading was stored. */
+ * The service creates a collection, and then submits 1,000 meter readings at once. The client's
+ * memory limit is small, so most of them must wait. The exit code is 0 if every reading was
+ * stored. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -29,7 +30,7 @@ static void report_failure(struct service *service, int status, const char *deta
 
 static void submit(struct service *service, const struct kho_request *request)
 {
-    /* Unless this fails, one completion follows, even if the request must wait for room. */
+    /* If this succeeds, exactly one completion follows, even if the client's buffer is full. */
     int status = kho_queue_submit(service->queue, request);
     if (status < 0)
         report_failure(service, status, NULL);
@@ -62,7 +63,7 @@ static void handle(struct service *service, const struct kho_completion *complet
     if (completion->tag == TAG_CREATE && (status == 0 || status == KHO_ECOLLECTIONEXISTS)) {
         for (uint64_t number = 1; number <= READINGS; number++)
             submit_reading(service, number);
-    } else if (status == KHO_EBUSY) { /* the reading had to wait, and can be submitted now */
+    } else if (status == KHO_EBUSY) { /* the buffer was full and now has room, so submit again */
         submit_reading(service, completion->tag);
     } else if (status < 0) { /* the request failed as a whole */
         report_failure(service, status, completion->detail);

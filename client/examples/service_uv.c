@@ -218,8 +218,7 @@ static void on_opened(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
     int error = status;
-    /* The arguments -1, 0, 0 select no key separator, and the default replica count and deadline.
-     */
+    /* -1: no key separator. 0, 0: the default replica count and the default deadline. */
     if (status == 0)
         error = kho_collection_create(client, "requests", -1, 0, 0, on_requests_created, service);
     if (error != 0) {
