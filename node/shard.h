@@ -43,8 +43,8 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard);
  * afterwards. */
 void shard_destroy(struct shard *shard);
 
-/* Inspects a whole file "audit-state" without a key. Returns 1 and stores the id of the master key
- * that it needs, or returns KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+/* Reads the master key's id from the contents of the file "audit-state". Returns 1 and sets *ret_id
+ * on success. The errors are KHO_EMALFORMED, KHO_ECHECKSUM and KHO_EVERSION. */
 int shard_audit_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 
 /* Stores the buffers that most file reads and writes use in `ret_areas`, so that a driver can
@@ -59,10 +59,10 @@ enum shard_phase shard_phase(const struct shard *shard);
 /* Reports the progress of recovery: the bytes read so far, and the total to read. */
 void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret_total);
 
-/* Passes in a new connection. The driver has received exactly its HELLO and decoded it with
- * wire_hello_client_decode(). `conn` is below options.connections_max. The shard always responds to
- * the HELLO, and closes the connection if it refuses it. `peer` is the client's verified identity,
- * or NULL if it does not use TLS. It is borrowed for the call. */
+/* Passes in a new connection. The driver has read the HELLO and no further bytes, and decoded it
+ * with wire_hello_client_decode(). `conn` is below options.connections_max. The shard always
+ * responds to the HELLO, and closes the connection if it refuses it. `peer` is the client's
+ * verified identity, or NULL if it does not use TLS. It is borrowed for the call. */
 void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_client *hello,
                     const struct principal *peer, struct kho_now now);
 /* Returns how many bytes the driver should read from the connection at most: 256 KiB, or less while
@@ -89,15 +89,15 @@ void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
 /* Returns true if the shard has a certificate and master keys. */
 bool shard_secured(const struct shard *shard);
 /* Replaces the master keys of an encrypted shard; `keyring` is copied and must not be empty. The
- * shard then writes its envelopes again under the first key, and counts those that remain in the
- * statistic old_key_files. */
+ * shard then encrypts its stored data keys with the first master key. The statistic old_key_files
+ * counts the files that may still need an older one. */
 void shard_set_keyring(struct shard *shard, const struct keyring *keyring);
-/* Finds out which master key the file "manifest" needs, given its contents. Returns 1 and sets
- * *ret_id, or 0 if it is not encrypted. Returns KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION if a
- * shard could not start from it with any key. */
+/* Finds the master key that the file "manifest" needs, given its contents. Returns 1 and sets
+ * *ret_id if the file is encrypted, and returns 0 if it is not. The errors are KHO_EMALFORMED,
+ * KHO_ECHECKSUM and KHO_EVERSION; no key could open such a file. */
 int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Sets the statistics that only the driver knows. They describe the whole node, and clients add up
- * the values of all shards, so the driver reports them to only one. */
+ * the values of all shards, so the driver calls this for only one shard. */
 void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected);
 
 /* Adopts the current map of another shard of this node. The bytes are copied, then checked,
@@ -108,7 +108,7 @@ int shard_map_set(struct shard *shard, const uint8_t *bytes, size_t length, stru
  * out. The shard then responds to the MAP_PUSH requests up to that epoch. A node with one shard
  * need not call this. */
 void shard_map_propagated(struct shard *shard, uint64_t epoch, struct kho_now now);
-/* Returns the current map, or NULL. It is valid until the next input. */
+/* Returns the current map, or NULL. It is valid until the driver passes in the next input. */
 const struct map *shard_map(const struct shard *shard);
 /* Returns the epoch of the current map, or 0. */
 uint64_t shard_epoch(const struct shard *shard);

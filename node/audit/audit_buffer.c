@@ -1,6 +1,6 @@
 /* audit_buffer.c: owns the block that is being filled (audit_buffer.h). A block ends when it is
- * full, when the log takes the batch, or when the wall clock jumps further than an entry can
- * express. */
+ * full, when the log takes the batch, or when the wall clock jumps too far for an entry's 32-bit
+ * time offset. */
 #include "node/audit/audit_buffer.h"
 
 /* Returns the offset at which the entries of the open block must end. */

@@ -30,7 +30,7 @@ struct audit_buffer {
     uint16_t clients;          /* the number of CLIENT entries in the open block */
     uint16_t next_flags;       /* the flags of the next block to open */
     uint32_t entry_offset;     /* where the last entry starts */
-    uint32_t entry_end;        /* that entry may grow up to this offset; 0 if it cannot grow */
+    uint32_t entry_end;        /* limit for extending that entry; 0 if it cannot be extended */
 };
 
 /* Returns true if entries of `bytes` in total fit, however they are divided into blocks. */
@@ -39,8 +39,8 @@ static inline bool audit_buffer_has_room(const struct audit_buffer *buffer, uint
     return (uint64_t)buffer->batch.len + bytes + AUDIT_BLOCK_OVERHEADS <= AUDIT_BUFFER_BYTES;
 }
 
-/* Makes sure that the open block can take a CLIENT entry, and an entry with this body. Call it
- * before the next two functions, because a client's number is valid only in its block. */
+/* Ensures that the open block has room for a CLIENT entry and an entry with a `body_len`-byte body.
+ * Call it before the next two functions: a client's number is valid only in its block. */
 void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t body_len, struct kho_now now);
 /* Adds a CLIENT entry, and returns its number. */
 uint16_t audit_buffer_add_client(struct audit_buffer *buffer, const struct audit_client *client,
@@ -67,8 +67,8 @@ static inline uint8_t *audit_buffer_extend(struct audit_buffer *buffer, uint32_t
     return batch->data + end - bytes;
 }
 
-/* Closes the open block, and exchanges the buffer's batch with the empty `batch`. Each frame of
- * the result holds a block whose header has only its flags, length, sequence and time. */
+/* Closes the open block, and exchanges the buffer's batch with the empty `batch`. In the blocks
+ * that `batch` receives, only the header's flags, length, sequence and time are set so far. */
 void audit_buffer_swap(struct audit_buffer *buffer, struct audit_batch *batch);
 
 #endif

@@ -31,7 +31,7 @@ enum {
     AUDIT_FRAME_OVERHEAD = AUDIT_FRAME_HEADER + CRYPTO_DIGEST_SIZE
 };
 
-/* The frame began a write, so all earlier frames were durable before it was written. */
+/* This frame is the first of a disk write, so all earlier frames were already durable. */
 #define AUDIT_FRAME_FIRST 1u
 /* Higher sequences and file ids are invalid, so that incrementing them cannot overflow. */
 #define AUDIT_NUMBER_MAX (UINT64_C(1) << 62)
@@ -61,8 +61,8 @@ void audit_frame_encode(const struct shard_options *options, const struct cipher
 bool audit_frame_decode(uint8_t *bytes, struct audit_frame *ret_frame);
 /* Returns true if the checksum of a whole frame matches. */
 bool audit_frame_intact(const struct shard_options *options, const struct audit_frame *frame);
-/* Writes the block of an intact frame, followed by its hash, to `ret_block`. Returns 0,
- * KHO_ECHECKSUM, or KHO_EMALFORMED if it is not the block that the frame announces. */
+/* Decrypts an intact frame, and writes its block and the block's hash to `ret_block`. Returns 0,
+ * KHO_ECHECKSUM, or KHO_EMALFORMED if the block's header does not match the frame's. */
 int audit_frame_open(const struct shard_options *options, const struct cipher_key *key,
                      const struct audit_frame *frame, uint8_t *ret_block);
 

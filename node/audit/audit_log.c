@@ -36,7 +36,7 @@ _Static_assert(FLUSH_BYTES + KHO_FRAME_ENTRIES_MAX * AUDIT_KEY_BYTES_MAX + EVENT
                "the largest request must fit into a batch that is too small to be written");
 
 #define WINDOW_NS (AUDIT_WINDOW_MS * UINT64_C(1000000))
-#define FLUSH_NS  (WINDOW_NS / 2) /* half of the window; the other half is for the write */
+#define FLUSH_NS  (WINDOW_NS / 2) /* the other half of WINDOW_NS is left for the write */
 #define SECOND_NS UINT64_C(1000000000)
 
 static bool is_active(const struct audit_log *log)
@@ -80,7 +80,7 @@ static bool key_is_current(const struct audit_log *log)
     return kho_id_equal(&log->saved.key_id, &log->options->keyring.keys[0].id);
 }
 
-/* Returns true if the durable state file lists the last file, and shows that this process runs. */
+/* Returns true if the durable state file lists the last audit file and has `running` set. */
 static bool file_is_listed(const struct audit_log *log)
 {
     const struct audit_state *state = &log->state;
@@ -129,7 +129,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 {
     if (audit_log_next(log) >= next)
         return true;
-    /* Wait for the lowest requested sequence, because the highest could rise for ever. */
+    /* Wait for the lowest requested sequence, as new requests could keep raising the highest. */
     if (log->awaited <= log->saved.next || next < log->awaited)
         log->awaited = next;
     if (!retry_failing(&log->write_retry))
@@ -169,8 +169,8 @@ static void file_created(struct audit_log *log, uint64_t id)
     log->file_failed = false;
 }
 
-/* Chains, signs and encrypts the blocks of log->writing. Returns 0, or -ENOMEM, after which it may
- * be called again. */
+/* Links the blocks of log->writing into the hash chain, and signs and encrypts them. Returns 0 or
+ * -ENOMEM. After -ENOMEM, the function may be called again. */
 static int batch_sign(struct audit_log *log)
 {
     const struct shard_options *options = log->options;
@@ -271,7 +271,7 @@ static bool file_must_close(const struct audit_log *log)
             state->file_count < AUDIT_FILES_MAX && log->phase == AUDIT_RUNNING);
 }
 
-/* Returns when write_step() has something to do, or UINT64_MAX. */
+/* Returns the time at which write_step() next has work to do, or UINT64_MAX. */
 static uint64_t write_deadline(const struct audit_log *log)
 {
     const struct audit_batch *filling = &log->buffer.batch;
@@ -312,7 +312,7 @@ bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now 
     const struct audit_batch *oldest = log->writing.len > 0 ? &log->writing : &log->buffer.batch;
     bool stalled = oldest->len > 0 && now.mono_ns >= oldest->since_ns + WINDOW_NS &&
                    !KHO_MUTATION(audit_window_ignored);
-    /* Until the state file shows that this process runs, a crash would look like a clean stop. */
+    /* Until the state file has `running` set, a crash would look like a clean stop. */
     return log->phase == AUDIT_RUNNING && log->saved.last_file != 0 && !stalled &&
            audit_buffer_has_room(&log->buffer, keys * AUDIT_KEY_BYTES_MAX + EVENT_RESERVE_BYTES);
 }
@@ -359,7 +359,7 @@ static void activate(struct audit_log *log, struct kho_now now)
          now);
 }
 
-/* The entries that describe one map. */
+/* The context for writing the audit entries that describe one cluster map. */
 struct map_entries {
     struct audit_log *log;
     const struct map *map;
@@ -404,7 +404,7 @@ bool audit_log_noted_off(const struct audit_log *log, const struct map *map, uin
     return log->map.epoch == map->epoch || was_unaudited(log, collection);
 }
 
-/* Returns the most that logging a map can add to the buffer. */
+/* Returns an upper bound on the bytes that logging this map adds to the buffer. */
 static uint32_t map_log_bytes(const struct audit_log *log, const struct map *map)
 {
     uint32_t bytes = EVENT_BYTES_MAX;
@@ -520,7 +520,7 @@ static void file_free(struct audit_log *log, uint32_t index, struct kho_now now)
     log->state_dirty = true;
 }
 
-/* Frees one file. The last one always stays, because recovery looks there for the chain's head. */
+/* Frees one file, but never the last: recovery reads the newest block's hash from it. */
 static void free_step(struct audit_log *log, struct kho_now now)
 {
     const struct audit_state *state = &log->state;
@@ -655,7 +655,7 @@ void audit_log_stop(struct audit_log *log, struct kho_now now)
     log->phase = AUDIT_STOPPING;
 }
 
-/* Counts the state file if it may need an old key. Startup reads it even if auditing is off. */
+/* Counts the state file if it may need an old master key, even if auditing is off. */
 static void encryption_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_saved *saved = &log->saved;

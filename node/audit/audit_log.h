@@ -45,7 +45,7 @@ struct audit_log {
     struct map map;
     uint8_t *map_bytes;
 
-    /* The batch that is being written, and the head of the chain after its signed blocks. */
+    /* The batch being written; its signed length, next sequence to sign, and last signed hash. */
     struct audit_batch writing;
     uint32_t signed_bytes;
     uint64_t signed_next;
@@ -61,7 +61,7 @@ struct audit_log {
     /* Summaries of the state file that is being written, and of the last durable one. */
     struct audit_saved {
         uint64_t next;      /* auditors may read the blocks below this sequence */
-        uint64_t last_file; /* the last file's id; 0 until the state shows that this process runs */
+        uint64_t last_file; /* id of the last audit file; 0 until `running` has been saved */
         /* The master key that the state file may need, or zero. The first write sets this field at
          * its start, because it may replace the file even if it never completes. */
         struct kho_id key_id;
@@ -89,7 +89,7 @@ struct audit_log {
     uint64_t bytes;       /* the total size of the audit files */
     uint64_t freed_bytes; /* the bytes freed since auditing.c last reset this counter */
     uint64_t entries, dropped_blocks;
-    /* The files, and the head of the chain after the durable blocks. */
+    /* The list of audit files, and the sequence and hash of the last durable block. */
     struct audit_state state;
 };
 
@@ -100,7 +100,7 @@ int audit_log_create(const struct shard_options *options, struct shard_env *env,
                      struct audit_log **ret_log);
 /* Frees the log without writing anything. NULL is allowed. */
 void audit_log_destroy(struct audit_log *log);
-/* Starts recovery; see shard_start(). It ends in AUDIT_IDLE or AUDIT_UNUSABLE. */
+/* Starts recovery; see shard_start(). Recovery ends in AUDIT_IDLE or AUDIT_UNUSABLE. */
 void audit_log_start(struct audit_log *log, const struct file_found *files, size_t count);
 void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now);
 /* Starts the writes that are due, and frees files. */
@@ -115,7 +115,7 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats);
 /* --- Writing ---------------------------------------------------------------------------------- */
 
 /* Logs a signed map whose epoch differs from log->map.epoch, and applies its list of auditors. The
- * first one starts the log. If the buffer is full, nothing happens, and the caller must repeat the
+ * first map starts the log. If the buffer is full, nothing happens, and the caller must repeat the
  * call. */
 void audit_log_apply_map(struct audit_log *log, const struct map *map, struct kho_now now);
 /* Returns true if the log has recorded that a collection's auditing is off; until then, its
@@ -132,7 +132,7 @@ bool audit_log_failing(const struct audit_log *log);
  * no entry has waited for the disk for AUDIT_WINDOW_MS. If it is false and the log is not failing,
  * it becomes true after one of the log's ops has completed. */
 bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now now);
-/* Returns the bytes that the log may grow by, or UINT64_MAX if it drops old blocks instead. */
+/* Returns the bytes left below the size limit, or UINT64_MAX if old blocks may be dropped. */
 uint64_t audit_log_space(const struct audit_log *log);
 
 /* --- Reading ---------------------------------------------------------------------------------- */
@@ -148,9 +148,9 @@ uint64_t audit_log_next(const struct audit_log *log);
 /* Returns the first sequence of the unbroken run of stored blocks that includes `sequence`. If that
  * block has been freed, it returns the first sequence of the next run. */
 uint64_t audit_log_oldest(const struct audit_log *log, uint64_t sequence);
-/* Reads a block, which is valid until the next call. Returns 1, 0 if it is not readable or has been
- * freed, -EAGAIN until an op has completed, KHO_EDAMAGED, or KHO_EBUSY if its file cannot be opened
- * now. */
+/* Reads a block into *ret_block, which is valid until the next call. Returns 1 on success, and 0 if
+ * the block is not published yet or has been freed. The errors are -EAGAIN (retry after an op
+ * completes), KHO_EDAMAGED, and KHO_EBUSY (the file cannot be opened now). */
 int audit_log_read(struct audit_log *log, uint64_t sequence, struct crypto_bytes *ret_block);
 
 #endif

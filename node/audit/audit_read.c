@@ -19,7 +19,7 @@ void audit_log_acknowledge(struct audit_log *log, const char *name, uint64_t seq
         sequence = kho_min(sequence, log->state.next - 1);
     if (sequence >= audit_log_next(log) && !KHO_MUTATION(audit_ack_unbounded))
         return;
-    /* The next state file saves this. If a crash comes first, the auditor acknowledges again. */
+    /* The next state file stores the acknowledgement. After a crash, the auditor repeats it. */
     audit_retention_acknowledge(&log->state, name, sequence);
     log->free_due = true;
 }
@@ -44,7 +44,7 @@ static const struct audit_file *file_find(const struct audit_state *state, uint6
     return NULL;
 }
 
-/* Returns the known position that is closest before a block, or a new one at its file's start. */
+/* Returns the nearest saved position before block `sequence`, or else the start of its file. */
 static struct audit_position *position_take(struct audit_log *log, const struct audit_file *file,
                                             uint64_t sequence)
 {

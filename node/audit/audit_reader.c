@@ -1,4 +1,4 @@
-/* audit_reader.c: owns the window through which audit files are read (audit_reader.h).
+/* audit_reader.c: owns the read buffer (the window) for audit files (audit_reader.h).
  *
  * A load opens the file, reads a range and closes the file again, so no handle outlives a file that
  * is freed. A failed read is tried again. If a whole window stays unreadable, its range is read
@@ -92,8 +92,8 @@ void audit_reader_forget(struct audit_reader *reader)
 
 /* --- Frames ----------------------------------------------------------------------------------- */
 
-/* Makes sure that the window has `bytes` at `offset`. Returns 0, -EAGAIN, KHO_EDAMAGED if they are
- * unreadable, -ENODATA if the file ends before them, or the error of opening or syncing it. */
+/* Ensures that the window holds `bytes` bytes of the file from `offset`. Returns 0, -EAGAIN,
+ * KHO_EDAMAGED (unreadable), -ENODATA (the file is too short), or an open or sync error. */
 static int fetch(struct audit_reader *reader, uint64_t file, uint64_t offset, uint32_t bytes,
                  uint64_t end)
 {

@@ -33,15 +33,15 @@ struct audit_reader {
 int audit_reader_init(struct audit_reader *reader, const struct shard_options *options,
                       struct shard_env *env);
 void audit_reader_fini(struct audit_reader *reader);
-/* Starts to load a range of a file, extended to the alignment. It must then fit into the window. */
+/* Starts reading [from, to) of a file. Once aligned, the range must fit in AUDIT_WINDOW_BYTES. */
 void audit_reader_load(struct audit_reader *reader, struct file_name name, uint64_t from,
                        uint64_t to);
 void audit_reader_completed(struct audit_reader *reader);
-/* Empties the window, so that the next call reads the disk again. */
+/* Discards the buffered bytes, so that the next call reads the disk again. */
 void audit_reader_forget(struct audit_reader *reader);
 /* Finds the next intact frame of an audit file between *offset and `end`, and advances *offset to
- * it, past anything damaged or unreadable. The frame is valid until the next call. Returns 1, 0 if
- * there is none, -EAGAIN, or the error of opening or syncing the file. */
+ * it, past anything damaged or unreadable. The frame is valid until the next call. Returns 1 if a
+ * frame was found and 0 if not. Otherwise it returns -EAGAIN, or an open or sync error. */
 int audit_reader_next(struct audit_reader *reader, uint64_t file, uint64_t *offset, uint64_t end,
                       struct audit_frame *ret_frame);
 

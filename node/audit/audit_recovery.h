@@ -5,7 +5,7 @@
 #include "node/audit/audit_log.h"
 
 void audit_recovery_start(struct audit_log *log, const struct file_found *files, size_t count);
-/* Continues after the reader has finished a load. */
+/* Continues recovery after log->reader has finished a read. */
 void audit_recovery_continue(struct audit_log *log);
 /* Logs why the shard cannot start and the remedy, and enters AUDIT_UNUSABLE. */
 void audit_recovery_fail(struct audit_log *log, const char *what, int error);

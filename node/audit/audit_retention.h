@@ -13,13 +13,13 @@
 
 #define AUDIT_REMOVAL_MS (UINT64_C(30) * 24 * 3600 * 1000)
 
-/* Adds the auditors that a map lists, and marks the others as removed. `sequence` is that of the
- * block which records the map. Returns true if anything has changed. */
+/* Adds the auditors that a map lists, and marks the others as removed. `sequence` identifies the
+ * audit block that records the map. Returns true if anything has changed. */
 bool audit_retention_apply_map(struct audit_state *state, const struct map_security *security,
                                uint64_t sequence, uint64_t wall_ms);
-/* Forgets the auditors that were removed long enough ago. Returns true if there were any. */
+/* Drops the auditors that left the map at least AUDIT_REMOVAL_MS ago. Returns true if any did. */
 bool audit_retention_expire(struct audit_state *state, uint64_t wall_ms);
-/* Records that an auditor has stored the blocks up to `sequence`, if the map lists it. */
+/* Records that auditor `name` has stored the blocks up to `sequence`. Ignores removed auditors. */
 void audit_retention_acknowledge(struct audit_state *state, const char *name, uint64_t sequence);
 /* Returns the number of blocks at the end of a file that must be kept for some auditor. */
 uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file);

@@ -71,8 +71,8 @@ struct audit_state {
 size_t audit_state_size(const struct audit_state *state);
 void audit_state_encode(const struct audit_state *state, const struct shard_options *options,
                         uint8_t *to);
-/* Checks a whole file as far as that is possible without a key. Returns 1 and stores the id of its
- * master key, or returns KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+/* Checks the parts of a state file that need no key. Returns 1 and sets *ret_id to the id of the
+ * file's master key. The errors are KHO_EMALFORMED, KHO_ECHECKSUM and KHO_EVERSION. */
 int audit_state_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Decodes a whole file, and decrypts it in place. Returns 0, an error of audit_state_key_id(),
  * KHO_EWRONGKEY, or KHO_EINCARNATION if it belongs to another shard or data directory. After an

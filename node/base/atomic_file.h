@@ -13,8 +13,8 @@
 struct atomic_file_owner {
     struct shard_env *env;
     uint32_t alignment;
-    /* Queues an op, whose `context` is the writer. The owner passes its completion to
-     * atomic_file_completed(). */
+    /* Queues an op, whose `context` is the struct atomic_file. When the op completes, the owner
+     * must call atomic_file_completed(). */
     void (*submit)(void *argument, struct op *op);
     void *argument;
 };

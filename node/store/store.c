@@ -191,8 +191,8 @@ static void log_resume(struct store *store)
         KHO_MUTATION(sequence_reused) ? replay->expected_sequence - 1 : replay->highest_sequence;
     log->durable = log->sequence;
     log->predecessor = replay->predecessor;
-    /* No empty commit is needed if the log already ends with one, or with a sealed segment. Either
-     * proves that all commits are durable. */
+    /* No empty commit is needed if the log already ends with one, or with a sealed segment. Both
+     * show that all earlier commits are durable. */
     log->empty_sequence = last_written == LOG_NO_SEGMENT || replay->ends_with_empty_commit
                               ? log->durable
                               : UINT64_MAX;

@@ -95,8 +95,8 @@ void store_capacity_awaited(struct store *store, struct kho_now now);
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence);
-/* Returns 0 if the entry's record would replace no live record, durable or in flight, and else
- * KHO_EHELD. It returns KHO_EUNKNOWN if the partition may have lost such a record. */
+/* Checks a write to a collection under legal hold. Returns KHO_EHELD if it would replace a live
+ * record (durable or in flight), KHO_EUNKNOWN if such a record may have been lost, or else 0. */
 int store_check_legal_hold(const struct store *store, const struct store_entry *entry);
 /* Prefetches the partition's replica set in the map, and the header of its index table. */
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
@@ -148,7 +148,7 @@ void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
  * at most STORE_LOOKUP_BATCH. */
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
-/* Evicts the block of a listed record from the cache, if it was cached at or before `mono_ns`. */
+/* Evicts the cached block of `entry` (from store_next()), if it was loaded by `mono_ns`. */
 void store_evict(struct store *store, uint32_t collection, const struct wire_list_entry *entry,
                  uint64_t mono_ns);
 /* Keeps the bytes of a large record (one with its own block) valid after store_read_end(). Returns
@@ -193,17 +193,17 @@ void store_prefetch_promise(const struct store *store, const struct wire_probe_r
 /* Describes the client that asks for a promise (R11). */
 struct store_proposer {
     bool restricted; /* the tighter limits on ballots apply, and `insist` has no effect */
-    /* For a promise that will be signed: the attested version of the record to rewrite. It replaces
-     * the request's `bound`. NULL for any other promise. */
+    /* Set if the promise will be signed: the verified version of the record that the client wants
+     * to write again. It replaces the request's `bound`. NULL for any other promise. */
     const struct version *rewrites;
 };
-/* Decides on one entry of a PREPARE (wire.h). `probe` is what store_probe() has just returned for
- * the key, or has the state WIRE_UNKNOWN. */
+/* Grants or refuses the promise for one key of a PREPARE (wire.h). `probe` is what store_probe()
+ * has just returned for the key, or has the state WIRE_UNKNOWN. */
 void store_promise(struct store *store, const struct wire_prepare_request *request,
                    const struct store_proposer *proposer, const struct wire_probe_response *probe,
                    struct kho_now now, struct wire_prepare_response *ret_response);
-/* Returns true if a restricted client may use the entry's counter in a first-hand write (R11). The
- * entry's record, hash and partition must be set. */
+/* Returns true if a restricted client may use the entry's counter in an original write, that is,
+ * not a copy (R11). The entry's record, hash and partition must be set. */
 bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
                            struct kho_now now);
 /* Refuses all ballots with a counter below `below`, in every collection. Returns 0, KHO_ESTOPPING
@@ -217,16 +217,16 @@ int store_fence_collection(struct store *store, uint32_t collection, uint64_t be
 /* Returns a counter that covers all promises and fences of this shard, or 0 if there are none. A
  * store_fence() with it makes another shard refuse all ballots that this one refuses. */
 uint64_t store_highest_promise(const struct store *store);
-/* Returns 0 if the durable promise mark is at least `below`, or -EAGAIN if it is being raised; ask
- * again in the next step. Returns KHO_ENOSPACE, KHO_EREADONLY or -ENOMEM if that has failed. */
+/* Returns 0 if a restart would still refuse all ballots below `below`. Returns -EAGAIN until the
+ * manifest ensures that, or KHO_ENOSPACE, KHO_EREADONLY or -ENOMEM if writing it failed. */
 int store_mark_status(const struct store *store, uint64_t below);
 
 /* --- Logical clocks (R15) --------------------------------------------------------------------- */
 
-/* store_clock() reads a logical clock. store_time() returns the later of it and the wall clock. */
+/* store_clock() reads a logical clock. store_time() returns max(that clock, the wall clock). */
 uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now);
 uint64_t store_time(const struct store *store, enum logical_clock_kind kind, struct kho_now now);
-/* Raises a logical clock to `ms`. The limit clock is never behind the version clock. */
+/* Raises a logical clock to `ms`. Raising LOGICAL_VERSION also raises LOGICAL_LIMIT. */
 void store_clock_raise(struct store *store, enum logical_clock_kind kind, uint64_t ms,
                        struct kho_now now);
 
@@ -325,15 +325,15 @@ struct store_boundary {
     /* Private to the store: the commit and the manifest generation that must become durable. */
     uint64_t sequence, manifest;
 };
-/* Begins an erasure boundary for all keys that are deleted at this moment. The store must have a
- * map. Returns 0, KHO_ESTOPPING, KHO_EREADONLY, or KHO_EBUSY while a map is being installed. The
- * caller may abandon a boundary at any time. */
+/* Starts finding an erasure boundary: a segment id from which on no segment holds an older version
+ * of a key that is deleted now. The store must have a map. Returns 0, KHO_ESTOPPING, KHO_EREADONLY,
+ * or KHO_EBUSY while a map is being installed. The caller may give up at any time. */
 int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary);
 /* Returns 0 once the boundary is durable and its rewrite is scheduled, or -EAGAIN; ask again in the
  * next step. The errors are KHO_ESTOPPING, KHO_EREADONLY, KHO_ENOSPACE and -ENOMEM. */
 int store_boundary_advance(struct store *store, struct store_boundary *boundary,
                            struct kho_now now);
-/* Starts the rewrite for all waiting erasure boundaries now, ignoring options.erasure_period_ms. */
+/* Starts rewriting segments for all pending erasures now, ignoring options.erasure_period_ms. */
 void store_erasure_start(struct store *store, struct kho_now now);
 
 /* The fields of a PROGRESS statement (proto/erasure.h). */

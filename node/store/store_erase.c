@@ -22,7 +22,7 @@ static const uint64_t HOUR_MS = 3600000;
 static const uint64_t CHECK_NS = 1000000000;
 /* A rewrite aims to end this long before the deadline. */
 static const uint64_t MARGIN_MS = UINT64_C(12) * 3600000;
-/* For each byte of a segment, a slowed compaction counts up to this many against its rate limit. */
+/* A slowed compaction charges its rate limit up to this many bytes per byte of a segment. */
 enum { THROTTLE_COST = 3 };
 
 /* --- Boundaries ------------------------------------------------------------------------------- */
@@ -164,8 +164,8 @@ static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now n
     return bytes / (left_ms / 1000) * THROTTLE_COST;
 }
 
-/* Returns the rate that meets the deadlines of all erasures. A waiting boundary needs the rest of
- * the running rewrite, and then another rewrite of all segments. */
+/* Returns the compaction rate that meets the deadlines of all erasures. An erasure that is still
+ * waiting needs the rest of the running rewrite, and then another rewrite of all segments. */
 static uint64_t rate_needed(const struct store_state *shared, struct kho_now now)
 {
     const struct manifest_erasure *erasure = &shared->manifest.erasure;

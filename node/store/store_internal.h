@@ -74,7 +74,7 @@ static inline void store_complete_waiter(struct store *store, struct waiter *wai
     waiter->done.status = status;
     queue_push(&store->completed_waiters, &waiter->link);
 }
-/* Returns an index entry as a listing reports it. */
+/* Converts an index entry to the form that a LIST response contains. */
 struct wire_list_entry store_list_entry(uint32_t partition, const struct index_entry *entry);
 /* Returns the error with which a repair or write-back of a new key would be refused now, or 0. */
 int store_copy_refusal_error(const struct store *store);
@@ -89,13 +89,13 @@ void store_purge_after_recovery(struct store *store);
 void store_encryption_start(struct store *store);
 /* Adds the statistics of encryption to `stats`. */
 void store_encryption_stats(const struct store *store, uint64_t *stats);
-/* Raises all promises to the mark in the manifest that recovery has read. */
+/* Raises every key's promise to manifest.promise_mark, which is above all earlier promises. */
 void store_promises_restore(struct store *store, struct kho_now now);
-/* Raises the logical clocks towards the floor and purge watermark; warns if they are far ahead. */
+/* Raises the logical clocks to follow fences and purges, and warns if they are far ahead. */
 void store_clocks_update(struct store *store, struct kho_now now);
 /* Allocates the full-size table of promises once the map has a collection, unless it exists. */
 void store_promises_allocate(struct store *store, struct kho_now now);
-/* Lowers the promise mark as far as the promises allow. The store must be stopping. */
+/* Lowers manifest.promise_mark to just above the highest promise. The store must be stopping. */
 void store_mark_lower(struct store *store);
 /* Starts, paces and ends the rewrites for erasures. */
 void store_erasure_step(struct store *store, struct kho_now now);

@@ -22,7 +22,7 @@ static const uint64_t TABLE_RETRY_NS = 1000000000ull;
 
 /* --- The promise mark ------------------------------------------------------------------------- */
 
-/* Keeps the promise mark ahead of `counter`. The mark is raised once its lead has halved. */
+/* Keeps manifest.promise_mark above `counter`. It is raised once half of its margin is used up. */
 static void mark_advance(struct store *store, uint64_t counter, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -105,8 +105,8 @@ void store_promises_allocate(struct store *store, struct kho_now now)
  * accepts a ballot above the floor of another one that has restarted. A writer may always go
  * further than a reader, so a reader cannot use up the ballots that a writer needs. */
 enum { READER_AHEAD_MS = 15000, WRITER_AHEAD_MS = 30000 };
-/* How far a ballot may be above a counter that is already beyond the *_AHEAD_MS limits. The steps
- * are so small that no series of requests can raise a counter faster than the clock advances. */
+/* How far a ballot may exceed a known counter that is already beyond the *_AHEAD_MS limits. The
+ * steps are so small that requests cannot raise a counter faster than the clock advances. */
 enum { READER_STEP = KHO_COUNTER_STEP, WRITER_STEP = 2 * KHO_COUNTER_STEP, PROMISE_STEP = 16 };
 
 uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
@@ -126,9 +126,9 @@ void store_clock_raise(struct store *store, enum logical_clock_kind kind, uint64
         logical_clock_raise(&store->clocks[LOGICAL_LIMIT], ms, now.mono_ns);
 }
 
-/* Raises a logical clock towards a counter that ballots must exceed. A service may set its ballot
- * up to WRITER_AHEAD_MS ahead, so that lead is subtracted first. Otherwise each ballot would raise
- * the clock, and with it the limit for the next ballot. */
+/* Raises a logical clock towards a counter that ballots must exceed. A restricted client may set
+ * its ballot up to WRITER_AHEAD_MS ahead, so that amount is subtracted first. Otherwise each ballot
+ * would raise the clock, and with it the limit for the next ballot. */
 static void clock_follow(struct store *store, enum logical_clock_kind kind, uint64_t counter,
                          struct kho_now now)
 {
@@ -212,8 +212,8 @@ static bool write_in_flight(const struct store *store, const struct wire_probe_r
     return lookup.found && !KHO_MUTATION(promise_ignores_write_in_flight);
 }
 
-/* Returns true if another ballot has the key's hold. The hold is over once the key's `version` has
- * reached that ballot, so the write path does not have to release it. */
+/* Returns true if the key is briefly reserved for another ballot. The reservation ends once the
+ * key's `version` has reached that ballot, so the write path does not have to release it. */
 static bool held_by_another(const struct store *store, const struct wire_prepare_request *request,
                             const struct store_proposer *proposer, struct version version,
                             struct kho_now now)

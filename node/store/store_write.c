@@ -66,8 +66,8 @@ static int check_same_version(struct store *store, struct key_fingerprint finger
 /* Returns true if a version counter is too far in the future (R6). `known_counter` is the key's
  * highest counter on this replica, stored or promised, or 0. No write may exceed
  * version_counter_limit(). An original write (not a copy) also must not be more than a day above
- * the highest of the clock, `known_counter` and `shard_counter`, which is the purge watermark or
- * the version clock. */
+ * the highest of the clock, `known_counter` and `shard_counter`. `shard_counter` is the higher of
+ * the purge watermark and the version clock. */
 static bool counter_too_far_ahead(uint64_t counter, bool copy, uint64_t known_counter,
                                   uint64_t shard_counter, struct kho_now now)
 {
@@ -144,8 +144,8 @@ static struct version promise_for(const struct store *store, struct key_fingerpr
     return promises_get(&store->promises, record->collection, fingerprint);
 }
 
-/* Returns true if an unprepared write must be refused, so that its client asks for promises first
- * (R8.10). That applies if this replica cannot vote, because it may have lost a fence. It also
+/* Returns true if a write without a preceding PREPARE must be refused, so that its client sends one
+ * (R8.10). That applies if this replica has damage, because it may have lost a fence. It also
  * applies if the ballot is outdated, as when the client's process was suspended. */
 static bool needs_promises(const struct store_state *shared, uint32_t partition,
                            struct version ballot, struct kho_now now)
@@ -157,11 +157,10 @@ static bool needs_promises(const struct store_state *shared, uint32_t partition,
            (ballot.counter >> KHO_COUNTER_TIME_BITS) + KHO_BALLOT_AGE_MAX_MS < now.wall_ms;
 }
 
-/* Checks a record that is older than its key's durable version, which is damaged. Repair may
- * discard that version, so it cannot justify acknowledging the record without storing it (R2). The
- * record must be stored or refused. It may be a value that was erased, so it is never stored below
- * a tombstone, and otherwise only once the damage has durably raised the erasure generation
- * (R14). */
+/* Checks a record that is older than its key's durable version, whose value is damaged. Repair may
+ * discard that version, so the record must be stored or refused, and not just acknowledged (R2).
+ * The record may hold an erased value (R14). It is therefore refused if the damaged version is a
+ * tombstone, and otherwise until the raised erasure generation is durable. */
 static int check_below_damaged(const struct store_state *shared, const struct index_entry *durable,
                                const struct record *record)
 {
@@ -206,7 +205,7 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
-    /* Do not refuse a repeated write (order == 0): its writer could conclude that it had failed. */
+    /* Accept a retry of a stored write (order == 0), or its writer could think that it failed. */
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))
         return KHO_EPROMISED;

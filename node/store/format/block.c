@@ -190,7 +190,7 @@ bool block_open(const struct block_header *header, const struct identity *identi
 {
     if (!header->encrypted)
         return block_body_matches(header, block + BLOCK_HEADER);
-    /* The tag detects every change that the hash would, so the hash is not checked as well. */
+    /* The authentication tag detects every change, so the body's hash need not be checked. */
     const struct encrypted_unit unit = unit_of(header, block);
     return unit_decrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
 }

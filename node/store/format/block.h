@@ -55,8 +55,8 @@ enum {
 };
 #define BLOCK_MAGIC 0x426F686Bu /* "khoB" */
 
-/* Identifies the shard that wrote some bytes. Every header on disk contains the first three fields,
- * and in an encrypted segment the header's tag authenticates them. */
+/* Identifies the shard that wrote a segment. Every header on disk contains the first three fields.
+ * In an encrypted segment, they are also authenticated. */
 struct identity {
     struct kho_id cluster;
     struct kho_id incarnation;
@@ -114,10 +114,10 @@ bool block_open(const struct block_header *header, const struct identity *identi
  * KHO_ECHECKSUM. */
 int block_unpack(struct zstd_decoder *zstd, const struct block_header *header, const uint8_t *body,
                  uint8_t *to);
-/* Compares a body as it is on disk with its hash. This does not check an encrypted body's tag. */
+/* Returns true if the stored body matches its hash. The authentication tag is not checked. */
 bool block_body_matches(const struct block_header *header, const uint8_t *body);
-/* Decodes the record at *offset of an unpacked body and advances *offset. Returns 1, 0 at the end
- * of the body, or KHO_EMALFORMED. */
+/* Decodes the record at *offset of an unpacked body and advances *offset. Returns 1 on success and
+ * 0 at the end of the body. An invalid record gives KHO_EMALFORMED. */
 int block_next(const uint8_t *raw, uint32_t raw_len, uint32_t *offset, struct record *ret_record);
 
 /* Returns the bytes that a block occupies in its commit, including the padding up to the next

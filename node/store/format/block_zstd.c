@@ -66,8 +66,8 @@ void zstd_decoder_destroy(struct zstd_decoder *decoder, struct shard_env *env)
     env_release(env, decoder, sizeof *decoder + ZSTD_estimateDCtxSize());
 }
 
-/* Masks or unmasks the content hashes. Both directions stop at the same record if one is invalid,
- * because only the hash of a tombstone affects a record's validity. */
+/* XORs each content hash with the hash of its value, so a second call undoes the first. Both calls
+ * stop at the same invalid record, because the XOR never changes whether a record is valid. */
 static void toggle_hashes(uint8_t *body, uint32_t len)
 {
     struct record record;

@@ -32,7 +32,7 @@ struct encryption {
     uint64_t nonce_prefix; /* the first 8 bytes of each nonce; used only for writing */
 };
 
-/* What one tag covers: a block, a commit's header or a footer, in memory. */
+/* The bytes that one authentication tag covers: a block, a commit's header or a footer. */
 struct encrypted_unit {
     uint64_t offset;            /* offset of the unit's header in the segment */
     struct crypto_bytes header; /* the part of its header that the tag covers */

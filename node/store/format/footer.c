@@ -46,7 +46,7 @@ static_assert(AT_CHECKSUM + 16 == FOOTER_HEADER, "the checksum ends the header")
 static_assert(KHO_PARTITIONS_MAX <= DIGITS, "a partition fits in one radix digit");
 static_assert(FOOTER_ENTRIES_MAX <= UINT16_MAX, "a run's length fits in 16 bits");
 
-/* The columns in on-disk order. The last four have a width and a base. */
+/* The columns in on-disk order. The last four have a variable width and store value - base. */
 enum {
     FINGERPRINT_HIGH,
     FINGERPRINT_LOW,
@@ -240,8 +240,8 @@ static void entries_sort(struct footer_builder *builder)
     if (differing != 0)
         sort_pass(builder, KEY_COLLECTION);
     sort_pass(builder, KEY_PARTITION);
-    /* If two keys differ at or above this bit, they are now in the right order. The collection
-     * bits count only if they are enough to tell all collections apart. */
+    /* If two keys differ at or above bit `exact_shift`, they are now in the right order. The
+     * collection bits are included only if they are enough to tell all collections apart. */
     uint32_t exact_shift = differing < DIGITS ? KEY_FINGERPRINT : KEY_PARTITION;
     uint64_t *keys = builder->keys[0];
     for (uint32_t first = 0, end = 1; end <= builder->count; end++) {

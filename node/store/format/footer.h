@@ -175,7 +175,7 @@ struct footer_builder {
     uint32_t *digit_counts;
 };
 
-/* Initialises a builder for which footer_due() becomes true at `due_entries` entries. Returns 0 or
+/* Initialises a builder. footer_due() will be true once it has `due_entries` entries. Returns 0 or
  * -ENOMEM. Call footer_builder_fini() in either case. */
 int footer_builder_init(struct footer_builder *builder, struct shard_env *env,
                         uint32_t due_entries);
@@ -194,7 +194,7 @@ void footer_builder_add_commit(struct footer_builder *builder, uint64_t offset, 
 /* Adds the stored size of one or more blocks of the commit. */
 void footer_builder_add_stored_bytes(struct footer_builder *builder, uint32_t bytes);
 void footer_builder_add(struct footer_builder *builder, const struct footer_entry *entry);
-/* Abandons the current range. No footer will cover it, so startup will read its blocks. */
+/* Drops the entries collected since the last footer. Startup will read their blocks instead. */
 void footer_builder_abandon_range(struct footer_builder *builder);
 /* Returns true if a footer should be written now that the log has reached `position`. */
 bool footer_due(const struct footer_builder *builder, uint64_t position);
@@ -224,7 +224,7 @@ struct footer {
 /* Verifies all `header->length` bytes of a footer, including every entry. `header` was decoded from
  * the start of `bytes`. An encrypted footer is decrypted in place, so it can be opened only once.
  * Returns 0, KHO_ECHECKSUM, KHO_EMALFORMED, or KHO_EDAMAGED if the hash matches but the tag does
- * not, which no torn write explains. */
+ * not, which a torn write cannot cause. */
 int footer_open(uint8_t *bytes, const struct footer_header *header, const struct identity *identity,
                 struct footer *ret_footer);
 struct footer_ref footer_ref_at(const struct footer *footer, uint32_t i);

@@ -471,7 +471,7 @@ static uint64_t envelope_bytes(const struct manifest *m)
     return manifest_encrypts(m) ? manifest_keys_length(m->listed) : 0;
 }
 
-/* Returns the part of the file that the envelope at `envelope` authenticates. */
+/* Returns the bytes of the file that `envelope` (the encrypted list of keys) authenticates. */
 static struct crypto_bytes authenticated_part(const uint8_t *file, const uint8_t *envelope)
 {
     return (struct crypto_bytes){file + AT_CHECKSUMMED, (size_t)(envelope - file) - AT_CHECKSUMMED};
@@ -739,8 +739,8 @@ static int decode_remaining_lists(struct manifest *manifest, const uint8_t *p, u
     return decode_reclaimed(manifest, p, reclaimed);
 }
 
-/* Verifies the file's checksum and format. Returns the offset of its envelope, 0 if it has none, or
- * an error. */
+/* Verifies the file's checksum and format. Returns the offset of the envelope (the encrypted list
+ * of keys), or 0 if the file has no envelope. A negative result is an error. */
 static int file_check(const uint8_t *from, size_t available)
 {
     if (available < AT_CHECKSUMMED || kho_load32(from) != MANIFEST_MAGIC)

@@ -165,7 +165,7 @@ struct segment {
         footer_bytes;
     uint64_t stored, logical_bytes; /* sizes of all its blocks and of all its records (usage.h) */
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
-    uint64_t loose_bytes;  /* bytes that repacking its records is expected to save (usage.h) */
+    uint64_t loose_bytes;  /* estimated saving from packing its records again (usage.h) */
     uint64_t checked_ms;
     struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
@@ -244,7 +244,7 @@ struct watermark {
     uint64_t counter;
     uint64_t purge_generation;
     /* The remaining fields are not persisted (purge_check.h). */
-    uint64_t purgeable; /* tombstones up to this counter shadow nothing in the log */
+    uint64_t purgeable; /* no tombstone up to this counter hides an older record in the log */
     /* Lowest counter of a tombstone that the current purge check does not cover. */
     uint64_t lowest_unchecked;
 };
@@ -277,7 +277,7 @@ struct manifest {
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
-    /* These authenticate the file "map" of an encrypted shard (manifest_keys.h). */
+    /* The HMAC key for the file "map", and the current map's HMAC (manifest_keys.h). */
     struct cipher_key map_key, map_tag;
     uint64_t map_epoch;
     uint64_t rewrite_below;
@@ -327,7 +327,7 @@ static inline struct identity manifest_segment_identity(const struct manifest *m
     return identity;
 }
 
-/* Returns true if a rewrite must replace the segment (rewrite.h). */
+/* Returns true if the segment must be compacted and its file deleted for an erasure (rewrite.h). */
 static inline bool manifest_must_rewrite(const struct manifest *manifest,
                                          const struct segment *segment)
 {
@@ -338,7 +338,7 @@ static inline bool manifest_may_recycle(const struct manifest *manifest, uint64_
 {
     return id >= kho_max(manifest->rewrite_below, manifest->erasure.boundary);
 }
-/* Raises the erasure generation, unless no boundary was ever requested (R14). */
+/* Increments erasure.generation, unless no erasure was ever requested on this shard (R14). */
 void manifest_raise_erasure_generation(struct manifest *manifest);
 
 size_t manifest_length(const struct manifest *manifest);
@@ -355,8 +355,8 @@ bool manifest_checkpoint_decode(struct manifest *manifest, const uint8_t *from);
  * The caller must check the identity and shard count. A damaged or missing checkpoint is not an
  * error: it sets `checkpoint_damaged`. */
 int manifest_decode(struct manifest *manifest, const uint8_t *from, size_t length);
-/* Finds out which master key a file needs, without allocating. Returns 1 and sets *ret_id, 0 if the
- * file is not encrypted, or KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+/* Finds the master key that a manifest file needs, without allocating. Returns 1 and sets *ret_id,
+ * or 0 for an unencrypted file. Fails with KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
 int manifest_key_id(const uint8_t *from, size_t length, struct kho_id *ret_id);
 
 static inline struct segment *manifest_segment(const struct manifest *manifest, uint32_t slot)
@@ -377,8 +377,8 @@ static inline struct damage *manifest_damage(const struct manifest *manifest, ui
 /* Reserves a free slot for a new segment. Returns 0, -ENOMEM, or -ENOSPC if locations cannot
  * address more slots. The table may move, which invalidates all pointers to segments. */
 int manifest_reserve_slot(struct manifest *manifest, uint32_t *ret_slot);
-/* Lists a segment in the slot that was reserved for it. Its id must be higher than all listed
- * ids. */
+/* Adds a segment to the manifest, in the slot that was reserved for it. Its id must be higher than
+ * those of all other segments. */
 void manifest_list_segment(struct manifest *manifest, uint32_t slot, const struct segment *segment);
 /* Calls manifest_reserve_slot(), then manifest_list_segment(). */
 int manifest_add_segment(struct manifest *manifest, const struct segment *segment);
@@ -434,12 +434,12 @@ static inline bool manifest_marker_has(const struct damage_marker *marker, uint3
 {
     return (marker->bits[partition / 8] >> (partition % 8) & 1) != 0;
 }
-/* Returns the id of an open marker that makes the partition respond "unknown", or 0. Two kinds of
- * marker do not count: those of a suspect tail, where responses are flagged instead, and those with
- * `versions_known`. */
+/* Returns the id of an open marker that makes the partition respond "unknown", or 0. Markers of the
+ * kind WIRE_MARKER_SUSPECT do not count, because they only add a flag to responses. Markers with
+ * `versions_known` do not count either. */
 uint64_t manifest_unknown_marker(const struct manifest *manifest, uint32_t partition);
-/* Returns the id of any open marker of the partition, preferring one that makes it unknown, or
- * 0. */
+/* Returns the id of an open marker of the partition, or 0 if there is none. The result of
+ * manifest_unknown_marker() is preferred. */
 uint64_t manifest_marker_of(const struct manifest *manifest, uint32_t partition);
 bool manifest_suspect(const struct manifest *manifest);
 

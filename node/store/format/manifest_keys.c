@@ -1,4 +1,4 @@
-/* manifest_keys.c: draws data keys, and encodes and decodes the manifest's envelope.
+/* manifest_keys.c: generates data keys, and encodes and decodes the manifest's envelope.
  * manifest_keys.h describes the format.
  *
  * The contents are assembled in the file's buffer and encrypted there. Decoding fails if the master

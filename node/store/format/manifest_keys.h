@@ -33,7 +33,7 @@ enum { MAP_TAG_SIZE = CIPHER_KEY_SIZE };
  * it at each startup before anything is written. */
 void manifest_keys_start(struct manifest *manifest);
 struct cipher_key manifest_map_tag(const struct manifest *manifest, const struct map *map);
-/* Stores the tag and epoch of a durable map in the manifest. Returns true if they changed. */
+/* Stores the HMAC and epoch of a durable map in the manifest. Returns true if they changed. */
 bool manifest_record_map(struct manifest *manifest, const struct map *map);
 /* Returns true if the shard may start with this map. `rest` is what follows the map in its file. */
 bool manifest_accepts_map(const struct manifest *manifest, const struct map *map,
@@ -48,8 +48,8 @@ uint64_t manifest_keys_length(uint32_t segments);
 /* Writes the envelope at `envelope`. `rest` is the part of the file that it authenticates. */
 void manifest_keys_encode(const struct manifest *manifest, struct crypto_bytes rest,
                           uint8_t *envelope);
-/* Opens the envelope, and completes a manifest whose segments have been decoded. Returns 0,
- * KHO_EWRONGKEY, KHO_ECHECKSUM or -ENOMEM. */
+/* Decrypts the envelope, and stores its keys in the manifest, whose segments must already be
+ * decoded. Returns 0, KHO_EWRONGKEY, KHO_ECHECKSUM or -ENOMEM. */
 int manifest_keys_decode(struct manifest *manifest, struct crypto_bytes rest,
                          const uint8_t *envelope);
 

@@ -145,7 +145,7 @@ void commit_header_encode(const struct commit_header *header, const struct ident
                           uint8_t *to, struct kho_id *ret_checksum);
 /* Adds a block's header to `headers_hash`, which starts as zeros. */
 void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_header);
-/* Decodes a commit header. Returns as block_header_decode() does; a bad tag is KHO_ECHECKSUM. */
+/* Decodes a commit header, with the errors of block_header_decode() (KHO_ECHECKSUM if forged). */
 int commit_header_decode(const uint8_t *from, const struct identity *identity,
                          struct commit_header *ret_header, struct kho_id *ret_checksum);
 
@@ -162,8 +162,8 @@ struct commit_check {
     uint32_t bad_blocks;  /* blocks found to have a damaged body */
     uint32_t checked_end; /* offset in the commit up to which block headers could be followed */
 };
-/* Verifies all `header->length` bytes of a commit. `header` was decoded from the start of
- * `commit`. No block is opened, so the tags of encrypted blocks remain to be checked. */
+/* Verifies all `header->length` bytes of a commit. `header` was decoded from the start of `commit`.
+ * No block is decrypted, so authentication tags are not checked. */
 void commit_check(const uint8_t *commit, const struct commit_header *header,
                   const struct identity *identity, struct commit_check *ret_check);
 /* Decodes the header of the block at *offset of the commit, and advances *offset to the next block.

@@ -209,8 +209,8 @@ void bucket_prefetch_growth(const struct slab_allocator *allocator, slab_ref ref
     kho_prefetch_write(bucket + entry_offset(bucket, count + 1) - 1);
 }
 
-/* Returns the lowest of `count` hash bytes that is above `hash_byte`, or 255 if there is none. It
- * reads `bytes` bytes. If that is a constant, the compiler vectorises the loop. */
+/* Returns the lowest of `count` hash bytes that is above `hash_byte`, or 255 if there is none. The
+ * loop has `bytes` iterations. If `bytes` is a constant, the compiler vectorises it. */
 static inline uint8_t least_above(const uint8_t *hash_bytes, uint8_t count, uint8_t bytes,
                                   uint8_t hash_byte)
 {

@@ -156,7 +156,7 @@ static int directory_insert(struct slab_allocator *allocator, struct extendible_
     return 0;
 }
 
-/* Doubles a directory, so that it resolves one more bit. */
+/* Doubles a directory, so that it uses one more fingerprint bit to select a slot. */
 static int directory_double(struct slab_allocator *allocator, slab_ref from_ref)
 {
     const uint8_t *from = slab_object(allocator, from_ref);
@@ -172,7 +172,7 @@ static int directory_double(struct slab_allocator *allocator, slab_ref from_ref)
     return 0;
 }
 
-/* Ensures that the bucket has a parent directory that resolves the bucket's next bit. */
+/* Ensures that the bucket's parent is a directory with enough slots to split the bucket. */
 static int directory_ensure_bit(struct slab_allocator *allocator, struct extendible_hash *tree,
                                 slab_ref ref)
 {

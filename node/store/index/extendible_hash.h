@@ -40,7 +40,7 @@ enum {
 /* Set in a reference if it points to a directory. */
 #define EXTENDIBLE_HASH_DIRECTORY (1u << 31)
 
-/* Writes the EXTENDIBLE_HASH_POOLS object sizes that slab_init() needs. */
+/* Stores the object size of each of the EXTENDIBLE_HASH_POOLS pools, for slab_init(). */
 void extendible_hash_sizes(uint32_t *ret_sizes);
 
 /* The root of a table's tree. Growth and extendible_hash_moved() update it. */
@@ -72,8 +72,8 @@ static inline void extendible_hash_prefetch(const struct slab_allocator *allocat
         kho_prefetch(extendible_hash_slot(allocator, tree, fingerprint));
 }
 
-/* The first half of extendible_hash_bucket(). Returns the bucket, or the directory on the way to it
- * if the table is so large that it has a second level. That directory is prefetched. */
+/* The first step of extendible_hash_bucket(): follows the root directory only. The result is the
+ * fingerprint's bucket or, in a large table, a second-level directory, which is prefetched. */
 static inline slab_ref extendible_hash_enter(const struct slab_allocator *allocator,
                                              const struct extendible_hash *tree,
                                              struct key_fingerprint fingerprint)

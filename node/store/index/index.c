@@ -543,7 +543,7 @@ struct bulk_load {
     const struct index_entry *entries;
     uint32_t count;
     uint32_t next_entry; /* index of the next entry */
-    /* The entries up to which bucket headers, and whole buckets, have been prefetched. */
+    /* The indexes in `entries` up to which bucket headers and whole buckets were prefetched. */
     uint32_t headers_prefetched, buckets_prefetched;
     struct index_digest digest_delta;
 };
@@ -580,7 +580,7 @@ static void load_prefetch(struct bulk_load *load)
             bucket_prefetch_whole(load_bucket_of_entry(load, load->buckets_prefetched));
 }
 
-/* Replaces the existing entry i if index_replaces() allows it. */
+/* Replaces entry i of the bucket with `entry`, if index_replaces() allows it. */
 static void load_replace(struct bulk_load *load, uint8_t *bucket, uint32_t i,
                          const struct index_entry *entry)
 {

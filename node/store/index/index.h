@@ -155,7 +155,7 @@ bool index_tombstones(const struct index *index, uint32_t collection, uint32_t p
 bool index_newer(const struct index *index, uint32_t collection, uint32_t partition,
                  uint64_t counter, struct key_fingerprint *from, struct index_entry *ret_entries,
                  uint32_t *ret_count);
-/* Returns the bytes in the digests of a collection's tables, without those of tombstones. */
+/* Returns the size of a collection's record headers and values, excluding tombstones. */
 uint64_t index_collection_bytes(const struct index *index, uint32_t collection);
 uint64_t index_collection_tombstones(const struct index *index, uint32_t collection);
 /* Returns the sum of the digests of all tables. */

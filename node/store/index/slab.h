@@ -35,8 +35,8 @@ enum {
      * Among the odd sizes, this one wastes the least space after the last bucket. */
     SLAB_LARGE_BYTES = 981 * 64 - SLAB_HEAP_OVERHEAD
 };
-/* The total size that references can always address. It is below 8 GiB because slabs are smaller
- * than 64 KiB, and the first ones much smaller. */
+/* The memory that a slab_ref can always address. It is below 8 GiB (2^17 slabs of 64 KiB), because
+ * slabs are smaller than 64 KiB, and a pool's first slabs are much smaller. */
 #define SLAB_TOTAL_BYTES_MAX (UINT64_C(7) << 30)
 
 struct slab {
@@ -101,8 +101,8 @@ static inline slab_ref slab_object_owner(const uint8_t *object)
     return kho_load32(object);
 }
 
-/* Allocates an object from a pool. Only its owner is initialised. Returns 0 if the memory limit is
- * reached. */
+/* Allocates an object from a pool. Its first four bytes are set to `owner`, and the rest is
+ * uninitialised. Returns 0 if the memory limit is reached. */
 slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t pool, slab_ref owner);
 void slab_free(struct slab_allocator *allocator, slab_ref ref, uint32_t pool);
 /* Calls the `moved` callback for an object that the caller has moved itself. */

@@ -169,7 +169,7 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
                                    .stored_len = stored_len,
                                    .records = records,
                                    .codec = codec};
-    /* Hash the body while it is cached. An encrypted one is hashed once its offset is known. */
+    /* Hash the body while it is in the CPU cache. block_encrypt() hashes an encrypted body. */
     if (!manifest_encrypts(&log->shared->manifest))
         block->hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len);
     memset(c->buffer + body_end, 0, end - body_end);
@@ -444,8 +444,8 @@ static void switch_segment(struct log *log)
     footer_builder_reset(&log->shared->pending_footer);
 }
 
-/* Returns true if the current segment must be compacted. A segment without a commit cannot be
- * sealed, because it has no last sequence, so it gets one commit first. */
+/* Returns true if the log must leave the current segment so that it can be compacted. A rewrite
+ * first waits for one commit in the segment, because an empty segment cannot be sealed. */
 static bool must_leave_current(const struct log *log)
 {
     const struct segment *current = manifest_segment(&log->shared->manifest, log->current);
@@ -453,7 +453,7 @@ static bool must_leave_current(const struct log *log)
            (log_rewrite_waits(log) && log->position > segment_start(current->alignment));
 }
 
-/* Returns the loose bytes (usage.h) of a commit whose length is known. */
+/* Estimates the bytes that repacking a commit would save (usage.h). `c->length` must be set. */
 static uint32_t commit_loose_bytes(const struct log *log, const struct commit *c)
 {
     const struct map *map = &log->shared->map;

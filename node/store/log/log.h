@@ -28,7 +28,7 @@ enum {
     LOG_BUCKETS = 1 << 13
 };
 
-/* A link in a hash chain of the records in flight (log_inflight.c). `filter` is 0 at the end. */
+/* A link in a hash chain of the records in flight (log_inflight.c). Filter 0 ends the chain. */
 struct pending_link {
     uint32_t sequence; /* the low bits of the sequence of the record's commit */
     uint32_t slot : 5;
@@ -187,8 +187,8 @@ void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
 /* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
  * abandoned do not count. */
 bool log_idle(const struct log *log);
-/* Returns true if the log must leave its current segment, so that the segment can be rewritten
- * (rewrite.h) or packed. */
+/* Returns true if the log must move to the next segment, so that compaction can process the current
+ * one: for an erasure (rewrite.h), or to pack its records more tightly. */
 static inline bool log_rewrite_waits(const struct log *log)
 {
     const struct manifest *manifest = &log->shared->manifest;

@@ -28,9 +28,9 @@ static uint32_t filter_bit(struct key_fingerprint fingerprint)
     return 1u << fingerprint.low % FILTER_BITS;
 }
 
-/* Returns the link's filter, or 0 if its record is no longer in flight. The code avoids a branch,
- * which the CPU could not predict. After 2^32 commits, an unchanged link may lead to some other
- * record in flight, which only makes its chain longer. */
+/* Returns the link's Bloom filter, or 0 if its record is no longer in flight. The code avoids a
+ * branch that the CPU could not predict. When the 32-bit sequence wraps around, an old link may
+ * point to another record in flight. That only makes the chain longer. */
 static inline uint32_t link_filter(const struct log *log, struct pending_link link)
 {
     const struct commit *c = &log->commits[link.slot];

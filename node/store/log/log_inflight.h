@@ -23,8 +23,8 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
 /* Prefetches the hash bucket that log_lookup() reads first. */
 void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
                   struct key_fingerprint fingerprint);
-/* These two functions prevent the records in flight of a partition or collection from being
- * applied. */
+/* These two functions discard a partition's or a collection's records in flight, so that they never
+ * enter the index. */
 void log_discard_partition(struct log *log, uint32_t partition);
 void log_discard_collection(struct log *log, uint32_t collection);
 

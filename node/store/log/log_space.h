@@ -28,7 +28,7 @@ struct space_demand {
     uint32_t commits;
 };
 
-/* Returns an upper bound on the space that a waiting commit needs. */
+/* Returns an upper bound on the segment space that a commit needs, before its write starts. */
 struct space_demand log_commit_demand(const struct log *log, const struct commit *commit);
 /* These two functions return true if the commits described by `demand`, and their footers, fit into
  * the rest of the current segment, or into the next segment. */

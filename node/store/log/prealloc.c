@@ -128,8 +128,8 @@ static void reuse_failed(struct prealloc *prealloc, int error)
     end_attempt(prealloc);
 }
 
-/* Returns true if an error from zeroing a reused file in place means that the file system does not
- * support that. EIO, ENOSPC and EDQUOT do not, because a new file would get them too. */
+/* Returns true if an error from zeroing a reused file means that the file system lacks that
+ * feature. EIO, ENOSPC and EDQUOT do not mean that, because a new file would get them too. */
 static bool zeroing_unsupported(int error)
 {
     return error != 0 && error != -EIO && error != -ENOSPC && error != -EDQUOT;

@@ -14,9 +14,9 @@ static const uint64_t CHECK_NS = 1000000000ull;
 static const uint64_t RETRY_NS = 10000000ull;
 static const uint64_t BURST_NS = 10000000ull;
 static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
-static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a victim is postponed */
-/* A loose segment is sealed early once clients have been idle for SEAL_IDLE_NS, at most once per
- * SEAL_INTERVAL_NS. Each early seal costs a new segment, and copies packed records again. */
+static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a postponed segment is skipped */
+/* If clients have been idle for SEAL_IDLE_NS, a badly packed current segment is sealed so that it
+ * can be compacted. That is costly, so it happens at most once per SEAL_INTERVAL_NS. */
 static const uint64_t SEAL_IDLE_NS = 30000000000ull;
 static const uint64_t SEAL_INTERVAL_NS = 3600000000000ull;
 /* Clients have stopped writing if their last write was this long ago. */
@@ -25,9 +25,9 @@ enum {
     BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
     RECLUSTER_SLOWDOWN = 4,    /* divides the recluster rate while clients are active */
-    SLOWED_FACTOR = 16,        /* if slowed, the rate is at least compact_rate / SLOWED_FACTOR */
-    DEADLINE_FACTOR = 4,       /* an erasure's deadline may raise the rate to this * compact_rate */
-    /* While slowed, the rate is this multiple of the rate that would free space just as fast as
+    SLOWED_FACTOR = 16,        /* under load, the rate is >= compact_rate / SLOWED_FACTOR */
+    DEADLINE_FACTOR = 4,       /* an erasure may raise the rate to this multiple of compact_rate */
+    /* Under load, the rate is this multiple of the rate that would free space just as fast as
      * clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
@@ -140,8 +140,8 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->sampled_ns = now.mono_ns;
 }
 
-/* Decides whether compaction frees space, rewrites or reclusters, which determines its rate.
- * Returns the victim, or MANIFEST_NO_SLOT if only reclustering remains. */
+/* Decides whether compaction frees space, rewrites for an erasure, or reclusters (sorts records).
+ * That sets its rate. Returns the segment to compact, or MANIFEST_NO_SLOT for reclustering. */
 static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now)
 {
     uint32_t for_space = victim_choose_for_space(compaction->shared, now);
@@ -172,7 +172,7 @@ static void update_purpose(struct compaction *compaction, struct kho_now now)
 }
 
 /* Returns the next segment to recluster, or MANIFEST_NO_SLOT. If only the current segment is left,
- * this function may ask the log to leave it. */
+ * this function may ask the log to seal that segment early. */
 static uint32_t choose_for_reclustering(struct compaction *compaction, struct kho_now now)
 {
     const struct store_state *shared = compaction->shared;
@@ -193,7 +193,7 @@ static uint32_t choose_for_reclustering(struct compaction *compaction, struct kh
 }
 
 /* Returns true if reclustering has its buffer for sorting by partition and, if a collection uses
- * zstd, the encoder. Without the encoder, the copies would use LZ4 and stay loose (usage.h). */
+ * zstd, the encoder. Without the encoder, the copies would use LZ4 and need repacking again. */
 static bool can_recluster(struct compaction *compaction)
 {
     return compaction->recluster.memory != NULL &&
@@ -249,9 +249,9 @@ static void wait_for_memory(struct compaction *compaction, struct kho_now now)
         compaction->no_memory_since_ns = now.mono_ns;
 }
 
-/* Returns true if a collection's copies are packed with zstd now. There are two exceptions to its
- * setting, and both leave the copies loose. If disk space is low, records must not grow. If
- * compaction cannot keep up with the clients, it needs the speed of LZ4. */
+/* Returns true if compaction should use zstd for this collection now. The collection's setting
+ * decides, with two exceptions. If disk space is low, a segment that has zstd blocks keeps zstd, so
+ * that it does not grow. If compaction cannot keep up with the clients, it uses the faster LZ4. */
 static bool packs_with_zstd(const struct compaction *compaction, uint32_t collection)
 {
     bool wanted = map_collection_is_zstd(&compaction->shared->map, collection);
@@ -421,7 +421,7 @@ static bool copy_block(struct compaction *compaction, const struct block_iter_it
     return true;
 }
 
-/* Returns options.compact_rate, or this shard's part of the default if compaction is turned off. */
+/* Returns options.compact_rate. If that is 0, returns the default rate divided among the shards. */
 static uint64_t full_rate(const struct compaction *compaction)
 {
     const struct shard_options *options = &compaction->shared->options;
@@ -429,7 +429,7 @@ static uint64_t full_rate(const struct compaction *compaction)
                                       : COMPACT_RATE_DEFAULT / kho_max(options->shard_count, 1);
 }
 
-/* Returns the current rate limit in bytes of the victim per second. Compaction adds to client
+/* Returns the current rate limit in segment bytes read per second. Compaction adds to client
  * latency, so under load it runs only fast enough to keep up with the clients' writes
  * (KEEP_UP_FACTOR). */
 static uint64_t current_rate(const struct compaction *compaction)
@@ -480,9 +480,9 @@ static uint64_t slice_bytes(const struct compaction *compaction)
     return small ? SLOWED_SLICE : COMPACT_SLICE;
 }
 
-/* Returns true if this step has copied enough: COMPACT_SLICE bytes, or the smaller quota of
- * slice_bytes() or of zstd if the commit is then not mostly padding. Padding counts as dead
- * space, and would cause the copies to be compacted again. */
+/* Returns true if this step has copied enough. COMPACT_SLICE bytes, or ZSTD_BYTES_IDLE with zstd,
+ * always suffice. The lower limits apply only once the commit is large enough not to be mostly
+ * padding, because padding is dead space and would cause the copies to be compacted again. */
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;
@@ -509,7 +509,7 @@ static double packing_cost(const struct compaction *compaction, uint32_t packed,
     return compaction->reclustering ? share : share / 4;
 }
 
-/* Packs one slice of the recluster buffer. Returns true if the buffer is now empty. */
+/* Packs one step's share of the recluster buffer into blocks. Returns true if it is now empty. */
 static bool drain_recluster_buffer(struct compaction *compaction, struct kho_now now)
 {
     struct recluster *recluster = &compaction->recluster;
@@ -530,7 +530,7 @@ static bool drain_recluster_buffer(struct compaction *compaction, struct kho_now
     return item == NULL;
 }
 
-/* Discards the copies that are not in a commit yet. The victim still holds those records. */
+/* Discards the copies that are not in a commit yet. The old segment still holds those records. */
 static void discard_buffered(struct compaction *compaction)
 {
     const uint8_t *bytes;
@@ -545,7 +545,7 @@ void compaction_restart(struct compaction *compaction)
     if (compaction->phase != PHASE_COPY && compaction->phase != PHASE_FLUSH)
         return;
     discard_buffered(compaction);
-    /* A read may be in flight. Once it has completed, copy_slice() restarts the victim. */
+    /* A read may be in flight. When it completes, copy_slice() starts the segment again. */
     compaction->block_iter.failed = true;
     compaction->phase = PHASE_COPY;
 }
@@ -562,8 +562,8 @@ static void postpone(struct compaction *compaction, uint64_t until_ns)
     compaction->phase = PHASE_WAIT_DURABLE;
 }
 
-/* Postpones a victim that has a value too large for the free memory, since the shortage may
- * last. */
+/* Postpones compacting a segment that has a value too large for the free memory, because the
+ * shortage may last a long time. */
 static void postpone_for_memory(struct compaction *compaction, struct kho_now now)
 {
     const struct segment *segment =
@@ -619,8 +619,8 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
             postpone_for_memory(compaction, now);
         return;
     }
-    /* Start the victim again. Records that were already copied are no longer live there, and are
-     * skipped. */
+    /* Read the segment again from its start. Records that were already copied are no longer live
+     * there, and are skipped. */
     block_iter_open(&compaction->block_iter, compaction->victim);
     compaction->resume_offset = 0;
     compaction->draining = true;
@@ -646,8 +646,8 @@ static void end_compaction(struct compaction *compaction)
     compaction->shared->running_compaction = 0;
 }
 
-/* Reclaims the victim, unless it was postponed. Its copies are durable by now, so any record that
- * is still live in it could not be read. */
+/* Reclaims the compacted segment, unless it was postponed. Its copies are durable by now, so any
+ * record that is still live in it could not be read. */
 static void reclaim_victim(struct compaction *compaction, struct kho_now now)
 {
     struct store_state *shared = compaction->shared;
@@ -679,7 +679,7 @@ static void reclaim_victim(struct compaction *compaction, struct kho_now now)
     compaction->choose_ns = now.mono_ns;
 }
 
-/* Returns true if it is time to choose a victim: once per second, and after each new segment. */
+/* Returns true if it is time to choose a segment: once per second, and after each new segment. */
 static bool choice_due(const struct compaction *compaction, struct kho_now now)
 {
     return now.mono_ns >= compaction->choose_ns ||

@@ -59,7 +59,7 @@
 
 enum {
     COMPACT_OUTPUTS = 8,       /* output blocks that can be open at once, one per collection */
-    COMPACT_SLICE = 128 << 10, /* bytes of the victim to read per step */
+    COMPACT_SLICE = 128 << 10, /* bytes of the segment to read per step */
     SLOWED_SLICE = 16 << 10,   /* bytes per step while slowed for client latency: one block */
     COMPACT_COPIES_PER_BLOCK = BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
 };
@@ -93,19 +93,19 @@ struct compaction {
     uint32_t resume_offset;      /* offset of the first uncopied record in the current block */
     uint64_t sequence;           /* sequence of the last commit that carries copies */
     uint64_t choose_ns;          /* when to choose the next victim */
-    uint32_t newest_at_choice;   /* slot of the newest segment when a victim was last chosen */
+    uint32_t newest_at_choice;   /* slot of the newest segment when `victim` was last chosen */
     uint64_t seal_ns;            /* earliest time to seal the current segment early */
     uint64_t writing_until_ns;   /* clients count as writing until this time */
-    uint64_t next_ns;            /* when the next slice may be processed */
+    uint64_t next_ns;            /* when the throttle allows the next read or copy */
     uint64_t no_memory_since_ns; /* when the current block first lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
     /* The last load sample: its time, and three totals at that time: records read or written by
      * clients, records written, and bytes written. */
     uint64_t sampled_ns, sampled_records, sampled_writes, sampled_write_bytes;
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
-    /* Bytes of the victim that were read to fill `recluster`, including dead records. */
+    /* Segment bytes that were read to fill `recluster`, including dead records. */
     uint64_t buffered_source_bytes;
-    /* If set, the rate becomes 0 when the current victim is finished (compaction_set_rates()). */
+    /* If set, the rate becomes 0 once this segment is compacted (compaction_set_rates()). */
     bool disable_compaction, disable_reclustering;
     struct recluster recluster;
     uint8_t *memory;           /* backs `outputs` and `scratch`; NULL while there is no work */
@@ -113,7 +113,7 @@ struct compaction {
     struct zstd_encoder *zstd; /* created when it is needed, and freed with `memory` */
     struct compaction_output outputs[COMPACT_OUTPUTS];
     uint64_t started_count;                 /* compactions begun since startup */
-    uint64_t segments, bytes_in, bytes_out; /* since startup: victims, bytes read, bytes copied */
+    uint64_t segments, bytes_in, bytes_out; /* segments done, bytes read, bytes copied */
 };
 
 void compaction_init(struct compaction *compaction, struct store_state *shared, struct log *log,
@@ -121,22 +121,22 @@ void compaction_init(struct compaction *compaction, struct store_state *shared, 
 void compaction_fini(struct compaction *compaction);
 /* Returns the memory that a running compaction needs, not counting large values. */
 uint64_t compaction_memory(void);
-/* Changes options.compact_rate and options.recluster_rate. A rate of 0 takes effect only after the
- * current victim is finished at the old rate, so that no half-copied segment holds on to memory. */
+/* Changes options.compact_rate and options.recluster_rate. A rate of 0 takes effect only once the
+ * segment being compacted is finished, so that a half-copied segment does not keep memory. */
 void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
                           uint64_t recluster_rate);
-/* Makes progress. Call it at the end of a step, before log_start_writes() closes the filling
+/* Advances compaction. Call it at the end of a step, before log_start_writes() closes the filling
  * commit, so that the copies join that commit. */
 void compaction_step(struct compaction *compaction, struct kho_now now);
 /* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */
 uint64_t compaction_deadline(const struct compaction *compaction);
-/* Discards all copies that are not yet in a commit, and restarts the victim. Call it when a new map
- * has removed records from the index. Otherwise buffered copies of those records would be committed
- * under the new epoch, and the next start would bring them back (R5). */
+/* Discards all copies that are not yet in a commit, and starts the segment again. Call it when a
+ * new map has removed records from the index. Otherwise buffered copies of those records would be
+ * committed under the new epoch, and the next start would bring them back (R5). */
 void compaction_restart(struct compaction *compaction);
-/* Ensures that no record that is dead by now is copied into a later commit, even if it was live
- * when it was buffered (R14). No work is lost, so frequent calls do not keep compaction from
- * ending. */
+/* Makes compaction check its buffered copies against the index again, so that a record that is dead
+ * by now is not copied into a later commit (R14). Compaction does not restart, so frequent calls
+ * cannot prevent it from finishing. */
 void compaction_drop_dead_copies(struct compaction *compaction);
 void compaction_completed(struct compaction *compaction, struct op *op);
 

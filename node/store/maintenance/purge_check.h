@@ -37,7 +37,7 @@ void purge_check_step(struct purge_check *purge_check, struct store_state *share
 /* Returns true if the index has tombstones; otherwise purge_check_block() can be skipped.
  * Tombstones that arrive later are excluded from the current pass. */
 bool purge_check_has_tombstones(const struct store_state *shared);
-/* Checks the records of a block that the scrub has read from the segment in `slot`, and opened. */
+/* Looks for older versions of deleted keys in a verified block of the segment in `slot`. */
 void purge_check_block(struct store_state *shared, uint32_t slot, const struct block_header *header,
                        const uint8_t *body, struct kho_now now);
 /* Returns the highest version counter at which tombstones are old enough to purge. No write with an

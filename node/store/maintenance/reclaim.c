@@ -92,7 +92,7 @@ void reclaim_remove_file(struct reclaim *reclaim, uint64_t id)
     start_spare_step(reclaim, STEP_UNLINK, OP_UNLINK);
 }
 
-/* Unlinks the kept file if disk space is low or the file cannot be reused. */
+/* Unlinks the file that was kept for reuse, if disk space is low or it can no longer be reused. */
 static void unlink_unwanted_spare(struct reclaim *reclaim)
 {
     struct store_state *shared = reclaim->shared;

@@ -29,7 +29,7 @@ struct reclaim {
     bool intact;         /* the file has the full size and no known damage */
     uint64_t segments;   /* segments reclaimed since startup */
     struct op op;
-    uint8_t spare_step; /* progress of unlinking the kept file; 0 if idle */
+    uint8_t spare_step; /* progress of unlinking the file `spare_id`; 0 if idle */
     uint64_t spare_id;
     struct op spare_op;
 };
@@ -44,8 +44,8 @@ static inline bool reclaim_busy(const struct reclaim *reclaim)
 int reclaim_start(struct reclaim *reclaim, uint32_t slot);
 /* Reports that the manifest of `generation` is durable. */
 void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
-/* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the kept file if
- * disk space is low. */
+/* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the file that was
+ * kept for reuse if disk space is low. */
 void reclaim_step(struct reclaim *reclaim);
 /* Unlinks the file of a reclaimed segment that nothing else uses. It does nothing if another such
  * file is being unlinked. */

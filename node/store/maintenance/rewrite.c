@@ -16,8 +16,8 @@ void rewrite_extend(struct rewrite *rewrite, uint64_t id)
     rewrite->retry_ns = 0;
 }
 
-/* Returns a reclaimed segment below the rewrite's id whose file nothing else is going to remove or
- * reuse, or 0. */
+/* Returns the id of a reclaimed segment below manifest.rewrite_below whose file no other module
+ * will remove or reuse. Returns 0 if there is none. */
 static uint64_t abandoned_file(const struct rewrite *rewrite)
 {
     const struct manifest *manifest = &rewrite->shared->manifest;

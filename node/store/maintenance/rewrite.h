@@ -29,8 +29,8 @@ struct rewrite {
  * manifest.next_segment. */
 void rewrite_extend(struct rewrite *rewrite, uint64_t id);
 void rewrite_step(struct rewrite *rewrite, struct kho_now now);
-/* Returns an id such that no file holds data of a segment below it, even after a power cut. The
- * result is 0 if there is a stray file, because its contents are unknown. */
+/* Returns the lowest segment id whose data may still be in a file, even after a power cut. Returns
+ * 0 if a segment file exists that the manifest does not know, because its contents are unknown. */
 uint64_t rewrite_oldest_file(const struct store_state *shared);
 /* Returns the size of the listed segments below `id`. */
 uint64_t rewrite_bytes_below(const struct store_state *shared, uint64_t id);

@@ -33,7 +33,7 @@ struct scrub {
     uint64_t segment; /* segment id */
     uint64_t position, end;
     bool found_corruption; /* corruption was found in this segment */
-    bool checks_purge;     /* this check counts for the current purge check pass */
+    bool checks_purge;     /* this scan also serves the purge check (purge_check.h) */
     uint64_t next_ns;      /* when to continue reading, or to choose a segment */
     uint64_t bytes;        /* bytes verified since startup */
     uint64_t now_ms;       /* wall time of the last step */

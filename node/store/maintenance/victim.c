@@ -9,10 +9,10 @@
 enum {
     LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
     URGENT_PERCENT = 15,         /* compaction is urgent this far above compact_dead_percent */
-    /* A segment with this percentage of loose bytes is compacted even under load. Its records were
-     * mostly written one at a time, and take several times the space that they need. */
+    /* A segment is compacted even under load if repacking would save this percentage of it. Its
+     * records were mostly written one at a time, and take several times the space they need. */
     VERY_LOOSE_PERCENT = 33,
-    /* An unsealed segment counts as loose only if loose_bytes >= size / OPEN_LOOSE_DIVISOR. */
+    /* An unsealed segment is repacked only if loose_bytes >= size / OPEN_LOOSE_DIVISOR. */
     OPEN_LOOSE_DIVISOR = 64,
     SMALL_RECORD_BYTES = 2048,   /* records are small if their mean stored size is below this */
     FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */

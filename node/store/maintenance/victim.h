@@ -15,23 +15,23 @@ bool victim_is_urgent(const struct store_state *shared, struct kho_now now);
 /* Returns a sealed segment without live records, or MANIFEST_NO_SLOT. Freeing it needs no disk
  * space for copies. One that need not be read is preferred. */
 uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now now);
-/* Returns the next victim that frees space, or MANIFEST_NO_SLOT if none is due. Empty segments come
- * first, then those that must be compacted, then the one with the most dead bytes, then one that
- * is very loose. */
+/* Returns the next segment to compact for space, or MANIFEST_NO_SLOT. Empty segments come first,
+ * then those that must be compacted, then the one with the most dead bytes, and last one that
+ * repacking would shrink a lot. */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
 /* Returns the oldest segment that a rewrite covers and that can be compacted now, or
  * MANIFEST_NO_SLOT. If disk space is low, only empty segments qualify, since copies need space. */
 uint32_t victim_choose_for_rewrite(const struct store_state *shared, struct kho_now now);
-/* Returns the bytes of small live records that have not been reclustered yet. */
+/* Returns the bytes of small live records that compaction has not yet sorted by partition. */
 uint64_t victim_unclustered_bytes(const struct store_state *shared);
-/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none. If `clients_write`
- * is true, being only slightly loose (usage.h) does not qualify a segment. */
+/* Returns the oldest segment whose records should be sorted or repacked, or MANIFEST_NO_SLOT. If
+ * `clients_write` is true, repacking must promise a larger saving (usage.h). */
 uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
                                         struct kho_now now);
 /* Returns true if packing the records of a segment again is worth the effort (usage.h). */
 bool victim_is_loose(const struct segment *s, bool clients_write);
-/* Returns the bytes of live records in the segments that would count as loose without client
- * writes, including the segment that is being written. */
+/* Returns the live bytes in the segments that are worth repacking once clients stop writing,
+ * including the current segment. */
 uint64_t victim_loose_bytes(const struct store_state *shared);
 
 #endif

@@ -33,7 +33,7 @@ enum ghost_kind { GHOST_EVICTED = 1, GHOST_REFUSED };
 
 struct ghost {
     uint32_t fingerprint;
-    uint32_t number; /* cache.ghosts_added when it was added, modulo 2^32 */
+    uint32_t number; /* the value of cache.ghosts_added when this entry was added */
 };
 
 struct cache {

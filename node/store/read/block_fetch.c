@@ -259,7 +259,7 @@ static bool fetch_start(struct reader *reader, struct queue *deferred)
     return true;
 }
 
-/* Starts fetches for the waiting reads. A large read may get no page, for example because a slow
+/* Starts fetches for the waiting reads. A large read may get no buffer, for example because a slow
  * client holds the reserved one. Such reads are set aside so that they do not delay the others, and
  * go first in the next step. */
 static void fetches_start(struct reader *reader)
@@ -430,7 +430,7 @@ static void resolve_cached(struct reader *reader, struct queue *reads, struct ca
     }
 }
 
-/* Completes reads from a page. `lookup` is NULL if the page holds a single large record. */
+/* Completes reads from a block buffer (`page`). `lookup` is NULL if it holds one large record. */
 static void resolve_paged(struct reader *reader, struct queue *reads, struct page *page,
                           const struct block_lookup *lookup, const uint8_t *raw, uint32_t raw_len)
 {

@@ -73,8 +73,7 @@ static bool header_at(const struct block_iter *iter, const uint8_t *bytes,
 }
 
 /* Returns how far to advance from `bytes`, which is not a block. A footer is skipped as a whole,
- * because clients choose the versions in it, and could make them look like the header of a block.
- */
+ * because a client could craft the versions in it to look like a block header. */
 static uint64_t distance_to_next(const struct block_iter *iter, const uint8_t *bytes)
 {
     struct footer_header footer;

@@ -35,7 +35,7 @@ struct block_iter {
     struct identity identity; /* the identity that the segment's headers must have */
     uint64_t position, end;
     uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
-    uint64_t opened; /* offset of the last block that was opened in the read buffer, or 0 */
+    uint64_t opened;          /* offset of the last block passed to block_open(), or 0 */
     bool opened_intact;
     bool read_in_flight, failed;
 };

@@ -42,9 +42,9 @@ void reader_fini(struct reader *reader)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-/* Returns true if the record's key has this fingerprint, to tell apart records of one version. The
- * bits that may come from the key's group are not compared, because they depend on the map, which
- * may have changed since the read began. */
+/* Returns true if the record's key has this fingerprint. That tells apart records with the same
+ * version. The bits in KHO_GROUP_MASK are ignored, because they depend on the map, which may have
+ * changed since the read began. */
 static bool fingerprint_matches(const struct reader *reader, const struct record *r,
                                 struct key_fingerprint fingerprint)
 {

@@ -83,8 +83,8 @@ void reader_fini(struct reader *reader);
 void reader_lookup(struct reader *reader, struct store_read *reads, uint32_t count);
 /* Starts a read. Returns true if it completed immediately; otherwise it appears in `done` later. */
 bool reader_read(struct reader *reader, struct store_read *read);
-/* Completes those of at most STORE_LOOKUP_BATCH reads that need no disk access. Returns a mask in
- * which bit i is set if reads[i] has completed. */
+/* Completes the reads that need no disk access. `count` is at most STORE_LOOKUP_BATCH. Bit i of the
+ * result is set if reads[i] has completed. */
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count);
 /* Evicts the block of the key's record from the cache, if it was cached at or before `mono_ns`. */
 void reader_evict(struct reader *reader, struct index_key key, uint64_t mono_ns);
@@ -104,10 +104,10 @@ bool reader_cached_hash(struct reader *reader, uint64_t location,
 
 struct block_lookup;
 
-/* Resolves a read from the cache and pins its block. Returns false on a miss. */
+/* Fills in a read's result from the cache, and pins its block. Returns false on a miss. */
 bool read_cached(struct reader *reader, struct store_read *read);
 /* These functions fill in the read's result from a decompressed block or from a stored large
- * record. The caller is responsible for the pin. */
+ * record. The caller must keep those bytes pinned in memory. */
 void read_resolve_packed(struct reader *reader, struct store_read *read,
                          const struct block_lookup *lookup);
 void read_resolve_large(struct reader *reader, struct store_read *read, const uint8_t *raw,

@@ -62,7 +62,7 @@ int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
         stream->memory = env_allocate(stream->shared->env, BUFFER_BYTES, 0);
     if (stream->memory == NULL)
         return -ENOMEM;
-    /* If this page continues the previous one, the read buffer may still hold the next blocks. */
+    /* If this request continues the previous one, the read buffer may hold the next blocks. */
     if (request->from.segment != stream->position.segment ||
         request->from.offset != stream->position.offset)
         stream->open = false;
@@ -190,7 +190,7 @@ static uint32_t replicas_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
-/* Returns true if a block or record of this collection can be wanted. `collection` is 0 for a block
+/* Returns false if the requester did not ask for this collection. `collection` is 0 for a block
  * that holds several collections. */
 static bool may_want(const struct stream *stream, uint32_t collection)
 {
@@ -277,8 +277,8 @@ static bool process_block(struct stream *stream, const struct block_iter_item *b
     return true;
 }
 
-/* Compresses up to one block of staged records. Returns false if they do not compress, in which
- * case the stream omits them. */
+/* Compresses up to one block of records from the staging buffer. Returns false if they do not
+ * compress, in which case the stream omits them. */
 static bool compress_staged(struct stream *stream, struct store_stream_block *ret)
 {
     struct record record;

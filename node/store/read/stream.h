@@ -33,7 +33,7 @@
 struct stream {
     struct store_state *shared;
     struct block_iter block_iter;
-    void *owner; /* the requester; NULL if no page is being served */
+    void *owner; /* the requester; NULL if no response is being built */
     /* For each partition, the replica index that the requester asked for (wire.h). A record is
      * selected only if that index is below its collection's number of replicas, because otherwise
      * that replica does not store the collection. Borrowed until stream_end(). */
@@ -53,15 +53,15 @@ struct stream {
      * that wait to be packed) and a compressed block. NULL while idle. */
     uint8_t *memory;
     uint32_t staged_bytes;  /* bytes of staged records */
-    uint64_t idle_since_ns; /* when the last page ended */
+    uint64_t idle_since_ns; /* when the last response ended */
 };
 
 void stream_init(struct stream *stream, struct store_state *shared);
 void stream_fini(struct stream *stream);
-/* Starts a page at request->from (segment 0 means the start of the log). The page covers about
+/* Starts a response at request->from (segment 0 means the start of the log). It covers about
  * request->limit bytes of the log, and no commit with a sequence above request->from.until. `owner`
- * identifies the requester. Returns 0, -ENOMEM, or KHO_EBUSY if another page, or a read left over
- * from one, is in flight. */
+ * identifies the requester. Returns 0, -ENOMEM, or KHO_EBUSY if another response or its disk read
+ * is still in flight. */
 int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
                  const struct wire_stream_request *request);
 /* Produces the next block, which is valid until the next call. `*record_budget` is the number of
@@ -70,9 +70,9 @@ enum store_stream_result stream_next(struct stream *stream, uint32_t *record_bud
                                      struct store_stream_block *ret);
 /* Fills in the response header with the position that the stream has reached. */
 void stream_get_position(const struct stream *stream, struct wire_stream_header *ret);
-/* Ends the current page if it belongs to `owner`. Otherwise does nothing. */
+/* Ends the current response if it belongs to `owner`. Otherwise does nothing. */
 void stream_end(struct stream *stream, const void *owner, struct kho_now now);
-/* Returns the owner if its read has completed since the last call, else NULL. */
+/* Returns the requester (`owner`) if its disk read has completed since the last call, or NULL. */
 void *stream_take_woken(struct stream *stream);
 void stream_completed(struct stream *stream, struct op *op);
 /* Releases the buffers if they have been idle for a second. */

@@ -34,7 +34,7 @@ void entry_sort_fini(struct entry_sort *sort)
 
 /* --- Sorting ---------------------------------------------------------------------------------- */
 
-/* Returns the number of bits that yields groups of one or two entries. */
+/* Returns how many fingerprint bits divide `count` entries into groups of about one or two. */
 static uint32_t group_bits(uint32_t count)
 {
     uint32_t bits = 1;

@@ -22,7 +22,7 @@ static struct footer_read *load_at(struct footer_load *loader, uint32_t i)
     return &loader->loads[(loader->first_load + i) % FOOTER_LOAD_READS];
 }
 
-/* Removes the first load from the ring. */
+/* Removes the oldest footer read from the ring buffer `loads`. */
 static void load_finish(struct footer_load *loader)
 {
     KHO_ASSERT(loader->load_count > 0 && load_at(loader, 0)->ready);

@@ -51,8 +51,8 @@ void footer_load_fini(struct footer_load *loader);
  * `limit`. `length` is 0 if no footer is known. */
 void footer_load_start(struct footer_load *loader, uint32_t slot, uint32_t offset, uint32_t length,
                        uint64_t limit);
-/* Makes progress. Returns 1 if it is waiting for reads, 0 when finished (`ranges` has the result),
- * or the fatal errors -ENOMEM and KHO_EFULL. */
+/* Continues loading. Returns 1 while it waits for reads, and 0 when `ranges` holds the result. The
+ * errors -ENOMEM and KHO_EFULL are fatal. */
 int footer_load_run(struct footer_load *loader);
 void footer_load_completed(struct footer_load *loader, struct op *op);
 /* Returns true if no read is in flight, so that the memory can be freed. */

@@ -34,8 +34,8 @@ int index_load_segment(struct index_load *loader, const struct segment *segment)
 bool index_load_damaged(const struct index_load *loader, uint64_t offset);
 /* Returns true if the whole range from the start of the segment to `end` is known to be damaged. */
 bool index_load_damaged_up_to(const struct index_load *loader, uint64_t end);
-/* Queues one record that was accepted under `epoch` for the index. Its partition must exist in the
- * map. Returns 0 or KHO_EFULL. */
+/* Queues a record for insertion into the index. `epoch` is the map epoch in which it was accepted.
+ * Its partition must exist in the map. Returns 0 or KHO_EFULL. */
 int index_load_record(struct index_load *loader, uint32_t collection, uint32_t partition,
                       const struct index_entry *entry, uint64_t epoch);
 

@@ -155,7 +155,7 @@ static inline int level_add(struct load_queue *queue, struct load_level *level,
     return 0;
 }
 
-/* Distributes a list over a new level, and flushes that. */
+/* Splits a list into LOAD_LISTS lists by the next radix digit, and flushes those. */
 static int list_distribute(struct load_queue *queue, struct load_list *list)
 {
     struct load_level level = {.shift = shift_for(list->differing)};

@@ -97,7 +97,7 @@ static size_t ready_bytes_from(struct readahead *readahead, uint64_t offset, siz
     return at > offset ? (size_t)kho_min(at - offset, length) : 0;
 }
 
-/* Starts joining a range in the separate buffer. Returns 0 or -ENOMEM. */
+/* Prepares `joined` to receive a range that wraps around the ring. Returns 0 or -ENOMEM. */
 static int join_begin(struct readahead *readahead, uint64_t offset, size_t length)
 {
     struct shard_env *env = readahead->shared->env;

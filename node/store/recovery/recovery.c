@@ -85,8 +85,8 @@ static const char *map_remedy(const struct recovery *recovery)
     "give the node the missing permissions, file descriptors or memory, and restart it"
 
 /* Like fail_start(), for the manifest or the map. A lack of permissions, file descriptors or memory
- * is not damage, and neither is another format. The remedy is replaced in those cases, so that the
- * admin does not reinitialise the directory. */
+ * is not damage, and neither is another format version. The remedy is replaced in those cases, so
+ * that the admin does not reinitialise the directory. */
 static int fail_start_file(const struct recovery *recovery, const char *name, int error,
                            const char *remedy)
 {

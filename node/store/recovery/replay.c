@@ -269,8 +269,8 @@ static bool each_gap_is_one_block(const struct replay *replay, const uint8_t *by
 }
 
 /* Inserts the records of a commit's intact blocks into the index, and records the corrupt blocks.
- * A block whose hash matches but whose tag does not is found only here. It is therefore corrupt
- * even in the last commit. `intact` is the result of commit_check(). */
+ * Only this function checks authentication tags. A wrong tag is corruption even in the last commit,
+ * because the hash matched. `intact` is the result of commit_check(). */
 static int commit_load(struct replay *replay, uint8_t *bytes, const struct commit_header *commit,
                        bool intact)
 {
@@ -326,7 +326,7 @@ int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now)
 
 /* Ends the log at `position`. The segment is sealed after its last complete commit, and everything
  * later is ignored; the file itself is not shortened. Unless the write was clearly `torn`, the
- * shard becomes suspect. */
+ * shard becomes suspect: it does not vote until it is repaired. */
 static int truncate_log(struct replay *replay, uint64_t position, bool torn)
 {
     uint64_t marker;
@@ -372,7 +372,7 @@ static void accept_commit(struct replay *replay, const struct commit_header *hea
 }
 
 /* Checks whether the valid commit header at the current position continues the log. Returns 1 if it
- * does (possibly after corruption, which is recorded), 0 if the log was truncated, or an error. */
+ * does, and records any corruption before it. Returns 0 if the log was truncated, or an error. */
 static int check_log_continues(struct replay *replay, const struct commit_header *header)
 {
     uint64_t from = replay->gap_start != NO_GAP ? replay->gap_start : replay->position;
@@ -636,7 +636,7 @@ static int blocks_end(struct replay *replay)
 
 /* Handles a segment that comes after the point where the log was truncated. If it was written to,
  * it is sealed as empty. If it is untouched, it stays available to the log. If its file is missing,
- * nobody can tell which it was, so that counts as data loss (R2). */
+ * it may have been written to, so that counts as data loss (R2). */
 static int segment_skip(struct replay *replay)
 {
     struct segment *s = replay_segment(replay, replay->slot);

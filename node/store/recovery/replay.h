@@ -67,7 +67,7 @@ void replay_start(struct replay *replay, struct kho_now now);
  * old copy, so the shard gets a damage marker. Call it before replay_run(). Returns 0, or -ENOMEM
  * if no damage marker can be created. */
 int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now);
-/* Makes progress. Returns 1 if it is waiting for a read, 0 when finished, or a fatal error. */
+/* Continues the replay. Returns 1 while it waits for a read, 0 when done, or a fatal error. */
 int replay_run(struct replay *replay, struct kho_now now);
 
 #endif

@@ -37,11 +37,10 @@ void damage_record_list(struct store_state *shared, struct damage_list *list);
  * markers, or no memory). The range is then not recorded, so that the next start finds it again. */
 bool damage_record(struct store_state *shared, uint32_t slot, uint64_t offset, uint64_t length,
                    int error, struct kho_now now);
-/* The index must be complete. Opens a marker in every partition that has an
- * entry without a value and no marker, because repair would otherwise never examine that entry.
- * This can happen if a marker was cleared while no other replica had the version, and a previously
- * unreadable footer brings the entry back. Returns 0, or -ENOMEM if a marker could not be
- * opened. */
+/* Opens a marker in every partition that has no marker but has an entry without a value, because
+ * repair would otherwise never examine that entry. This can happen if a marker was cleared while no
+ * other replica had the version, and a previously unreadable footer brings the entry back. The
+ * index must be fully loaded. Returns 0, or -ENOMEM if a marker could not be opened. */
 int damage_ensure_markers(struct store_state *shared, struct kho_now now);
 
 #endif

@@ -1,10 +1,10 @@
 /* promises.c: the hash table of promises (promises.h).
  *
- * A key has the entry of its bucket that carries its tag. If there is none, the lowest entry stands
- * for the key, and a new promise replaces that entry. A new promise is never below the entry that
- * it replaces, so the lowest ballot of a bucket never falls. The evicted key's promise therefore
- * does not fall either. Ballots follow the clock, so the lowest entry is normally the oldest, and
- * writers of different keys rarely disturb each other.
+ * A key uses the entry in its bucket that has its tag. If there is none, the key's promise is the
+ * bucket's lowest ballot, and a new promise replaces that entry. A new promise is never below the
+ * entry that it replaces, so the lowest ballot of a bucket never falls. The evicted key's promise
+ * therefore does not fall either. Ballots follow the clock, so the lowest entry is normally the
+ * oldest, and writers of different keys rarely disturb each other.
  *
  * Only promises_grow() can fail. The built-in table then stays in use, which is safe but makes
  * concurrent writers retry more often. */
@@ -35,8 +35,8 @@ void promises_fini(struct promises *promises)
     promises->buckets = NULL;
 }
 
-/* The low bits of a hash select the bucket, so each new bucket starts as a copy of the one that its
- * keys had before. With regions, the keys move to other buckets instead, so the floor must rise. */
+/* The low bits of a hash select the bucket, so each new bucket starts as a copy of its keys' old
+ * one. With per-collection regions, keys move elsewhere, so all promises rise to the highest. */
 int promises_grow(struct promises *promises, uint32_t bucket_count)
 {
     KHO_ASSERT(promises->buckets == promises->built_in && bucket_count > PROMISE_BUCKETS_MIN &&
@@ -192,7 +192,7 @@ static bool hold_running(const struct promises *promises, uint32_t collection,
     return hold_age_ms(entry, mono_ns) < PROMISE_HOLD_MS + extra_ms;
 }
 
-/* Raises the key's promise, and returns its entry, which has no hold. */
+/* Raises the key's promise to `ballot`, and returns its entry with `hold_start_ms` cleared. */
 static struct promise_entry *entry_raise(struct promises *promises, uint32_t collection,
                                          struct key_fingerprint key, struct version ballot)
 {
@@ -271,8 +271,8 @@ void promises_give_reader(struct promises *promises, uint32_t collection,
     entry_raise(promises, collection, key, ballot)->counter |= READER_BIT;
 }
 
-/* A hold on a reader's promise delays only other readers. It begins at most once, so that writers
- * who are refused again and again do not stop readers for ever. */
+/* If a reader has the key's promise, this starts a hold (a short wait) that delays only other
+ * readers. It starts once per promise, so that refused writers cannot block readers for ever. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns)
 {

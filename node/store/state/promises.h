@@ -40,7 +40,7 @@ struct promise_bucket {
     struct promise_entry entries[PROMISE_WAYS];
 };
 
-/* The length of one collection's holds. */
+/* How long a promise reserves its key for the writer (a "hold") in one collection. */
 struct promise_hold {
     uint16_t extra_ms; /* a hold lasts PROMISE_HOLD_MS + extra_ms */
     uint16_t set_s;    /* when `extra_ms` was last set, in monotonic time modulo 2^16 */
@@ -70,19 +70,19 @@ void promises_fini(struct promises *promises);
 /* Replaces the built-in table with one of `bucket_count` buckets, which is a higher power of two.
  * No promise falls. Returns 0, or -ENOMEM without changing anything. */
 int promises_grow(struct promises *promises, uint32_t bucket_count);
-/* Gives each collection of a signed map its own region. If that moves keys, the floor rises to
- * the ceiling, so that no promise falls. */
+/* Gives each collection of a signed map its own region of the table. If that moves keys, all
+ * promises rise to the highest one, so that no promise falls. */
 void promises_separate(struct promises *promises, const struct map *map);
 
 void promises_prefetch(const struct promises *promises, uint32_t collection,
                        struct key_fingerprint key);
 struct version promises_get(const struct promises *promises, uint32_t collection,
                             struct key_fingerprint key);
-/* Returns the ballot that has the key's hold at this time, or version zero. */
+/* Returns the ballot for which the key is reserved at `mono_ns`, or version zero if none. */
 struct version promises_holder(const struct promises *promises, uint32_t collection,
                                struct key_fingerprint key, uint64_t mono_ns);
-/* Raises the key's promise to `ballot`, which must not be below it, and gives that ballot the
- * hold. */
+/* Raises the key's promise to `ballot`, which must not be below it, and briefly reserves the key
+ * for that ballot (a "hold"). */
 void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                    struct version ballot, uint64_t mono_ns);
 /* Notes that the write for a ballot has arrived. A collection's holds last four times as long as
@@ -90,7 +90,7 @@ void promises_give(struct promises *promises, uint32_t collection, struct key_fi
  * PROMISE_HOLD_MAX_MS. */
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                          struct version ballot, uint64_t mono_ns);
-/* Ends the key's hold if `ballot` has it. The promise remains. */
+/* Ends the key's reservation (hold) if it belongs to `ballot`. The promise remains. */
 void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                       struct version ballot);
 
@@ -104,9 +104,9 @@ void promises_give_reader(struct promises *promises, uint32_t collection,
  * PROMISE_HOLD_MS + PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns);
-/* Returns true if a reader must wait because a writer was refused, or because its promise would
- * replace that of a writer whose hold has ended less than PROMISE_READER_WAIT_MS ago. `version` is
- * the key's current version, which shows whether the key's writer has finished. */
+/* Returns true if a reader must wait: a writer was recently refused, or an unfinished writer has
+ * the promise. A writer keeps readers waiting for its hold plus PROMISE_READER_WAIT_MS. `version`
+ * is the key's current version, which shows whether that writer has finished. */
 bool promises_reader_waits(const struct promises *promises, uint32_t collection,
                            struct key_fingerprint key, struct version version, uint64_t mono_ns);
 

@@ -50,8 +50,8 @@ void recent_fini(struct recent *recent, struct shard_env *env);
 void recent_add(struct recent *recent, uint32_t collection, uint32_t partition,
                 struct key_fingerprint fingerprint, uint64_t counter);
 /* Finds all keys of a table that may have a counter above `after`, in any order and possibly
- * repeated. Returns their number. Returns -1 if the ring cannot tell, or if it would have to
- * examine more than `max` writes. */
+ * repeated. Returns their number. Returns -1 if the ring does not reach back far enough, or if more
+ * than `max` writes would have to be examined. */
 int recent_find(const struct recent *recent, uint32_t collection, uint32_t partition,
                 uint64_t after, struct key_fingerprint *ret_fingerprints, uint32_t max);
 

@@ -143,11 +143,11 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
  * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
-/* If the new `map` changes the compression of an existing collection, marks all
- * segments as loose (usage.h), because it is not known which of them hold that collection. */
+/* If the new `map` changes the compression of an existing collection, marks all segments for
+ * repacking (usage.h), because it is not known which of them hold that collection. */
 void state_handle_compression(struct store_state *shared, const struct map *map);
-/* Raises the erasure generation if the map gives this shard a partition that the generation does
- * not cover yet. The manifest must be durable before the shard serves that map (R14). */
+/* Increments the erasure generation if the map gives this shard a new partition since
+ * erasure.gained_epoch. The manifest must be durable before the shard serves that map (R14). */
 void state_handle_new_partitions(struct store_state *shared, const struct map *map);
 /* Returns true if a restart would keep the erasure generation. Until then, the store must not
  * accept a version that it would have refused before the generation rose. */

@@ -70,8 +70,8 @@ void usage_recount(struct store_state *shared);
 /* Subtracts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL) from the live
  * counts of their segments. Call this before dropping them from the index. */
 void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
-/* Marks every segment that has records as so loose that compaction repacks it, even while clients
- * write. */
+/* Raises `loose_bytes` of every segment that has records, so that compaction repacks it even while
+ * clients write. */
 void usage_mark_all_loose(struct manifest *manifest);
 /* Estimates the stored bytes of a segment's live records. */
 uint64_t usage_live_bytes(const struct segment *segment);
