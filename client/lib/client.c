@@ -2,8 +2,8 @@
  * close notifications (client.h).
  *
  * Each input advances key ops and requests immediately. client_step_end() then starts the writes
- * that have reached the front of their key queue, limits the retained values, and packs waiting
- * work into sends. Only creating a client and submitting a call can fail. */
+ * that are next in line for their key, limits the memory kept for lagging replicas, and packs
+ * waiting requests into sends. Only creating a client and submitting a call can fail. */
 #include "client/lib/client.h"
 
 #include "client/lib/base/flush.h"
@@ -244,8 +244,8 @@ static void client_capacity_check(struct client *client)
     queue_push(&client->ended, &client->capacity_call.link);
 }
 
-/* Advances a close: waits for the calls, the retained writes and the relay, then closes the
- * sessions, and finally queues the CLIENT_CLOSED result. */
+/* Continues to close the client. Waits for all calls, for the writes to lagging replicas, and for
+ * the relay of the map to outdated nodes. Then closes the sessions and queues CLIENT_CLOSED. */
 static void client_close_check(struct client *client, struct kho_now now)
 {
     if (!client->closing || client->closed)
@@ -266,8 +266,8 @@ static void client_close_check(struct client *client, struct kho_now now)
     queue_push(&client->ended, &client->closing_call.link);
 }
 
-/* Makes the calls that wait for the first map time out now, if no seed is usable because of
- * certificates. They then report `map_error`. */
+/* If certificate errors make all seed nodes unusable, no map can arrive. This function then makes
+ * the waiting calls time out at once, so that they report `map_error`. */
 static void client_refusal_check(struct client *client, struct kho_now now)
 {
     int refusal = seeds_refusal(client);

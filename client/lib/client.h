@@ -85,8 +85,8 @@ struct client_op *client_next_op(struct client *client);
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-/* Starts a call that ends when the client has a map. At its deadline, it ends with the latest
- * reason why there is none, or with KHO_EDEADLINE. */
+/* Starts a call that ends when the client has a map. If the deadline passes first, the call ends
+ * with the latest error from fetching the map, or else with KHO_EDEADLINE. */
 int client_opened(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                   kho_call_id *ret_call);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
@@ -105,7 +105,7 @@ void client_denial(const struct client *client, const struct client_done *done,
 uint64_t client_inflight_bytes(const struct client *client);
 /* Returns the current map, or NULL if there is none yet. */
 const struct map *client_map(const struct client *client);
-/* Works like kho_cluster_time. */
+/* Implements kho_cluster_time(), which documents the result. */
 int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms);
 
 /* --- Results ---------------------------------------------------------------------------------- */

@@ -32,8 +32,8 @@
  * block small requests. */
 #define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
 #define SEND_READS_MAX   1024u /* READs per frame; kept low because responses are large */
-/* A session sends its deferred writes once SEND_DEFERRED_MAX of them wait, or after SEND_DEFER_NS.
- * Otherwise a key with silent replicas would block the other keys of its call. */
+/* Deferred writes are sent once SEND_DEFERRED_MAX of them wait, or after SEND_DEFER_NS. Otherwise
+ * one key whose replicas do not respond would block the other keys of the same call. */
 #define SEND_DEFERRED_MAX 128u
 #define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
 
@@ -66,9 +66,9 @@ static void send_seal(const struct client *client, struct send_buffer *block, ui
 
 /* --- Large values ----------------------------------------------------------------------------- */
 
-/* Adds one DATA frame of at most `capacity` bytes. If the owner has dropped the request, the rest
- * of the value is sent as zeros. The node expects those bytes, and refuses the value because its
- * content hash does not match. */
+/* Adds one DATA frame of at most `capacity` bytes. If the request has been dropped, the rest of the
+ * value is sent as zeros. The node expects those bytes, and refuses the value because its content
+ * hash does not match. */
 static void send_stream(struct client *client, struct session *session, struct send_buffer *block,
                         uint32_t capacity)
 {
@@ -125,7 +125,7 @@ static void send_requests(struct client *client, struct session *session, struct
 {
     QUEUE_FOREACH_SAFE (link, &session->pending) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        /* If the peer is not the incarnation that our map lists, only request its map. */
+        /* If the node's incarnation differs from the one in our map, send only map requests. */
         if (session->incarnation_mismatch && request->type != WIRE_MAP)
             continue;
         if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
@@ -159,7 +159,7 @@ static uint32_t send_entry_size(const struct replica_op *replica_op)
     }
 }
 
-/* Returns how much of ATTESTATIONS_PER_FRAME_MAX an attested entry uses. */
+/* Returns how many attestations the entry counts towards ATTESTATIONS_PER_FRAME_MAX. */
 static uint32_t send_entry_attestations(const struct replica_op *replica_op)
 {
     return replica_op->kind == REPLICA_OP_WRITE ? proof_of_write(replica_op).count : 1;
@@ -237,8 +237,8 @@ static uint32_t send_entries(struct client *client, struct session *session,
     return used;
 }
 
-/* Returns true if the buffer holds more than half a compression batch (write_block.h). It is then
- * sent before more is compressed. */
+/* Returns true if the buffer's write blocks hold more than half a compression batch
+ * (write_block.h). The buffer must then be sent before more records are compressed. */
 static bool send_has_compression_batch(const struct client *client, const struct send_buffer *block)
 {
     return block->raw_bytes > write_block_batch_bytes(client) / 2;
