@@ -1,4 +1,4 @@
-/* ballot.c: one ballot of a key op, from drawing it to its being chosen or lost (R8.4 to R8.6).
+/* ballot.c: one ballot of a key op, from its creation until it succeeds or is lost (R8.4 to R8.6).
  *
  * The key op draws a ballot from the nodes' time, and asks all replicas for a promise. With the
  * promises of a quorum in each placement, it proposes a record to all replicas. Q acknowledgements
@@ -6,15 +6,15 @@
  * promise of a suspect replica counts only if all replicas have promised (R3).
  *
  * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
- * op then releases its promises, so that the next writer need not wait for their holds. It tries
- * again after a random pause, with a ballot above everything that it has heard. Once a replica has
- * refused, the key op limits its wait for a slow replica, because the other replicas may accept a
- * new ballot.
+ * op then releases its promises, so that the next writer need not wait until they time out. It
+ * tries again after a random pause, with a ballot above all that the replicas reported. Once a
+ * replica has refused, the key op limits its wait for a slow replica, because the other replicas
+ * may accept a new ballot.
  *
  * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
  *
  * In an attested rewrite, the replicas sign their promises, and the proposal carries them
- * (proof.h). Such a promise has no hold, so it is never released.
+ * (proof.h). Such a promise does not block other writers, so it is never released.
  *
  * The key op ends with an error if no ballot could succeed, because too many replicas are
  * unavailable, damaged or full. */
@@ -36,9 +36,9 @@
  * of the time from the first loss to the deadline, and at least every BALLOT_BACKOFF_HALVING_NS. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
-/* After one replica refuses a proposal, the extra wait for the others that gave their promise. */
+/* If a replica refuses a proposal, the key op waits this much longer for those that promised. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
-/* How far a restricted client's ballot may be ahead of a node's clock (R11.7). */
+/* How far a non-admin client's ballot may be ahead of a node's clock (R11.7). */
 #define BALLOT_READER_LEAD_MS 15000u
 #define BALLOT_WRITER_LEAD_MS 30000u
 /* A node's reported time, or a ballot, is outdated once it is older than this. */
@@ -47,7 +47,7 @@
 /* The replicas of a ballot, grouped by what can still be expected from them. */
 struct ballot_view {
     replica_mask_t available;
-    replica_mask_t able;    /* available, and has not failed in a way that rules out a new ballot */
+    replica_mask_t able;    /* available, and may still accept a new ballot */
     replica_mask_t trusted; /* in `able`, and not suspect */
     replica_mask_t awaited; /* the response is outstanding, and worth waiting for */
     replica_mask_t sent;    /* the request was sent exactly once, and has no response yet */
@@ -166,13 +166,13 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
         floor = kho_max(floor, condition.version.counter);
     if (proposer->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
         return floor;
-    /* A hostile reader can keep raising the key's promise ahead of the clock. A slow write
-     * therefore adds its lead, `ahead_ms`, to the floor as well as to the time. */
+    /* A hostile reader can keep the key's promised ballot ahead of the clock. To overtake it, a
+     * slow write adds `ahead_ms` to `floor` too, and not only to the clock's time. */
     uint64_t limit = version_counter_at(wall_ms + BALLOT_READER_LEAD_MS + BALLOT_AHEAD_MAX_MS);
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
 
-/* Returns the counter that is `lead_ms` ahead of the time from which ballots are drawn. */
+/* Returns the ballot counter that corresponds to the cluster's current time plus `lead_ms`. */
 static uint64_t ballot_counter_in(const struct client *client, const struct key_op *key_op,
                                   uint64_t lead_ms, struct kho_now now)
 {
@@ -180,8 +180,8 @@ static uint64_t ballot_counter_in(const struct client *client, const struct key_
                               lead_ms);
 }
 
-/* Notes a counter that a replica has reported, so that the next ballot exceeds it. A counter ahead
- * of all known clocks means that the logical clocks have advanced, so it starts a relay (R15). */
+/* Notes a replica's ballot counter, so that the next ballot exceeds it. A counter ahead of all
+ * known clocks shows that a logical clock has advanced, so the client relays the clocks (R15). */
 static void ballot_note_counter(struct client *client, struct key_op *key_op, uint64_t counter,
                                 struct kho_now now)
 {
@@ -194,8 +194,8 @@ static void ballot_note_counter(struct client *client, struct key_op *key_op, ui
         clock_relay_start(client, wall_ms, now);
 }
 
-/* Adds the replica to `far_replicas` if its `counter` is so far ahead that nodes would refuse an
- * attested ballot above it (R11.7). Otherwise it removes the replica from that set. */
+/* Updates the replica's bit in `far_replicas`. The bit is set if `counter`, which the replica
+ * reported, is so high that nodes would refuse an attested ballot above it (R11.7). */
 static void ballot_note_reach(const struct client *client, struct replica_op *replica_op,
                               uint64_t counter, struct kho_now now)
 {
@@ -407,7 +407,7 @@ static bool ballot_is_outdated(const struct client *client, const struct key_op 
     return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(client, key_op, now);
 }
 
-/* Handles a catch-up's ballot that some replica has not promised. A catch-up needs all of them. */
+/* Continues a catch-up (catch_up.c) whose ballot still lacks the promise of some replica. */
 static void ballot_await_all(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -500,7 +500,7 @@ static void ballot_note_promise(struct replica_op *replica_op,
 
 /* Returns true if a replica's record suggests that KHO_IF_ABSENT is false, so that the write should
  * read next. A PREPARE's `bound` cannot express that condition. Without the read, each writer that
- * lost the race to create the key would wait for its own promises, one hold after another. */
+ * lost the race to create the key would queue for promises that it cannot use. */
 static bool ballot_key_exists(const struct key_op *key_op, const struct wire_probe_response *probe)
 {
     return probe->state == WIRE_PRESENT && !proposer_of(key_op)->rewriting &&
@@ -518,9 +518,9 @@ static bool ballot_note_too_far(struct client *client, struct key_op *key_op, ui
     uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
     if (counter <= ballot_counter_in(client, key_op, lead_ms, now))
         return true;
-    /* If no replica has forced the ballot that high, the caller's version has, or the clocks have
-     * been set back. In the second case, the refusals bring the new time. An admin may copy the
-     * versions of another cluster, however far they lead. */
+    /* `forced` is the highest counter that the ballot had to exceed. For an admin it includes the
+     * caller's version, which may come from another cluster. A ballot above `forced` + 1 is due to
+     * the caller's version or to clocks that were set back. The refusals report the new time. */
     struct key_condition condition = key_op_condition(key_op);
     uint64_t forced = key_op->highest_version.counter;
     if (condition.kind == KHO_IF_NEWER && !client_is_restricted(client))
@@ -656,9 +656,9 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
 }
 
-/* Sends the chosen record as a copy, which a replica may accept after refusing the write. It checks
- * a copy neither against the promise, which other keys may share, nor against the limit of one day
- * ahead of its clock. */
+/* Sends the chosen record as a copy, even to a replica that has refused the write. A copy is exempt
+ * from the replica's promise, which other keys may share, and from the rule that a version may be
+ * at most one day ahead of the replica's clock. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
     if (client_is_restricted(client))

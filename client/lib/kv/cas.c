@@ -55,7 +55,7 @@ static void cas_restore_own(struct key_op *key_op)
     proposer->own_saved = false;
 }
 
-/* Gives the caller's record its lineage for a ballot. */
+/* Sets the origin and the parent of the caller's record, for a proposal under `ballot`. */
 static void cas_set_lineage(struct key_op *key_op, struct version ballot, struct version parent)
 {
     struct key_condition condition = key_op_condition(key_op);
@@ -63,7 +63,7 @@ static void cas_set_lineage(struct key_op *key_op, struct version ballot, struct
     lineage_encode((struct lineage){origin, parent}, key_op->lineage);
 }
 
-/* Withdraws the read's requests. Each replica that has the version read counts as an ack. */
+/* Withdraws the read's requests, and sets `acks` to the replicas that have the key op's version. */
 static void cas_count_holders(struct client *client, struct key_op *key_op)
 {
     key_op->acks = 0;
@@ -204,10 +204,10 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
     ballot_propose(client, key_op, now);
 }
 
-/* Reads the origin of the rewritten record that the promises report. That origin must become the
- * new record's parent, because the earlier writer looks for it to get its verdict. A write must be
- * able to replace an unreadable record, so the record's ballot serves as the parent if no replica
- * supplies the header in time. */
+/* The promises have reported a rewritten record, so this function reads that record's origin. The
+ * origin must become the new record's parent, because the earlier writer looks for it to learn
+ * whether its write was applied. If no replica supplies the header in time, the record's ballot
+ * serves as the parent, so that a write can still replace an unreadable record. */
 static void cas_read_parent(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -218,7 +218,7 @@ static void cas_read_parent(struct client *client, struct key_op *key_op, struct
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->replied)
             replica_op_submit(client, r, REPLICA_OP_READ, now);
-    /* Limit the wait, so that we propose before the hold (R8.1) ends and before the deadline. */
+    /* Limit the wait, so that we propose before our promises time out (R8.1) or the call does. */
     uint64_t wait_ns = kho_max(2 * (uint64_t)proposer->round_trip_ns, CAS_PARENT_WAIT_MIN_NS);
     uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;
     cas_sleep(client, key_op, kho_min(wait_ns, left_ns / 2), now);
@@ -273,9 +273,9 @@ static bool cas_trace_may_be_gone(const struct client *client, const struct key_
             !KHO_MUTATION(verdict_watermark));
 }
 
-/* Judges the proposal in doubt by the record that was read. Origins rise from each value to its
- * successor, so another record whose parent is below the proposal's origin has overruled the
- * proposal. */
+/* Decides from the record that was read whether the write in doubt was applied. A value's origin
+ * (its first version) is above that of its parent (the value it replaced). So if another record has
+ * a parent below the write's origin, that record has overruled the write. */
 static enum kho_outcome cas_verdict(const struct client *client, const struct key_op *key_op)
 {
     const struct record *own = &proposer_of(key_op)->own;

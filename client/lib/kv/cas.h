@@ -1,4 +1,4 @@
-/* cas.h: where a key op enters the protocol, in which every write takes a ballot (R8). */
+/* cas.h: the entry points of the consensus protocol that reads and writes one key (R8). */
 #ifndef KHO_CLIENT_LIB_KV_CAS_H
 #define KHO_CLIENT_LIB_KV_CAS_H
 
@@ -7,11 +7,11 @@
 /* Checks that the collection can do what the call's items ask for, and sets up the call's
  * `proposers`. Returns 0, KHO_ENOEXPIRY or -ENOMEM. */
 int cas_bind(struct client *client, struct kv_call *call, const struct map_collection *collection);
-/* Starts a key op whose replica ops are fresh, or restarts it under a new map. */
+/* Starts a key op, or restarts it under a new map. Its replica ops must be newly initialised. */
 void cas_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Must run before a running key op is aborted or restarted, while its replica ops are intact. For a
- * write, it leaves the caller's record in the key op, and sets `sent_before` if a replica may have
- * stored that record. */
+ * write, it restores the caller's record if a read has replaced it, and sets `sent_before` if a
+ * replica may have stored that record. */
 void cas_withdraw(struct key_op *key_op);
 /* Continues the key ops whose pause is over, when the call's timer expires before the deadline. */
 void cas_timer(struct client *client, struct kv_call *call, struct kho_now now);

@@ -1,4 +1,4 @@
-/* catch_up.c: the catch-up, which a restricted client runs because it may send no copy (R11.2).
+/* catch_up.c: brings a non-admin client's write to the replicas that refused it (R11.2).
  *
  * A healthy replica refuses a write if it has promised a higher ballot, possibly for another key.
  * The write then stays retained for a short pause, in which the write of that ballot can arrive. A
@@ -46,7 +46,7 @@ static void catch_up_ended(struct client *client, struct kv_call *call, struct k
     (void)now;
 }
 
-/* Starts the stat of the call's `count` waiting writes. Returns NULL if memory runs out. */
+/* Starts a stat call for the `count` writes that need a catch-up. Returns NULL if out of memory. */
 static struct kv_call *catch_up_create(struct client *client, const struct kv_call *call,
                                        uint32_t count, uint64_t key_bytes, struct kho_now now)
 {

@@ -78,8 +78,8 @@ static bool chosen_in_hand(const struct key_op *key_op, struct version version)
            (version_compare(key_op->version, version) == 0 || KHO_MUTATION(older_record_returned));
 }
 
-/* Returns true if some replica can supply the record of the view's highest version, and promise a
- * ballot for it. */
+/* Returns true if some replica can both supply the record of version `view->highest` and promise a
+ * ballot to rewrite that record. */
 static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
@@ -90,7 +90,7 @@ static bool chosen_rewritable(const struct key_op *key_op, const struct reader_v
 }
 
 /* Returns true if the key op holds the record of the view's highest version. Otherwise it starts to
- * fetch the record, which may end the key op. An absent record is a tombstone of version zero. */
+ * fetch the record, which may end the key op. An absent key counts as a tombstone of version 0. */
 static bool chosen_obtain(struct client *client, struct key_op *key_op,
                           const struct reader_view *view, struct kho_now now)
 {
@@ -169,9 +169,9 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
     struct proposer *proposer = proposer_of(key_op);
     KHO_ASSERT(proposer->overdue || key_op->call->is_catch_up);
     struct reader_view target = chosen_target(key_op, view);
-    /* Without `far_replicas`, no record is left to rewrite, and no node attests an absence. So try
-     * those replicas again. Their refusal has started a relay of the logical clocks, which lets an
-     * attested ballot exceed their promises (R15). */
+    /* Only `far_replicas` (replicas with very high promises) can have a record, and an absent key
+     * cannot be attested. So try them again. Their refusal has started a relay of the logical
+     * clocks, after which an attested ballot may exceed their promises (R15). */
     if (version_is_zero(target.highest) && proposer->far_replicas != 0) {
         proposer->far_replicas = 0;
         target = chosen_target(key_op, view);

@@ -50,9 +50,9 @@ static int detail_silence_cause(const struct client *client, const struct sessio
     return cause != 0 ? cause : -ETIMEDOUT;
 }
 
-/* Returns why the replica has not done its part, or 0 if it is not to blame. An outstanding request
- * counts only if the key op has `waited` for it. A key op that fails early, because other replicas
- * are unavailable, has not given this one time to respond. */
+/* Returns the error with which the replica failed the key op, or 0 if it did not. An outstanding
+ * request counts only if the key op has `waited` for it. A key op that fails early, because other
+ * replicas are unavailable, has not given this one time to respond. */
 static int detail_replica_cause(const struct client *client, const struct replica_op *r,
                                 bool waited)
 {
@@ -113,8 +113,8 @@ static size_t limit_format(const struct kho_limit *limit, char ret_text[DETAIL_S
         limit->service, operations, bytes);
 }
 
-/* Writes each culprit with its cause, and returns the length of the text. It omits the remedy after
- * a cause's semicolon, because semicolons separate the peers. */
+/* Writes each culprit with its cause, and returns the length of the text. The text of a cause is
+ * cut at its first semicolon, because semicolons separate the peers here. */
 static size_t culprits_format(const struct culprits *culprits, char ret_text[DETAIL_SIZE_MAX])
 {
     size_t len = culprits->limit != NULL ? limit_format(culprits->limit, ret_text) : 0;

@@ -4,7 +4,7 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* Gives a new client the full hedge budget. */
+/* Fills a new client's hedge budget, which is a token bucket that limits the number of hedges. */
 void hedge_init(struct client *client);
 /* Adds a fraction of one hedge to the budget. Each read calls it once. */
 void hedge_budget_add(struct client *client);

@@ -208,9 +208,9 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     key_op_ended(client, key_op);
 }
 
-/* Replaces a general `status`, such as KHO_EUNAVAILABLE, with its cause where possible. It does so
- * if a replica has denied the request, or if refusals (cause.h) and failed audit logs are enough to
- * prevent a quorum. Otherwise it returns `status`. */
+/* Replaces a general `status`, such as KHO_EUNAVAILABLE, with its cause where possible. The cause
+ * is a replica's denial, or refused connections (cause.h) and failed audit logs if they alone
+ * prevent a quorum. If there is no such cause, it returns `status`. */
 static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
                                  int status)
 {
@@ -363,8 +363,8 @@ static void key_op_refused(struct replica_op *replica_op, int status)
             (uint32_t)kho_max(key_op->call->window - KEY_OP_WINDOW_STEP, KEY_OP_WINDOW_MIN);
     if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
         replica_op->maybe_stored = false;
-    /* KHO_ECONFLICT (one version names two values, against R6) is never overwritten. KHO_EPROMISED
-     * is not recorded, because it leads to a new ballot and not to a failure. */
+    /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
+     * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
     if (key_op->refusal != KHO_ECONFLICT && status != KHO_EPROMISED)
         key_op->refusal = status;
 }

@@ -1,4 +1,4 @@
-/* key_op.h: the start and the end of a key op. */
+/* key_op.h: starts and ends a key op, which is the part of a call that handles one key. */
 #ifndef KHO_CLIENT_LIB_KV_KEY_OP_H
 #define KHO_CLIENT_LIB_KV_KEY_OP_H
 
@@ -16,14 +16,14 @@ void key_ops_session_unavailable(struct client *client, struct session *session,
                                  struct kho_now now);
 /* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Starts a queued key op as soon as its call's window has room. */
+/* Starts a queued key op, or makes it wait if its call already runs `call->window` key ops. */
 void key_op_admit(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the key ops that reached the front of their key queue in this step. */
 void key_ops_run_ready(struct client *client, struct kho_now now);
 /* Withdraws the key op's requests, and forgets what its replicas have reported. */
 void key_op_reset_replicas(struct client *client, struct key_op *key_op);
-/* Ends a write whose record has reached the replicas in `acks`. It is retained while requests to
- * other replicas are outstanding, or until its catch-up starts. */
+/* Ends a write whose record has reached the replicas in `acks`. The write continues in the
+ * background while requests to other replicas are outstanding, or until its catch-up starts. */
 void key_op_applied(struct client *client, struct key_op *key_op, struct kho_now now);
 void key_op_end_read(struct client *client, struct key_op *key_op, int status);
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
@@ -36,8 +36,8 @@ void key_op_fail(struct client *client, struct key_op *key_op, int status, struc
 /* Stops sending an applied write to its lagging replicas. */
 void key_op_retained_end(struct client *client, struct key_op *key_op);
 /* Sends a retained write again after the map has changed. A retained write is applied, but some
- * replicas have not acknowledged it. It goes to all replicas, including those that already have
- * it. It is a copy, so a restricted client leaves it to repair (R11). */
+ * replicas have not acknowledged it. It goes to all replicas, including those that already have it.
+ * A non-admin client may not send such a copy (R11), and leaves the write to repair. */
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Returns the number of replica ops that are waiting or in flight. */
 uint32_t key_op_pending_replicas(const struct key_op *key_op);
@@ -66,7 +66,7 @@ static inline void key_op_set_phase(struct client *client, struct key_op *key_op
     call->running_count -= was_running;
     if (!was_running || key_op_running(key_op))
         return;
-    /* Wake two waiting key ops: one replaces this key op, and one more fits if the window grew. */
+    /* Wake two waiting key ops: one replaces this one, and another fits if `call->window` grew. */
     for (int i = 0; i < 2 && !queue_empty(&call->waiters); i++)
         queue_push(&client->ready_key_ops, queue_pop(&call->waiters));
 }
@@ -76,7 +76,7 @@ static inline bool key_op_in_doubt(const struct key_op *key_op)
     return key_op->has_token || key_op->sent_before;
 }
 /* Returns true if a legal hold forbids the write (R14). `live` says whether the key has a record.
- * Call it only after a round trip, which reveals whether a newer map has lifted the legal hold. */
+ * Call it only after a node has responded, because a newer map may have lifted the legal hold. */
 static inline bool key_op_held(const struct key_op *key_op, bool live)
 {
     return key_op->call->held && (live || key_op->call->verb == CLIENT_DEL);
@@ -106,7 +106,7 @@ static inline void prefetch_bytes(const void *from, size_t len)
 }
 
 /* Prefetches a later key op of the same call, and its replica ops. A session's queue is a linked
- * list, which a loop cannot look ahead in, but it is mostly in the order of the calls. */
+ * list that is hard to prefetch, but it mostly has the order of `call->key_ops`. */
 static inline void prefetch_later_key_op(const struct client *client, const struct key_op *key_op)
 {
     const struct kv_call *call = key_op->call;

@@ -80,8 +80,8 @@ static void kv_call_free_proposers(struct client *client, struct kv_call *call)
 
 static void kv_call_free(struct client *client, struct kv_call *call)
 {
-    /* Until the call is resolved (its collection has been found in a map), no key op is in a write
-     * block, and some may be uninitialised. */
+    /* Until the call's collection has been found in a map (`resolved`), no key op is in a write
+     * block, and some key ops may be uninitialised. */
     for (uint32_t i = 0; call->resolved && i < call->count; i++)
         write_block_leave(client, &call->key_ops[i]);
     while (call->arenas != NULL) {
@@ -525,8 +525,8 @@ void kv_calls_detach_all(struct client *client)
     }
 }
 
-/* The call's collection name now refers to another collection. Returns true if this unfinished key
- * op may restart in that collection.
+/* Returns true if an unfinished key op may restart in another collection, after a new map has given
+ * the call's collection name to that other collection.
  *
  * A read always may. A write may only if this client has never sent any write. In that case no
  * replica can have this one, and the client may merely have looked up the name in a seed's outdated
@@ -708,8 +708,8 @@ static void kv_call_drop_retained(struct client *client, struct kv_call *call)
     }
 }
 
-/* Abandons the oldest retained calls until the rest fit the limit. The newest always stays, just as
- * client_records() admits a call of any size if nothing else is in flight. */
+/* Abandons the oldest writes to lagging replicas until the rest fit in `retained_bytes_max`. The
+ * newest call is always kept, just as client_records() admits one call of any size. */
 void kv_calls_limit_retained(struct client *client)
 {
     while (client->retained_bytes > client->retained_bytes_max &&
@@ -738,8 +738,8 @@ void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns)
     }
 }
 
-/* Returns the status for a key op that missed its deadline. If it was waiting for a node that
- * refused the connection because of overload, that is the node's error. Otherwise it is
+/* Returns the status for a key op that missed its deadline. If the key op was waiting for an
+ * overloaded node that refused the connection, the status is that node's error. Otherwise it is
  * KHO_EDEADLINE. */
 static int kv_call_deadline_error(const struct key_op *key_op)
 {

@@ -7,11 +7,11 @@
 struct call;
 struct kv_call;
 
-/* Receives an internal call that has ended. The call is freed afterwards. */
+/* The callback for the end of a call from kv_call_start_internal(). The call is then freed. */
 typedef void (*kv_call_end_fn)(struct client *client, struct kv_call *call, struct kho_now now);
 
-/* Checks the arguments of client_records(), except the tokens. Returns 0 and the bytes of the keys
- * and values, or the error that client_records() would return. It uses no client. */
+/* Checks the arguments of client_records(), except the tokens. Returns 0 and stores the total size
+ * of the keys and values in *ret_bytes, or returns the error that client_records() would. */
 int client_records_check(enum client_verb verb, const char *collection,
                          const struct kho_item *items, size_t count, uint64_t *ret_bytes);
 int client_records(struct client *client, enum client_verb verb, const char *collection,
@@ -39,9 +39,9 @@ struct kv_call *kv_call_of(struct call *call);
 uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len);
 /* Notes that one key op of the call has ended and has filled in its result. */
 void kv_call_key_op_ended(struct client *client, struct kv_call *call);
-/* Sets the timer of an ended call that has retained key ops. */
+/* Sets the timer of a call that has ended, but is still sending writes to lagging replicas. */
 void kv_call_set_retained_timer(struct client *client, struct kv_call *call);
-/* Notes that a retained key op of the call has no more requests outstanding. */
+/* Notes that one key op of the call has stopped sending its write to lagging replicas. */
 void kv_call_key_op_settled(struct client *client, struct kv_call *call);
 /* Starts the calls that waited for a map, and restarts all other kv calls under the new map. */
 void kv_calls_map_changed(struct client *client, struct kho_now now);
@@ -53,7 +53,7 @@ void kv_calls_detach_all(struct client *client);
  * It abandons the oldest calls until the rest fit within options.retained_bytes_max, but always
  * keeps the newest call. */
 void kv_calls_limit_retained(struct client *client);
-/* Makes the retained writes and the catch-ups end at `deadline_ns` at the latest. */
+/* Makes all background writes to lagging replicas end at `deadline_ns` at the latest. */
 void kv_calls_shorten_retained(struct client *client, uint64_t deadline_ns);
 /* Frees a kv call in any state. It is for client_destroy(). */
 void kv_call_destroy(struct client *client, struct call *call);

@@ -1,9 +1,9 @@
 /* proof.c: keeps the attestations that a restricted client carries from node to node (R11).
  *
- * A key op has no proof until it must rewrite a record, so a read whose replicas agree costs
- * nothing extra. It then reads the record again with an attestation (reader_want_attestation()).
- * The rewrite shows it in its PREPAREs, and carries the signed promises that it gets in return. The
- * client does not check the signatures, because the node that receives them does.
+ * A key op collects no attestations until it must rewrite a record, so a normal read costs nothing
+ * extra. To rewrite, it reads the record again with an attestation (reader_want_attestation()). It
+ * sends that attestation in its PREPAREs, and the resulting signed promises in its WRITEs. Only the
+ * nodes check the signatures.
  *
  * Attestations are valid for one epoch. A new map restarts the key op, which clears `attested`.
  * The only possible failure is lack of memory. */

@@ -1,4 +1,4 @@
-/* proof.h: the attestations with which a key op rewrites a record (R11). */
+/* proof.h: the nodes' signed statements (attestations) that authorise a record's rewrite (R11). */
 #ifndef KHO_CLIENT_LIB_KV_PROOF_H
 #define KHO_CLIENT_LIB_KV_PROOF_H
 
@@ -15,7 +15,7 @@ static inline bool client_is_restricted(const struct client *client)
 }
 
 /* Returns true if the client is not restricted, or if the map grants it one of `rights` on the
- * collection. This only selects a protocol, because the nodes decide what a client may do. */
+ * collection. The client uses this only to choose its requests; the nodes enforce the rights. */
 bool client_has_right(const struct client *client, uint32_t collection, uint32_t rights,
                       struct kho_now now);
 
@@ -28,7 +28,7 @@ void proof_set_record(struct key_op *key_op, const uint8_t attestation[ATTESTATI
 /* Prepares a ballot for the key op's record, and forgets the promises for earlier ballots. Returns
  * 0 or -ENOMEM. */
 int proof_begin_ballot(const struct client *client, struct key_op *key_op);
-/* Encodes the PREPARE entry that names the key op's record. */
+/* Encodes a PREPARE entry with the version, digest and attestation of the key op's record. */
 void proof_prepare_encode(const struct key_op *key_op, struct version ballot,
                           uint8_t to[WIRE_ATTESTED_PREPARE_REQUEST]);
 /* Keeps a replica's signed promise for the current ballot. */

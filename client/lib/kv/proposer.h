@@ -15,7 +15,7 @@
 
 struct reader_view;
 
-/* A read waits for the replicas to agree for this time or this many round trips, if longer. */
+/* How long a read waits for the replicas to agree: the longer of these two durations. */
 #define CAS_PATIENCE_NS          (20 * CLIENT_MS_NS)
 #define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
 /* The cap on a measured round trip, so that one stalled response does not inflate later waits. */
@@ -106,7 +106,7 @@ void cas_sleep(struct client *client, struct key_op *key_op, uint64_t pause_ns, 
 void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Continues a write whose ballot has the promises that it needs. */
 void cas_promised(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Handles a READ's response in the step READING_PARENT. `record` is NULL if it has none. */
+/* Handles a READ response in PROPOSER_READING_PARENT. `record` is NULL if none was returned. */
 void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
                          struct kho_now now);
 /* Continues a key op that has read a chosen, current record whose version is `at_least` or more. */
@@ -125,13 +125,13 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
 /* Sends the key op's record, which must be chosen, as a copy if the replica lacks it and would not
  * refuse a copy. A restricted client sends nothing (R11), and relies on catch_up.c. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now);
-/* Takes the next action in the phases QUERY and WRITE, as after a replica became unavailable. */
+/* Re-examines the ballot's responses and acts on them, for example after a replica has failed. */
 void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Handles the response to a PREPARE, or to a PROBE, for which only `response->probe` is set. */
 void ballot_query_response(struct client *client, struct replica_op *replica_op,
                            const struct wire_prepare_response *response, bool suspect,
                            uint64_t wall_ms, struct kho_now now);
-/* Handles the response to a write in the phase WRITE, or to a retained write. */
+/* Handles a replica's response to a proposal, even if the write has already ended as applied. */
 void ballot_write_response(struct client *client, struct replica_op *replica_op, int status,
                            struct kho_now now);
 
@@ -147,8 +147,8 @@ void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now no
 
 /* --- catch_up.c ------------------------------------------------------------------------------- */
 
-/* Handles an applied write that has no request outstanding. Returns true if it must stay retained
- * for a catch-up, which is then due at the call's `catch_up_ns`. */
+/* Schedules a catch-up at the call's `catch_up_ns` if an applied write needs one, and returns true
+ * if it did. The write must have no request outstanding. */
 bool catch_up_schedule(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the catch-up for the writes of an ended call that wait for one. This may free the call. */
 void catch_up_start(struct client *client, struct kv_call *call, struct kho_now now);

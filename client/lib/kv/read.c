@@ -147,7 +147,7 @@ static bool reader_can_supply(const struct replica_op *replica_op, const struct 
            replica_op->state == WIRE_TOMBSTONE;
 }
 
-/* Returns true if the replica has neither responded nor a request outstanding. */
+/* Returns true if the replica has not responded, and no request to it is outstanding. */
 static bool reader_unqueried(const struct replica_op *replica_op)
 {
     return replica_op->stage == REPLICA_OP_IDLE && !replica_op->replied && !replica_op->unknown;
@@ -372,9 +372,9 @@ bool reader_want_attestation(struct client *client, struct key_op *key_op, struc
     return true;
 }
 
-/* The read cannot finish with the responses that it has. If one of them came from a replica that is
- * now unreachable, the read starts again, because the others may still form a quorum. Otherwise it
- * ends with `status`. */
+/* Handles a read that cannot finish with its current responses. If one of them came from a replica
+ * that is now unreachable, the read restarts, because the others may still form a quorum. Otherwise
+ * the read ends with `status`. */
 static void reader_restart_or_end(struct client *client, struct key_op *key_op, int status,
                                   struct kho_now now)
 {

@@ -53,8 +53,8 @@ void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_n
  * version. It also probes every replica that has not been queried yet. */
 void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Advances client->read_rotation if any read has started since the last advance, so that further
- * reads go to another replica first. It runs at the end of a step, and after a run of consecutive
- * reads within a step. */
+ * reads go to another replica first. It runs at the end of a step, and after every
+ * READER_ROTATION_READS reads within a step. */
 void readers_rotate(struct client *client);
 
 /* --- For chosen.c ----------------------------------------------------------------------------- */
@@ -69,11 +69,11 @@ bool reader_session_healthy(const struct client *client, const struct session *s
  * sessions count. */
 bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
                              struct kho_now now);
-/* Makes the read hold a tombstone with this version and a zero lineage. */
+/* Sets the key op's record to a tombstone with this version, whose origin and parent are zero. */
 void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version);
 /* Makes a header-only read, such as a stat, drop its record and read it again with the value. */
 void reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Makes the read drop its record and read the value with an attestation, unless it already does.
+/* Discards the key op's record and reads it again with an attestation, unless `attested` is set.
  * Returns false if it has ended the key op for lack of memory. */
 bool reader_want_attestation(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Requests the record from a replica that has the view's highest version. */

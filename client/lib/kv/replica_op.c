@@ -448,7 +448,7 @@ static int request_frame_check_value(struct client *client, const struct key_op 
     return kho_id_equal(&hash, &record->hash) ? 0 : KHO_ECHECKSUM;
 }
 
-/* Handles a record that is complete within the frame, or its header if only that was requested. */
+/* Handles a record that fits in one response frame. A header-only read gets no value. */
 static void request_frame_record(struct client *client, struct replica_op *replica_op, bool suspect,
                                  const struct wire_read_response *response,
                                  struct reader_record *read, struct kho_now now)
@@ -458,7 +458,7 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
     int status = request_frame_record_matches(key_op, record) ? 0 : KHO_EDAMAGED;
-    /* The header of an empty value is a complete record, but its hash may be withheld (wire.h). */
+    /* An empty value arrives even in a header-only read, where the hash may be missing (wire.h). */
     if (status == 0 && record->value != NULL && key_op->want_value)
         status = request_frame_check_value(client, key_op, record, wanted, &read->raw);
     if (wanted && status == 0) {

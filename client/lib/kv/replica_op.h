@@ -25,7 +25,6 @@ static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op
     return (uint8_t)((replica_op->kind == REPLICA_OP_WRITE_BACK ? KHO_FRAME_COPY : 0) |
                      (replica_op->attested ? KHO_FRAME_ATTESTED : 0));
 }
-/* Returns the record that a key op writes. */
 struct record key_op_record(const struct key_op *key_op);
 /* Replaces the key op's record, except for its key. The value is borrowed. */
 void key_op_set_record(struct key_op *key_op, const struct record *record);

@@ -13,8 +13,8 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* A compression batch is the records that the client compresses at one time, which takes 150 to 300
- * µs. These are the limits of its size in bytes.
+/* The minimum and maximum size of a compression batch, in bytes. A batch is the group of records
+ * that the client compresses at one time, which takes 150 to 300 µs.
  *
  * Each batch is sent before the next is compressed, so that the client, the nodes and the disks
  * work as a pipeline. Without batches, calls that end together would be resubmitted and sent

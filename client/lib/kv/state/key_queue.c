@@ -14,7 +14,6 @@ static uint32_t key_queue_bucket(const struct client *client, const struct key_o
     return (uint32_t)(key_op->hash.high & (client->key_queues.bucket_count - 1));
 }
 
-/* Inserts the key op into a bucket's chain at `link`. */
 static void bucket_insert(struct key_op **link, struct key_op *key_op)
 {
     key_op->bucket_link = link;

@@ -13,7 +13,7 @@ bool key_queue_join_read(struct client *client, struct key_op *key_op);
 void key_queue_prefetch(const struct client *client, const struct key_op *key_op);
 /* Reads the key's hash bucket, and prefetches the first key op in it. */
 void key_queue_prefetch_chain(const struct client *client, const struct key_op *key_op);
-/* Prefetches what key_queue_leave() will write. */
+/* Prefetches the memory that key_queue_leave() will modify. */
 void key_queue_prefetch_leave(const struct key_op *key_op);
 /* Removes the key op if it is at the front of its queue, and makes the next one ready. */
 void key_queue_leave(struct client *client, struct key_op *key_op);

@@ -48,7 +48,7 @@ struct replica_op {
     uint8_t state;     /* enum wire_state */
     bool replied : 1;  /* `version` and `purge_generation` are known */
     bool suspect : 1;  /* the response is not a vote (R3) */
-    bool unknown : 1;  /* the replica answered unknown (R2) */
+    bool unknown : 1;  /* the replica cannot tell what it has for the key (R2) */
     bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
     bool collides : 1; /* `no_value` is set because another key has the same fingerprint */
     /* The outcome of the write at this replica. */
@@ -78,12 +78,12 @@ enum key_op_phase {
 };
 
 struct key_op {
-    /* Only at the front of a key queue: the bucket's next key op, and the link to this key op. */
+    /* Hash table links (key_queue.c). They are used only while this key op is first for its key. */
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
     struct queue
         link; /* in the `waiters` of another key op or of the call, or in client->ready_key_ops */
-    struct queue waiters; /* at the front of a key queue: the key ops behind this one */
+    struct queue waiters; /* the key ops for the same key that wait for this one to end */
     struct kv_call *call;
     uint32_t index;
     uint32_t partition;
@@ -94,7 +94,7 @@ struct key_op {
     /* The value to write, or the value that was read, in the encoding given by `codec`. */
     const uint8_t *value;
     const uint8_t *raw;  /* get: the uncompressed value for the caller */
-    uint8_t *lineage;    /* the record's lineage; NULL until the call is resolved */
+    uint8_t *lineage;    /* the encoded origin and parent; NULL before cas_bind() */
     struct proof *proof; /* a rewrite's attestations, in the call's memory; NULL until needed */
     uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
@@ -125,9 +125,9 @@ struct key_op {
     /* The error of the latest refusal by a replica. A write never overwrites KHO_ECONFLICT here. */
     int refusal;
     struct kho_id content_hash; /* the content hash of the value */
-    /* The sum of `id_hash` over the sessions of the replica ops. A collision is harmless: the
-     * records share a write block, and a session that lacks some of them sends its own
-     * individually. */
+    /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
+     * hashes may share a write block. A collision is harmless, because a session that needs only
+     * some records of a block sends them individually. */
     uint32_t replica_set;
     struct version version;
     /* The next ballot must exceed this version. Its initial value is the version of the previous
@@ -135,7 +135,6 @@ struct key_op {
     struct version highest_version;
 };
 
-/* The condition of one write. */
 struct key_condition {
     enum kho_condition kind;
     struct version version;
@@ -160,7 +159,7 @@ struct kv_call {
     uint32_t querying_count; /* key ops in the phase QUERY */
     uint32_t running_count;  /* key ops in the phases QUERY, WRITE and READ */
     uint32_t window;         /* the limit of `running_count` (key_op.h) */
-    struct queue waiters;    /* key ops that wait for room in the window */
+    struct queue waiters;    /* key ops that wait until `running_count` is below `window` */
     uint64_t catch_up_ns;    /* when a catch-up is due, or CLIENT_NEVER */
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */
@@ -228,7 +227,7 @@ struct request_frame {
 struct large_write {
     struct request request; /* must be the first member */
     struct replica_op *replica_op;
-    uint8_t body[]; /* the preamble and the record's header */
+    uint8_t body[]; /* replica_op_preamble_encode()'s output, then the record's header */
 };
 
 _Static_assert(offsetof(struct request_frame, request) == 0 &&
