@@ -68,7 +68,7 @@ int call_register(struct client *client, struct call *call, const struct call_ki
 int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
                 enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
                 kho_call_id *ret_call);
-/* The `release` callback of a call that owns only its own struct from client_allocate(). */
+/* A `release` callback that only frees the call's struct, which came from client_allocate(). */
 void call_free(struct client *client, struct call *call);
 /* Sets the call's timer, or clears it if `mono_ns` is CLIENT_NEVER. It cannot fail, because
  * call_begin() has reserved the memory. */

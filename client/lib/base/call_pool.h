@@ -34,7 +34,6 @@ struct call_pool {
  * The `block` member is NULL if memory runs out. */
 struct pooled_block call_pool_get(struct client *client, size_t bytes);
 void call_pool_put(struct client *client, struct pooled_block pooled_block);
-/* Frees all cached blocks. */
 void call_pool_free(struct client *client);
 
 #endif

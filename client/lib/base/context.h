@@ -30,8 +30,8 @@
 #define CLIENT_NEVER UINT64_MAX
 
 /* By default, a value of at least this many bytes is compressed on its own. Two or more smaller
- * values fit into one write block (kv/write_block.h). Compared with compressing each alone, that
- * gains 25 % for values of 2 KiB, but only 5 % for values of this size. */
+ * values fit into one write block (kv/write_block.h). Compressing values together instead of alone
+ * gains 25 % at 2 KiB per value, but only 5 % at this size. */
 #define CLIENT_COMPRESS_MIN 8000u
 
 /* The request that a key op makes to one replica (kv/state/types.h). */
@@ -110,11 +110,11 @@ struct client {
     uint64_t ballot_serial; /* makes our ballots unique (kv/ballot.c) */
     struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
         struct logical_clock latest[LOGICAL_CLOCKS];
-        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* the sources of `latest` */
+        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* `latest` as received */
         uint64_t serial; /* counts the changes of `statements` */
         uint64_t next_relay_ns;
         uint64_t wall_ms; /* the nodes' time when the current relay started */
-        bool answered;    /* the current relay has received a statement */
+        bool answered;    /* a node has reported a clock in the current relay */
     } clocks;
     bool has_written;           /* this client has started the write phase of at least one write */
     uint64_t change_serial;     /* identifies the maps that this client proposes */
@@ -129,7 +129,7 @@ struct client {
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
-    uint32_t linger_ms; /* the linger time at close; 0 means until each write's deadline */
+    uint32_t linger_ms; /* at close, the wait for lagging replicas; 0: until the deadlines */
     uint32_t compress_min;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;
@@ -170,7 +170,7 @@ struct client {
     /* The epoch of a committed map that this client must still push to a majority of the nodes
      * (map/etcd_watch.c). The value is ignored unless it equals the epoch of the current map. */
     uint64_t undistributed_epoch;
-    struct relay *relay; /* NULL until a node is found to be behind */
+    struct relay *relay; /* sends our map to outdated nodes; NULL until one is found */
     /* The client relays maps only after its first read, write or map refresh (relay.h). */
     bool relay_enabled;
 

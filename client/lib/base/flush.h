@@ -9,7 +9,7 @@ int client_flush(struct client *client, uint32_t deadline_ms, void *context, str
 /* Notes that the write call with this serial number has settled: each of its writes has reached all
  * replicas, or the client has stopped sending it. */
 void flush_settled(struct client *client, uint64_t serial);
-/* Makes each flush that waits for the write call `serial` also wait for that call's catch-up. */
+/* Makes each flush that waits for write call `serial` also wait for its catch-up (catch_up.c). */
 void flush_extend(struct client *client, uint64_t serial);
 /* Ends the flushes that have nothing left to wait for. client_step_end() calls it. */
 void flushes_end(struct client *client);

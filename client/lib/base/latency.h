@@ -2,8 +2,8 @@
  *
  * struct latency tracks one kind of request at one shard of one node. It favours recent samples, so
  * that a node that was slow is judged by its present speed: all counts are halved at 1,024 samples,
- * and a sample after a gap of 5 s resets them. Its output is the 99th percentile, after which a
- * hedged request is worth its cost (Dean and Barroso, The Tail at Scale, CACM 56(2), 2013).
+ * and a sample after a gap of 5 s resets them. Its output is the 99th percentile. A request that
+ * takes longer is worth hedging (Dean and Barroso, The Tail at Scale, CACM 56(2), 2013).
  *
  * struct latency_window is for counters and request timeouts. Its samples expire by age and not by
  * count, so a service that reads it once per minute misses no slow period. */
@@ -24,7 +24,7 @@
 struct latency {
     uint16_t counts[LATENCY_BUCKETS];
     uint32_t total;
-    uint32_t samples_since_update; /* samples since the last update */
+    uint32_t samples_since_update;
     uint64_t last_ns;
     uint64_t p99_ns; /* the 99th percentile at the last update */
 };

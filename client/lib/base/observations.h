@@ -60,7 +60,7 @@ struct client_observations {
     uint64_t hedges;
     uint64_t read_repairs;
     uint64_t cas_conflicts; /* writes whose condition was false */
-    uint64_t cas_retries;   /* ballots that were given up for a new one */
+    uint64_t cas_retries;   /* ballots that were abandoned and retried */
     uint64_t cas_rewrites;  /* records that were proposed again under a new ballot */
     struct feed_observations feed;
     struct incident in_doubt;

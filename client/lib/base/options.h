@@ -37,7 +37,7 @@ struct client_options {
     const char *etcd_ca, *etcd_cert, *etcd_key;
     struct kho_heap heap;
     /* The driver's source of up to 256 unpredictable bytes, for generated keys and ids. A
-     * simulation leaves it NULL, and they then come from the client's seed. */
+     * simulation leaves it NULL, so that keys and ids derive from the client's seed. */
     void (*entropy)(void *to, size_t len);
 };
 

@@ -53,7 +53,7 @@ enum client_verb {
     CLIENT_VERIFY_DEEP
 };
 
-/* Returns true if a caller has left the `reserved` members of a public struct zero. */
+/* Returns true if all `count` words are zero. It checks the `reserved` member of public structs. */
 static inline bool reserved_is_zero(const uint64_t *reserved, size_t count)
 {
     uint64_t bits = 0;

@@ -11,7 +11,7 @@ struct send_buffer {
     uint64_t serial;          /* serial number among the session's sends */
     uint32_t len;
     uint32_t raw_bytes;   /* uncompressed size of the records in its write blocks */
-    bool has_large_value; /* it carries part of a large value */
+    bool has_large_value; /* the buffer holds part of a large value */
     uint8_t bytes[KHO_FRAME_MAX];
 };
 
@@ -19,7 +19,6 @@ struct send_buffer {
 struct send_buffer *send_buffer_get(struct client *client);
 /* Returns a buffer to the pool, or frees it if the pool is full. */
 void send_buffer_put(struct client *client, struct send_buffer *block);
-/* Frees the buffers in the pool. */
 void send_buffers_free(struct client *client);
 
 #endif
