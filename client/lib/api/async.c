@@ -330,8 +330,8 @@ int submission_end(struct kho *client, const struct submission *s, kho_call_id *
     return 0;
 }
 
-/* Runs if kho_open() fails. The etcd client has then run no op, so etcd_close() calls this before
- * it returns, and nothing remains to do. */
+/* The etcd_close() callback for a failed kho_open(). It has nothing to do: no etcd request has
+ * started yet, so etcd_close() finishes before it returns. */
 static void on_unopened_closed(void *owner)
 {
     (void)owner;

@@ -31,7 +31,7 @@ struct callback {
         void (*init)(const struct client_done *done, void *arg);
     };
     void *arg;
-    struct callback *next; /* the next entry in the free list */
+    struct callback *next; /* the next entry in `free_callbacks` of struct kho */
 };
 
 struct kho {
@@ -39,10 +39,10 @@ struct kho {
     struct kho_heap heap;
     struct client *core;             /* NULL after the core has closed */
     unsigned forks;                  /* the value of os_forks() when the client was opened */
-    struct etcd *etcd;               /* NULL unless the option etcd is set */
+    struct etcd *etcd;               /* NULL unless the "etcd" option is set */
     unsigned closing;                /* how many of `net` and `etcd` are still closing */
-    struct tls_filter *tls;          /* NULL unless the option certs is set */
-    struct kho_event certs_event;    /* undelivered event of a certificate reload, or level 0 */
+    struct tls_filter *tls;          /* NULL unless the "certs" option is set */
+    struct kho_event certs_event;    /* the pending reload event; its `level` is 0 if none */
     char denial[CLIENT_DENIAL_SIZE]; /* the text that kho_denial() returns */
     struct callback capacity;
     struct callback closed;
@@ -66,7 +66,7 @@ struct submission {
 int async_create(struct uv_loop_s *loop, const struct client_options *options,
                  struct kho **ret_client);
 
-/* Works like kho_open, with options that have been resolved. */
+/* Works like kho_open(), but takes the parsed options from options_resolve(). */
 int async_open(struct uv_loop_s *loop, const struct client_options *options, kho_done_cb opened,
                void *arg, struct kho **ret_client);
 

@@ -15,7 +15,7 @@
 #include "client/lib/feed/cursor.h"
 #include "client/lib/io/os.h"
 
-/* A scan or a feed. struct kho_blocking_feed is another name for it. */
+/* The state of a scan or a feed. A struct kho_blocking_feed pointer also points to this struct. */
 struct kho_blocking_scan {
     struct kho_blocking *client;
     struct kho_heap heap;
@@ -53,7 +53,7 @@ static const char *detail_of(const struct kho_completion *completion)
     return completion->detail;
 }
 
-/* Fails a call without results: returns `status`, and stores it in `ret` unless that is NULL. */
+/* Fails a call that has no results. Returns `status`, and also stores it in `ret` if not NULL. */
 static int call_reject(int status, struct kho_completion *ret)
 {
     detail_set(NULL);
@@ -62,7 +62,7 @@ static int call_reject(int status, struct kho_completion *ret)
     return status;
 }
 
-/* Performs a request and returns its status. If `single` is set, returns its record's status. */
+/* Performs a request. Returns its status, or the status of its only record if `single` is set. */
 static int call(struct kho_blocking *client, struct kho_request request, bool single,
                 struct kho_completion *ret)
 {

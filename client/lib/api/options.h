@@ -6,7 +6,7 @@
 
 #include "client/lib/base/options.h"
 
-/* Sets the default of every option. The driver needs the heap's functions to be set. */
+/* Sets every option to its default. The default heap uses malloc() and free(). */
 void options_defaults(struct client_options *ret);
 
 /* Stores the parsed options in *ret, which borrows their strings. Returns 0, the first error of

@@ -121,7 +121,7 @@ static struct job *job_create(struct kho_queue *q, uint64_t tag, int operation)
     return job;
 }
 
-/* Frees a job, its tag and any completion that was not taken. The job must hold no room. */
+/* Frees a job, its tag and any completion not yet taken. Its cost must not be in `q->bytes`. */
 static void job_destroy(struct kho_queue *q, struct job *job)
 {
     if (job->tag != 0) {
@@ -154,14 +154,14 @@ static bool job_is_announced(const struct job *job)
     return job->state == JOB_OFFERED || job->state == JOB_ENDED;
 }
 
-/* Waits until the job is announced, and releases the lock meanwhile. Returns false if `until`, a
- * monotonic time, passes first. NULL means no limit. */
+/* Waits for job_announce() on this job, with the lock released. Returns false if the monotonic time
+ * `until` passes first. If `until` is NULL, it waits without limit. */
 static bool job_await(struct kho_queue *q, struct job *job, const struct timespec *until)
 {
     pthread_cond_t announced = PTHREAD_COND_INITIALIZER;
     int error = 0;
     job->waiter = &announced;
-    unlock(q); /* sends the wake-ups that are due, which waiting on the condition would not do */
+    unlock(q); /* unlike the wait below, unlock() also wakes the threads that have new work */
     lock(q);
     while (error == 0 && !job_is_announced(job))
         error = until != NULL ? pthread_cond_clockwait(&announced, &q->lock, CLOCK_MONOTONIC, until)
@@ -171,7 +171,7 @@ static bool job_await(struct kho_queue *q, struct job *job, const struct timespe
     return job_is_announced(job);
 }
 
-/* Moves an announced job's completion to the caller. */
+/* Moves the job's completion, which job_announce() has made available, to *ret. */
 static void job_take(struct kho_queue *q, struct job *job, struct kho_completion *ret)
 {
     *ret = job->completion;
@@ -191,7 +191,7 @@ static bool has_room(const struct kho_queue *q, uint64_t cost)
     return q->bytes == 0 || q->bytes + cost <= q->bytes_max;
 }
 
-/* Offers room to the jobs at the front of the line, for as long as they fit. */
+/* Reserves bytes for the waiting jobs in order, while they fit, and notifies their submitters. */
 static void line_advance(struct kho_queue *q)
 {
     while (!queue_empty(&q->line)) {
@@ -206,7 +206,7 @@ static void line_advance(struct kho_queue *q)
     }
 }
 
-/* Ends a job in `line` or `reserved`. The caller must then call line_advance(). */
+/* Ends a job in the list `q->line` or `q->reserved`. The caller must then call line_advance(). */
 static void line_leave(struct kho_queue *q, struct job *job, int status)
 {
     queue_remove(&job->line_link);
@@ -236,8 +236,8 @@ static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
     line_advance(q);
 }
 
-/* Cancels the pages of a scan in `line` and `reserved`. If one were submitted again after the scan
- * has been closed, it would open a new scan that nobody closes. */
+/* Cancels a scan's page requests in `q->line` and `q->reserved`. If one were submitted again after
+ * the scan has been closed, it would open a new scan that nobody closes. */
 static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
 {
     struct queue *lists[] = {&q->line, &q->reserved};
@@ -251,8 +251,8 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
     line_advance(q);
 }
 
-/* Puts a job in line. Without `block`, it returns KHO_QUEUE_WAITING. With `block`, it waits and
- * returns 0 once the job has room. If the wait fails, it frees the job and returns the error. */
+/* Queues a job that does not fit in `bytes_max` yet. Without `block`, returns KHO_QUEUE_WAITING.
+ * With `block`, waits until the job fits and returns 0, or frees the job and returns an error. */
 static int line_join(struct kho_queue *q, struct job *job, bool block)
 {
     job->state = JOB_IN_LINE;
@@ -274,8 +274,8 @@ static int line_join(struct kho_queue *q, struct job *job, bool block)
 
 /* --- Submitting ------------------------------------------------------------------------------- */
 
-/* Finds or creates the request's job, and gets room for it. Returns as kho_queue_submit does, and
- * sets *ret_job if the result is 0. */
+/* Finds or creates the request's job, and reserves `cost` bytes for it. Returns the same codes as
+ * kho_queue_submit(), and sets *ret_job if the result is 0. */
 static int submit_admit(struct kho_queue *q, const struct kho_request *request, uint64_t cost,
                         uint64_t deadline_ns, struct job **ret_job)
 {

@@ -17,7 +17,7 @@ struct queue_thread {
     pthread_t id;
     uv_loop_t loop;
     uv_poll_t wake;         /* polls the queue's `wake_fd` */
-    uv_timer_t timer;       /* ends the jobs that still wait for room at their deadline */
+    uv_timer_t timer;       /* ends the jobs in `line` and `reserved` at their deadline */
     uv_timer_t burst_timer; /* ends the wait for a burst of requests */
     struct kho *client;
     bool closing;
@@ -41,8 +41,8 @@ struct kho_queue {
     struct job **buckets; /* all jobs that have a tag, as a hash table */
     unsigned bucket_bits;
     size_t job_count;
-    struct queue line;      /* jobs that wait for room (bytes of `bytes_max`), oldest first */
-    struct queue reserved;  /* jobs that got room, which the caller has yet to submit again */
+    struct queue line;      /* jobs that do not fit in `bytes_max` yet, oldest first */
+    struct queue reserved;  /* jobs that now fit, and that the caller must submit again */
     struct queue accepted;  /* jobs that the client's thread has yet to start */
     struct queue cancelled; /* jobs that the client's thread has yet to cancel */
     struct queue completed; /* jobs whose completions kho_queue_take returns */
@@ -68,12 +68,12 @@ struct queue_work {
     bool shutting_down;
 };
 
-/* Ends the jobs that still wait for room at their deadline, and moves the pending work to
- * `ret_work`. The thread must empty both of its lists before it calls queue_publish(). */
+/* Ends the jobs that have missed their deadline while waiting to be accepted, and moves the pending
+ * work to `ret_work`. The thread must empty both of its lists before it calls queue_publish(). */
 void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
-/* Gives the ended jobs' room to others, and makes their completions available. If the queue begins
- * to wait for a burst of requests, it returns their number, and otherwise 0. The thread must then
- * soon call queue_end_burst() and collect work, because it may not be woken. */
+/* Releases the bytes that the `ended` jobs reserved, and publishes their completions. Returns 0, or
+ * the number of new requests that must now arrive before the client's thread is woken. If it is not
+ * 0, the thread must soon call queue_end_burst() and queue_collect_work() on its own. */
 size_t queue_publish(struct kho_queue *q, struct queue *ended);
 /* Ends the wait for a burst of requests, so that each request wakes the client's thread again. */
 void queue_end_burst(struct kho_queue *q);
@@ -84,7 +84,7 @@ void queue_publish_closed(struct kho_queue *q);
 
 /* --- queue_thread.c --------------------------------------------------------------------------- */
 
-/* Opens the client and starts its thread. After an error, nothing of q->thread remains. */
+/* Opens the client and starts its thread. After an error, `q->thread` needs no cleanup. */
 int queue_thread_start(struct kho_queue *q, const struct client_options *options);
 /* Waits for the thread, which ends once the queue has been shut down and the client has closed. */
 void queue_thread_join(struct kho_queue *q);

@@ -15,7 +15,7 @@
 enum {
     PAGE_MAX = 65536,
     GENERATED_KEY_SIZE = 16,
-    RECORD_COST = 400, /* what a record in flight is charged beyond its key and value */
+    RECORD_COST = 400, /* the bytes counted per record in flight, besides its key and value */
     FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE
 };
 
@@ -125,7 +125,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
     return error;
 }
 
-/* Copies `len` bytes to *at, advances *at, and returns the copy. NULL is copied as NULL. */
+/* Copies `len` bytes to *at and advances *at. Returns the copy, or NULL if `bytes` is NULL. */
 static const void *bytes_copy(uint8_t **at, const void *bytes, size_t len)
 {
     if (bytes == NULL)
@@ -135,7 +135,7 @@ static const void *bytes_copy(uint8_t **at, const void *bytes, size_t len)
     return copy;
 }
 
-/* Copies the items to `items`, followed by their keys, values and tokens. Returns the end. */
+/* Copies the items, then their keys, values and tokens, to `items`. Returns the end of the copy. */
 static uint8_t *items_copy(const struct kho_request *request, struct kho_item *items)
 {
     size_t count = item_count(request);

@@ -15,7 +15,7 @@
  * COPYING, ACCEPTED and ENDED. If it must wait, IN_LINE, OFFERED and RESERVED come first. */
 enum job_state {
     JOB_IN_LINE = 1, /* waits for room */
-    JOB_OFFERED,     /* has room; its KHO_EBUSY completion, which says so, is not taken yet */
+    JOB_OFFERED,     /* has room; the KHO_EBUSY completion that reports this is not taken yet */
     JOB_RESERVED,    /* has room, and waits for the caller to submit the request again */
     JOB_COPYING,     /* the submitting thread is copying the request */
     JOB_ACCEPTED,    /* belongs to the client's thread */
@@ -65,7 +65,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost);
  * stored record is never reported as -ENOMEM. Returns 0 or -ENOMEM. */
 int job_copy_request(struct job *job, const struct kho_heap *heap,
                      const struct kho_request *request);
-/* Frees the job's copy of the request's data, once the client core has made its own. */
+/* Frees the job's copy of the request's data, once the client core has copied that data. */
 void job_release_request(struct job *job, const struct kho_heap *heap);
 
 /* Copies results into the job's completion. Returns the number of records whose status is not 0,

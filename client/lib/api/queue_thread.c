@@ -161,7 +161,7 @@ static int scan_open(struct kho_queue *q, const struct kho_request *request,
     return 0;
 }
 
-/* Requests a feed's next page. If a page was lost, it first reopens the feed before that page. */
+/* Requests a feed's next page. If `page_lost` is set, it first reopens the feed at `cursor`. */
 static int feed_next(struct kho *client, struct open_scan *open, struct job *job,
                      uint32_t deadline_ms)
 {
@@ -227,8 +227,8 @@ static int collections_store(struct job *job, struct kho *client)
     return 0;
 }
 
-/* Ends a job that lists the collections, after its map refresh. If the map authority is unusable,
- * it lists those in the newest map of the reachable nodes, which reads and writes use too. */
+/* Ends a KHO_OP_COLLECTIONS job after its map refresh. If the map authority is unusable, the job
+ * still succeeds, and lists the collections in the newest map of the reachable nodes. */
 static void on_refreshed(struct kho *client, int status, void *arg)
 {
     bool usable = status == 0 || status == KHO_EAUTHORITYUNREACHABLE || status == KHO_EETCD ||
@@ -250,7 +250,7 @@ static int counters_store(struct job *job, struct kho *client)
 
 /* --- Starting a job --------------------------------------------------------------------------- */
 
-/* Starts a call directly in the core, because its public function returns no id for cancelling. */
+/* Starts a call directly in the core, because the public function returns no call id to cancel. */
 static int job_submit_to_core(struct job *job, struct kho *client, uint32_t deadline_ms,
                               struct kho_now now)
 {
@@ -443,8 +443,8 @@ static int thread_create(struct kho_queue *q)
 
 /* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if the
  * first loop finds no descriptors for a global pipe, and if a loop closes one of the descriptors 0
- * to 2, which a daemon may have left free. Duplicates of `any_fd` occupy those while the loop is
- * created. Another thread can still take the last free descriptors after they were counted. */
+ * to 2, which a daemon may have left free. Duplicates of `any_fd` occupy 0 to 2 while the loop is
+ * created. The check for free descriptors can still race with other threads. */
 static int loop_init(uv_loop_t *loop, int any_fd)
 {
     enum { NEEDED = 4 }; /* the epoll descriptor, the pipe, and an io_uring since libuv 1.45 */
