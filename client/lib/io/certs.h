@@ -12,9 +12,9 @@ struct certs {
     uint64_t stamp;                  /* credentials_files_stamp() when `credentials` were loaded */
 };
 
-/* Loads a directory. Returns 0, or an error of credentials_load() with a sentence in `ret_error`,
- * and `certs` is then unchanged. The caller releases the reference that `certs` held before.
- * A reload passes the `role` that the certificate must keep, and other callers KHO_ROLE_NONE. */
+/* Loads a certificate directory. The certificate must have `role`, unless that is KHO_ROLE_NONE. On
+ * success, returns 0, and the caller must release the previous `certs->credentials`. On failure,
+ * returns an error code, describes it in `ret_error`, and leaves `certs` unchanged. */
 int certs_load(struct certs *certs, const char *directory, enum kho_role role,
                char ret_error[CREDENTIALS_ERROR_SIZE]);
 

@@ -201,9 +201,9 @@ static void on_timer(uv_timer_t *timer)
     long ms = -1;
     libcurl.multi_socket_action(etcd->multi, CURL_SOCKET_TIMEOUT, 0, &running);
     finish_all(etcd);
-    /* libcurl and this module share the timer, and this module starts it with no delay to report a
-     * failure. That overwrites libcurl's timeout. libcurl announces its timeout only when it
-     * changes, so restore it here. */
+    /* libcurl and this module share the timer. When this module starts it to report a failure,
+     * libcurl's timeout is lost. libcurl reports its timeout only when that changes, so restore the
+     * timeout here. */
     if (!etcd->closing && !uv_is_active((const uv_handle_t *)timer) &&
         libcurl.multi_timeout(etcd->multi, &ms) == CURLM_OK && ms >= 0)
         uv_timer_start(timer, on_timer, (uint64_t)kho_max(ms, 1L), 0);

@@ -18,7 +18,7 @@ typedef void (*etcd_report_fn)(void *owner, struct etcd_op *op,
  * invalid. */
 int etcd_create(uv_loop_t *loop, const struct client_options *options, etcd_report_fn report,
                 void *owner, struct etcd **ret_etcd);
-/* Starts an op. It is reported later, or within this call if memory is exhausted. */
+/* Starts an op. The `report` callback runs later, or during this call if memory runs out. */
 void etcd_start(struct etcd *etcd, struct etcd_op *op);
 /* Appends one entry to `errors` for each etcd member whose latest request failed. The array already
  * has `count` entries, and has room for `capacity` in total. Returns the new count, which includes

@@ -122,7 +122,7 @@ char *etcd_json_authenticate(const char *user, const char *password)
 
 /* --- Responses -------------------------------------------------------------------------------- */
 
-/* Returns a 64-bit number that is encoded as a string, or 0 if it is missing or invalid. */
+/* Returns the member `name`, a 64-bit number in a string, or 0 if it is missing or invalid. */
 static uint64_t number_of(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));

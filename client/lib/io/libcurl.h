@@ -1,7 +1,7 @@
 /* libcurl.h: loads libcurl at run time.
  *
- * Only a client with the option etcd needs libcurl, which depends on about 30 other libraries.
- * libkho therefore does not link with it, and calls it through a table of function pointers. */
+ * Only a client that uses etcd needs libcurl, which depends on about 30 other libraries. libkho
+ * therefore does not link with it, and calls it through a table of function pointers. */
 #ifndef KHO_CLIENT_LIB_IO_LIBCURL_H
 #define KHO_CLIENT_LIB_IO_LIBCURL_H
 
@@ -14,7 +14,7 @@
 #define CURLOPT_QUICK_EXIT ((CURLoption)(CURLOPTTYPE_LONG + 322))
 #endif
 
-/* X(name) for each function curl_name() that libkho calls. */
+/* Applies the macro X to each libcurl function that libkho calls, without the "curl_" prefix. */
 #define LIBCURL_FUNCTIONS(X)                                                                       \
     X(easy_cleanup)                                                                                \
     X(easy_getinfo)                                                                                \

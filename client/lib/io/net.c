@@ -8,8 +8,8 @@
  * and then completes.
  *
  * If a host has several addresses, the next one is tried as soon as an attempt fails or has been
- * pending for 250 ms, while the earlier attempts continue (RFC 8305). The address that won is tried
- * first next time, unless its connection was closed before the peer had sent anything.
+ * pending for 250 ms, while the earlier attempts continue (RFC 8305). The address that connected is
+ * tried first next time, unless its connection was closed before the peer had sent anything.
  *
  * Sockets use uv_poll_t instead of uv_tcp_t, because libuv's writes raise SIGPIPE when a node dies,
  * and a library must not depend on the program's signal dispositions.
@@ -43,7 +43,7 @@ enum {
     ROUNDS_PER_STEP = 8
 };
 
-/* How long the result of a DNS lookup is cached. It is longer than the core's reconnect delay. */
+/* How long the result of a DNS lookup is cached. This exceeds the core's delay to reconnect. */
 #define LOOKUP_TTL_NS UINT64_C(5000000000)
 
 /* The socket of one connection attempt, which becomes the connection's socket if it succeeds. It
@@ -529,7 +529,7 @@ static struct lookup *lookup_get(struct net *net, const char *host)
     memcpy(lookup->host, host, len);
     lookup->request.data = lookup;
     lookup->net = net;
-    /* Mark the new lookup as not running, which any nonzero `ended_ns` does. */
+    /* Any nonzero `ended_ns` means that the lookup is not running. */
     lookup->ended_ns = 1;
     queue_init(&lookup->waiting);
     queue_push(&net->lookups, &lookup->link);

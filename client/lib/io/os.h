@@ -17,7 +17,7 @@ int os_forks_watch(void);
 unsigned os_forks(void);
 /* Gets up to 256 random bytes from the kernel. */
 void os_entropy(void *to, size_t len);
-/* Returns 64 random bits from the kernel. */
+/* Returns 64 random bits from the kernel, to seed a random generator. */
 uint64_t os_seed(void);
 
 #endif

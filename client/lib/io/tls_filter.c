@@ -40,7 +40,7 @@ struct tls_filter {
     struct channel **channels; /* indexed by handle; NULL if the handle is unused */
     uint32_t channel_capacity;
     struct queue ready; /* channels that may have something to send */
-    bool alert_queued;  /* a failed handshake's alert must go out first (filter_next_op()) */
+    bool alert_queued;  /* a TLS alert must be sent before other ops (filter_next_op()) */
 
     struct certs certs;
     uint64_t check_ns;       /* when to look at the files again */
@@ -69,8 +69,8 @@ static bool reload(struct tls_filter *filter, struct kho_now now)
     return error == 0;
 }
 
-/* Reloads the certificate files if they have changed. Rejected files are retried once per interval,
- * because a certificate that is not valid yet becomes valid without any change. */
+/* Reloads the certificate files if they have changed. Rejected files are retried every
+ * CHECK_INTERVAL_NS, because a certificate's validity period may have begun since. */
 static void check_files(struct tls_filter *filter, struct kho_now now)
 {
     uint64_t stamp = credentials_files_stamp(filter->certs.directory);
@@ -305,7 +305,7 @@ static struct client_op *channel_next_op(struct tls_filter *filter, struct chann
     return output.len > 0 ? &channel->records : NULL;
 }
 
-/* Takes an op of the core. Returns true if net.c must perform it. */
+/* Handles an op from the core. Returns true if the op must be passed on to net.c. */
 static bool filter_submit(struct tls_filter *filter, struct client_op *op)
 {
     struct channel *channel = channel_find(filter, op->conn);

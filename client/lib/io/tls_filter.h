@@ -1,9 +1,8 @@
 /* tls_filter.h: puts TLS between a core and its sockets, and keeps the client's credentials
  * current.
  *
- * It is a filter. To net.c it is the core, and to the core it is the driver. A client without a
- * certificate has no filter, so it pays nothing, and a client with one has no path for plaintext.
- */
+ * It is a filter. To net.c it is the core, and to the core it is the driver. Only a client with a
+ * certificate has this filter, and such a client cannot send plaintext. */
 #ifndef KHO_CLIENT_LIB_IO_TLS_FILTER_H
 #define KHO_CLIENT_LIB_IO_TLS_FILTER_H
 
