@@ -20,7 +20,7 @@
 
 /* --- Changes of state ------------------------------------------------------------------------- */
 
-/* Returns true if the problem has occurred since the last check, and a quiet period preceded it. */
+/* Returns true if the problem has occurred since the last check, and after `quiet_until_ns`. */
 static bool incident_began(struct incident *incident, uint64_t now_ns)
 {
     if (incident->count == incident->seen)
@@ -31,7 +31,7 @@ static bool incident_began(struct incident *incident, uint64_t now_ns)
     return began;
 }
 
-/* Returns true if an event must say now that the peer is down. */
+/* Returns true if the client must now log that the peer is down. */
 static bool outage_began(struct outage *outage, bool down, uint64_t now_ns)
 {
     if (!down || outage->reported || now_ns < outage->quiet_until_ns)
@@ -41,7 +41,7 @@ static bool outage_began(struct outage *outage, bool down, uint64_t now_ns)
     return true;
 }
 
-/* Returns true if an event must say now that the peer is up again. */
+/* Returns true if the client must now log that the peer is up again. */
 static bool outage_ended(struct outage *outage, bool up)
 {
     if (!up || !outage->reported)
