@@ -1,11 +1,11 @@
 /* availability.c: predicts the outcome of a get and of a put in every partition (availability.h).
  *
- * The unit of work is a replica set: the replicas of one partition for one number of replicas.
+ * The unit of work is a replica set: the nodes that hold one partition, given a replica count.
  * can_read() and can_write() mirror client/lib/kv/chosen.c and client/lib/kv/ballot.c. If a rule
  * changes there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
  *
- * The failures that a replica set tolerates are found by trying them. That is cheap, because a set
- * is only checked against the lowest number found so far, which is 1 for three replicas. */
+ * The number of failures that a replica set tolerates is found by trying all combinations. That is
+ * cheap, because the search stops at the lowest number found so far (1 for three replicas). */
 #include "client/lib/placement/availability.h"
 
 #include "client/lib/base/quorum.h"
@@ -88,8 +88,8 @@ static bool can_vote(const struct replica_set *set, replica_mask_t up)
     return placements_voted(set->placements, set->vote & up, set->respond & up, set->quorum);
 }
 
-/* Returns true if a get has votes, a source for the value, and Q replicas that have the record or
- * accept its write-back. A joining replica may not have received the record yet. */
+/* Returns true if a get can reach a quorum of voting replicas, one replica with the value, and a
+ * quorum that has the record or can store it. A joining replica may lack the record. */
 static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
@@ -180,7 +180,7 @@ static unsigned failures_tolerated(const struct replica_set *set,
 
 /* --- The report ------------------------------------------------------------------------------- */
 
-/* What holds for at least one replica set of a partition. */
+/* The problems of one partition. A flag is set if it applies to any of its replica sets. */
 struct findings {
     bool unreadable, unwritable, no_read_quorum, lost_if_stopped, single_if_stopped;
     /* The worst set's working and required replica counts. `wanted` is 0 if all replicas work. */

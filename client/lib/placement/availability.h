@@ -13,7 +13,7 @@ enum ability {
     ABILITY_SUPPLY = 1 << 2,  /* it can read values from its disk */
     ABILITY_COPY = 1 << 3,    /* it stores write-backs */
     ABILITY_WRITE = 1 << 4,   /* it stores new keys from applications */
-    ABILITY_PROMISE = 1 << 5, /* it promises ballots, provided that it responds (R8) */
+    ABILITY_PROMISE = 1 << 5, /* it can promise ballots (R8), if it also has ABILITY_RESPOND */
     ABILITY_INTACT = 1 << 6,  /* it has no damage marker */
     ABILITY_ALL = (1 << 7) - 1
 };
@@ -32,8 +32,8 @@ struct availability_node {
     bool stopping;    /* the node counts for `partitions_lost_if_stopped` */
 };
 
-/* In both functions, `nodes` has one entry per node of the map. The rules are applied for the
- * cluster's number of replicas, and for that of every collection. */
+/* In the two functions below, `nodes` has one entry per node of the map. They check the cluster's
+ * default replica count, and the replica count of every collection. */
 
 /* Returns true if every partition can be read and written. */
 bool availability_complete(const struct map *map, const struct availability_node *nodes);

@@ -86,8 +86,8 @@ static bool move_excess_cells(struct placement *p, uint32_t node, const uint32_t
 }
 
 /* Makes one pass over the nodes above their target, and returns true if any cell moved. The node
- * with the fewest choices goes first. Otherwise other nodes would use up the rows that could
- * relieve it. */
+ * with the fewest movable cells goes first. Otherwise other nodes could use up the only moves that
+ * it has. */
 static bool equalise_pass(struct placement *p, struct donor *donors, uint32_t *first,
                           uint32_t *list)
 {
@@ -131,10 +131,10 @@ static int equalise_directly(struct placement *p)
 
 #define SEARCH_STEPS_MAX (UINT64_C(1) << 26) /* limit on the cells examined in total */
 
-/* Relieves node `from` by a detour: it gives one cell to a third node, which gives a cell in
- * another row to node `to`. At least `min_moved` (0 to 2) of the two cells must have moved already,
- * because moving those again is free. *steps is the remaining search budget. Returns false if it
- * finds no such pair of cells. */
+/* Moves load from node `from` to node `to` through a third node, which takes one cell from `from`
+ * and gives a cell of another row to `to`. At least `min_moved` (0 to 2) of the two cells must have
+ * moved already, so that moving them again copies no extra data. *steps is the remaining search
+ * budget. Returns false if there is no such pair of cells. */
 static bool try_detour(struct placement *p, uint32_t from, uint32_t to, uint32_t min_moved,
                        uint64_t *steps)
 {
@@ -202,8 +202,8 @@ static bool chain_find(const struct placement *p, struct chain *chain, uint32_t 
     return chain->predecessor[to] != NO_INDEX;
 }
 
-/* Moves the cells along the chain, last step first. Returns false if two steps conflict in one
- * row. */
+/* Moves the cells along the chain, last step first. Returns false if a step has become invalid
+ * because another step changed the same row. */
 static bool chain_move(struct placement *p, const struct chain *chain, uint32_t from, uint32_t to)
 {
     while (to != from) {

@@ -33,7 +33,7 @@ struct cycles {
     uint32_t *cell;     /* [from][to]: the cell that would be given */
     int32_t *path_cost; /* per vertex: the cost of the cheapest path to it */
     uint32_t *predecessor; /* per vertex: its predecessor on that path, or NO_INDEX */
-    uint32_t *visited_by;  /* per vertex: the number of the walk that visited it, or 0 */
+    uint32_t *visited_by;  /* per vertex: its visit number in find_vertex_on_cycle(), or 0 */
     struct step *steps;    /* the steps of the cycle that was found */
     uint32_t step_count;
     uint64_t edges_examined;
@@ -41,9 +41,8 @@ struct cycles {
 
 /* --- Building the graph ----------------------------------------------------------------------- */
 
-/* Considers the move of `cell` from its holder to node `to`. The move becomes the graph's edge
- * between these two nodes, if the move is allowed and `cost` is lower than that of the present
- * edge. */
+/* Makes the move of `cell` to node `to` the graph's edge from the cell's current node to `to`, if
+ * the move is allowed and `cost` is lower than the cost of the existing edge. */
 static void consider_edge(const struct placement *p, struct cycles *graph, uint32_t cell,
                           uint32_t to, int cost)
 {
@@ -88,8 +87,8 @@ static void build_graph(const struct placement *p, struct cycles *graph)
     }
 }
 
-/* Adds an edge to the slack node from each node that may gain a cell, and from the slack node to
- * each node that may lose one. */
+/* Adds the edges of the extra vertex `slack_node`, which models the rounding of targets: an edge
+ * from each node that may gain a cell, and an edge to each node that may lose one. */
 static void set_slack_edges(const struct placement *p, struct cycles *graph)
 {
     for (uint32_t n = 0; n < graph->slack_node; n++) {
@@ -119,7 +118,7 @@ static uint32_t find_vertex_on_cycle(struct cycles *graph)
     return NO_INDEX;
 }
 
-/* Finds a cycle that makes the change smaller. Returns false if there is none. */
+/* Finds a cycle that reduces the number of moved cells. Returns false if there is none. */
 static bool cycle_find(struct cycles *graph)
 {
     uint32_t cycle = NO_INDEX;

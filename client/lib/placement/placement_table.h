@@ -48,8 +48,8 @@ void cell_set(struct placement *p, uint16_t *cell, uint32_t node);
 /* Builds the heaps. `items` must have space for targets.eligible_count + targets.node_count
  * entries. */
 void heaps_build(struct placement *p, uint32_t *items);
-/* These return the zone, or the node of `zone`, that has the largest deficit among those allowed in
- * cell `k` of the row. They return NO_INDEX if there is none. */
+/* These return the zone, or the node of `zone`, that is furthest below its target among those
+ * allowed in cell `k` of the row `cells`. They return NO_INDEX if there is none. */
 uint32_t neediest_zone(const struct placement *p, const uint16_t *cells, uint32_t k);
 uint32_t neediest_node(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k);
 

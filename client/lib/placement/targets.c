@@ -191,10 +191,10 @@ void targets_fini(struct targets *targets)
 struct rounding {
     uint32_t index;
     bool above_floor;  /* it now holds more than its rounded-down target */
-    uint64_t fraction; /* the fractional part of its target, in parts */
+    uint64_t fraction; /* the fraction of its target, in 1/TARGETS_PARTS_PER_CELL cells */
 };
 
-/* A qsort() comparison that puts first the entries that should be rounded up first. */
+/* A qsort() comparison that orders the entries by their priority for being rounded up. */
 static int rounding_compare(const void *a, const void *b)
 {
     const struct rounding *x = a, *y = b;
