@@ -43,7 +43,7 @@ int admin_call_submit(struct client *client, struct admin_call *admin,
                       void *context, struct kho_now now, kho_call_id *ret_call);
 /* Starts the call again at `at_ns`, or earlier if a new map arrives. */
 void admin_call_retry(struct client *client, struct admin_call *admin, uint64_t at_ns);
-/* Ends the call. It must not have ended before. */
+/* Runs the `finish` and `stop` callbacks, and ends the call. It must not have ended before. */
 void admin_call_end(struct client *client, struct admin_call *admin, int status,
                     struct kho_now now);
 /* Attaches an idle map update to the call, so that map_update_start() can start it. `edit` computes

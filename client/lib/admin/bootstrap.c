@@ -151,8 +151,8 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-/* Returns the time to put into a signed first map. It is that of the slowest clock, since an early
- * time does no harm, but is not before the start of the signer's certificate. */
+/* Returns the timestamp for a signed first map. It uses the earliest of all clocks, because an
+ * early time does no harm, but never a time before the signer's certificate became valid. */
 static uint64_t init_signing_time_ms(const struct client *client, const struct cluster_init *init,
                                      struct kho_now now)
 {
@@ -258,8 +258,8 @@ static void init_push_ended(struct client *client, struct request *request, int 
 
 /* --- The nodes -------------------------------------------------------------------------------- */
 
-/* Takes a node's name from its certificate, or compares the two if the caller has given names.
- * Returns 0, or an error with a message. */
+/* Takes a node's name from its certificate. If the caller has given a name, it must match. Returns
+ * 0, or an error with a message. */
 static int init_check_certificate(struct cluster_init *init, uint32_t index)
 {
     const struct session *session = init->nodes[index].adhoc->sessions[0];
@@ -338,8 +338,8 @@ static int init_check_node(const struct client *client, struct cluster_init *ini
     if (node->state != INIT_CONNECTING ||
         (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
-    /* A host name has been resolved by now. If this node's name is not a loopback address, no other
-     * node may have one, because this node could not reach that node. */
+    /* The node's host name has been resolved by now. If the result is not a loopback address, no
+     * other node may have a loopback address, because this node could not reach it. */
     if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
         bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;

@@ -203,8 +203,8 @@ static void collection_start(struct client *client, struct admin_call *base, str
     collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
     admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
-    /* A service has no right to create collections, but may try it at each start. If the collection
-     * exists, report that instead of the denial, as an insecure cluster would. */
+    /* A service may not create collections, but often tries to whenever it starts. If the
+     * collection exists, report that instead of the denial, as a cluster without security would. */
     if (rc == KHO_EDENIED && base->call.done.verb == CLIENT_COLLECTION_CREATE &&
         map_collection_by_name(&client->map, collection->name) >= 0)
         rc = KHO_ECOLLECTIONEXISTS;

@@ -42,7 +42,7 @@ struct health {
     struct status status;
     uint32_t patience_ms; /* see struct kho_health_options */
     uint64_t map_hash;    /* hash of the map that the arrays below describe */
-    bool map_refused;     /* nodes would refuse the client's map for its signer or time (R10) */
+    bool map_refused;     /* nodes would reject the signer or the time of our map (R10) */
     /* When to stop waiting for slow shards. It is CLIENT_NEVER until the shards that have responded
      * can serve every partition. */
     uint64_t patience_end_ns;
@@ -65,15 +65,15 @@ static struct health *health_of(struct admin_call *base)
 
 /* --- Abilities -------------------------------------------------------------------------------- */
 
-/* Returns true if the shard has a damage marker other than the one that makes it suspect. */
+/* Returns true if the shard has damage markers, not counting the one that a suspect shard has. */
 static bool needs_damage_query(const struct status_query *shard)
 {
     return shard->served && shard->stats[STAT_damage_markers] > shard->stats[STAT_suspect];
 }
 
 /* Returns what a shard can do, apart from the effects of damage to single partitions. An outdated
- * map is no obstacle, because clients relay the current one. The exceptions are a map that nodes
- * refuse, and a shard that has been behind for a while and has a bad disk. */
+ * map normally does not matter, because clients send the shard the current one. It does matter if
+ * nodes refuse that map, or if the shard has long been behind and its disk cannot store it. */
 static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch, bool map_refused,
                                 uint64_t clock_behind_ms)
 {
@@ -96,8 +96,8 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
         lacks |= ABILITY_WRITE;
     if (clock_behind_ms > KHO_COUNTER_AHEAD_MS)
         lacks |= ABILITY_PROMISE | ABILITY_WRITE;
-    /* A promise needs a disk that can store the promise mark. A disk that is too full for records
-     * can still store the mark, unless it has no free space at all. */
+    /* To promise a ballot, a shard must write a small record (the promise mark) to its disk. A disk
+     * that is too full for data can still store it, unless it has no free space at all. */
     if (stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 ||
         (stats[STAT_disk_full] != 0 && stats[STAT_disk_free] == 0))
         lacks |= ABILITY_PROMISE;
@@ -219,9 +219,9 @@ static int damage_send_digest(struct client *client, struct damage_query *query,
     return damage_send(client, query, WIRE_DIGEST, 1, WIRE_DIGEST_REQUEST, now);
 }
 
-/* Encodes probes for the next marked partitions. Their key hash is zero, so that a monitor may send
- * them too. Returns their number. Without a collection there is nothing to probe, and all marked
- * partitions count as unknown. */
+/* Encodes probes for the next partitions that have a damage marker, and returns their number. The
+ * key hash is zero, so that a client with the monitor role may send them too. If the cluster has no
+ * collection, nothing can be probed, and all those partitions count as unknown. */
 static uint32_t damage_encode_probes(const struct client *client, struct damage_query *query)
 {
     uint32_t count = 0, collection = query->health->collection;

@@ -11,7 +11,7 @@
 
 #include "client/lib/admin/admin_call.h"
 
-#define LEASE_PAUSE_NS (100 * CLIENT_MS_NS) /* pause before the call starts over */
+#define LEASE_PAUSE_NS (100 * CLIENT_MS_NS) /* pause before the call restarts */
 
 struct lease {
     struct admin_call base;
@@ -50,7 +50,7 @@ static void lease_finish(struct client *client, struct admin_call *base, int sta
 
 static void lease_send(struct client *client, struct lease *lease, struct kho_now now);
 
-/* Starts over after a pause, with the map that is current then. */
+/* Restarts the call after a pause. The next attempt begins at the map authority again. */
 static void lease_restart(struct client *client, struct lease *lease, struct kho_now now)
 {
     lease->skipped_nodes = 0;

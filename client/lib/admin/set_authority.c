@@ -27,7 +27,7 @@ struct handover {
     struct admin_call base;
     char authority[33]; /* name of the node that becomes the authority; empty for etcd */
     bool force;
-    bool replaces_etcd; /* `force` applies: the configured etcd takes over from a lost one */
+    bool replaces_etcd; /* with `force`: the configured etcd replaces a lost etcd cluster */
     bool pushed;        /* a majority of the nodes has the map that names the new authority */
     uint64_t etcd_id;
     bool pushing; /* the current map update runs the PUSH step, not COMMIT */
@@ -126,7 +126,7 @@ static void handover_update_ended(struct client *client, struct map_update *chan
 {
     struct handover *handover = change->owner;
     /* KHO_EUNAVAILABLE can mean that the map was committed but did not reach a majority of the
-     * nodes. The SETTLE step must then run too. */
+     * nodes. The map must then still be stored in etcd (the SETTLE step). */
     bool committed = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
     /* If the update succeeded but the current map does not name etcd, another admin has already
      * reversed the transfer. */

@@ -52,7 +52,7 @@ void status_free_result(struct client *client, struct admin_call *base)
     status->node_count = 0;
 }
 
-/* Returns true if some grant is valid now, but would have expired `ahead_ms` later. */
+/* Returns true if some access grant in the map is valid now, but expires within `ahead_ms`. */
 static bool ends_a_grant(const struct client *client, uint64_t ahead_ms, struct kho_now now)
 {
     for (uint32_t i = 0; i < client->map.security.grant_count; i++) {
@@ -64,8 +64,8 @@ static bool ends_a_grant(const struct client *client, uint64_t ahead_ms, struct 
     return false;
 }
 
-/* Node clocks that agree with each other are normally trusted. But if they make a grant expire
- * early, a service is denied, so this function reports them as ahead. The nodes are not told,
+/* Reports the nodes' clocks as ahead if they all lead the client's clock by enough to make a grant
+ * expire early. Otherwise clocks that agree with each other are trusted. The nodes are not told,
  * because the client's clock may be the wrong one. */
 static void status_note_common_skew(const struct client *client, struct status *status,
                                     struct kho_now now)
@@ -83,8 +83,8 @@ static void status_note_common_skew(const struct client *client, struct status *
 
 /* Updates the statistics on clock skew and epoch lag. Nodes never talk to each other, so a node
  * knows these only from earlier reports of clients. This call has just compared all nodes, so it
- * replaces the values with its own. It also sends the new values to each node whose clock or epoch
- * is off, or whose own statistics wrongly said so. */
+ * replaces the values with its own. It also sends the new values to each node that has a clock skew
+ * or an epoch lag, or that wrongly reported one. */
 static void status_update_skew_and_lag(struct client *client, struct status *status,
                                        struct kho_now now)
 {

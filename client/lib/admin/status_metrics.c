@@ -1,8 +1,8 @@
 /* status_metrics.c: sums the metrics in the STATUS responses of a node's shards.
  *
- * Invalid metrics are treated like absent ones, so the node's
- * statistics remain usable. If any shard lacks them, the node has none, because a partial sum would
- * look as if the counters had been reset. */
+ * Invalid metrics are treated like absent ones, so the node's statistics remain usable. If any
+ * shard lacks them, the node has none, because a partial sum would look as if the counters had been
+ * reset. */
 #include "client/lib/admin/status_metrics.h"
 
 static const char *const operation_names[WIRE_OPERATIONS] = {

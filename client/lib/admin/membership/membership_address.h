@@ -8,8 +8,8 @@
  * KHO_EADDRESS, -EADDRINUSE, -ENOMEM, or KHO_EUNAVAILABLE if the result depends on a
  * connection that is still being opened. */
 int member_address_check(struct client *client, const struct member *member, struct kho_now now);
-/* Checks the certificate and the key of the identified node. Returns 0, KHO_ENODENAME, or an error
- * of signing_check_node(). */
+/* Checks the certificate and the key of the node at the new address. Returns 0, KHO_ENODENAME, or
+ * an error of signing_check_node(). */
 int member_certificate_check(const struct client *client, const struct member *member);
 
 #endif

@@ -189,9 +189,9 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
 
 /* --- The actual assignment: the table --------------------------------------------------------- */
 
-/* Returns true if the change starts to replace a node that was already drained, fully or in part.
- * The old node then has too few partitions to hand over, so the new one gets its share as if it
- * were added. */
+/* Returns true if the change begins to replace a node that is already partly or fully drained. The
+ * old node then has too few partitions to hand over, so the replacement is treated as an added
+ * node. */
 static bool member_replaces_drained(const struct map *map, const struct member *member)
 {
     struct map_node old, replacement = {.state = MAP_NODE_DRAINING};
@@ -304,12 +304,12 @@ static void parts_set_row(struct map_update_parts *parts, uint32_t partition, co
     memcpy(since, new_since, width * sizeof *since);
 }
 
-/* A round leaves this many bytes free below the maximum map size, so that some nodes and
- * collections can be added or replaced before the round ends. */
+/* A round of rebalancing keeps the map this many bytes below its maximum size, so that some nodes
+ * and collections can be added or replaced before the round ends. */
 #define MEMBER_RESERVE_BYTES 2048u
 
-/* Starts one round of rebalancing: sets rows to their target, up to the requested limit and as far
- * as the map size allows. Returns KHO_ETOOLARGE if rows must change but none fits. */
+/* Starts one round of rebalancing: copies rows from `target` into the table, within the limits of
+ * `partitions_max` and the map's size. Returns KHO_ETOOLARGE if rows must change but none fits. */
 static int member_start_round(struct client *client, struct member *member,
                               struct map_update_parts *parts, const uint16_t *target)
 {

@@ -22,7 +22,7 @@ static bool replica_intact(const struct digest_set *digests, uint32_t node, uint
     return digests->nodes[node].status == 0 && !digest_set_damaged(digests, node, partition);
 }
 
-/* Adds the records that node `self` must hold of one collection in one partition to the plan.
+/* Adds to `rebuild_plan` the records that node `self` needs for one collection and partition.
  * Returns true if too few other replicas are intact to restore them (R2). */
 static bool plan_add_collection(const struct map *map, struct member *member, uint32_t self,
                                 const struct map_collection *collection, uint32_t partition)

@@ -36,7 +36,7 @@ struct admin {
     bool requested;
     uint32_t node;
     struct wire_hello_node hello;
-    int new_authority; /* the successor, if the node was the map authority and has lost its map */
+    int new_authority; /* the next map authority, if the readmitted node had that role */
 };
 
 static struct admin *admin_of(struct admin_call *base)
@@ -143,7 +143,7 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
     if (other == index)
         return -EALREADY;
     if (other >= 0)
-        return -EEXIST; /* another node, or a copy of its data directory, responds there */
+        return -EEXIST; /* the address has another node, or a copy of that node's data */
     int status = map_is_signed(&client->map) ? signing_check_node(&admin->hello) : 0;
     if (status != 0)
         return status;

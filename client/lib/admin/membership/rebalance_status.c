@@ -72,9 +72,9 @@ static void note_incomplete(const struct client *client, struct rebalance *rebal
     result->node = rebalance->node_name;
 }
 
-/* Adds to the result how many records and bytes of one collection the partition's new replicas
- * need, in total and still missing. Returns true if the new replicas have as many records as the
- * old ones. */
+/* Counts the records and bytes of one collection that the partition's new replicas must hold, and
+ * those that they still lack. Adds both to the result. Returns true if the new replicas have as
+ * many records as the old ones. */
 static bool collection_count(const struct client *client, struct rebalance *rebalance,
                              uint32_t collection, uint32_t partition)
 {

@@ -39,7 +39,7 @@ static int entry_compare(const struct kho_principal *a, const struct kho_princip
     return a->role != b->role ? (int)a->role - (int)b->role : strcmp(a->name, b->name);
 }
 
-/* Returns the position that the entry has, or would have. */
+/* Returns the index that `entry` has, or would have, in the sorted array `call->entries`. */
 static size_t entry_position(const struct principals *call, const struct kho_principal *entry)
 {
     size_t low = 0, high = call->count;
@@ -53,7 +53,8 @@ static size_t entry_position(const struct principals *call, const struct kho_pri
     return low;
 }
 
-/* Adds `entry` to `sum`. If only one of the two has connections, its validity period is kept. */
+/* Adds `entry` to `sum`. Keeps the certificate validity of the one that has connections. If both or
+ * neither have any, it keeps the validity that ends first. */
 static void entry_merge(struct kho_principal *sum, const struct kho_principal *entry)
 {
     bool connected = entry->connections > 0;
@@ -201,7 +202,7 @@ static void principals_finish(struct client *client, struct admin_call *base, in
     base->call.done.principals.count = status == 0 ? call->count : 0;
 }
 
-/* Returns the status at the deadline. If requests were sent, the responses so far suffice. */
+/* Returns the status at the deadline. Missing responses to sent requests are not an error. */
 static int principals_timeout_status(struct admin_call *base, int status)
 {
     return base->waiting ? status : principals_of(base)->error;

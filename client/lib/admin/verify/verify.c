@@ -24,7 +24,7 @@ struct verify {
     struct admin_call base;
     bool all_collections;
     char name[KHO_NAME_MAX + 1];
-    uint64_t started_ns; /* when the digest collection began */
+    uint64_t started_ns; /* when the digests were requested */
     /* When to stop waiting for nodes with an outdated map; 0 if none has been seen. */
     uint64_t behind_deadline_ns;
     struct digest_set digest_set;
@@ -206,7 +206,6 @@ static bool verify_should_retry_outdated(const struct client *client, struct ver
     return false;
 }
 
-/* Starts the call over at `at_ns`. */
 static void verify_restart(struct client *client, struct verify *verify, uint64_t at_ns)
 {
     digest_set_stop(client, &verify->digest_set);

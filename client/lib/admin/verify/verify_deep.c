@@ -33,7 +33,7 @@ struct page {
     struct position next;
     bool complete;  /* the listing's last frame has arrived */
     bool shard_end; /* the shard has no further entries */
-    /* How many records were listed without their bytes, and how many of them are checked. */
+    /* How many records the listing sent without data, and how many of those were then fetched. */
     uint32_t omitted_count, fetched;
 };
 
@@ -103,8 +103,8 @@ static void checker_idle(struct client *client, struct checker *checker, int sta
         checker->failures = 0;
     if (status != 0)
         checker_failed(checker, status, now);
-    /* Delay the next request by the time that `bytes` take at the rate. Time that has already
-     * passed is deducted, but at most DEEP_PAUSE_NS, which limits bursts. */
+    /* Enforce the rate limit: delay the next request by `bytes` / `bytes_per_second`. Time that has
+     * already passed is deducted, but at most DEEP_PAUSE_NS, which limits bursts. */
     uint64_t earliest = now.mono_ns - kho_min(now.mono_ns, DEEP_PAUSE_NS);
     deep->throttled_until_ns = kho_max(deep->throttled_until_ns, earliest) +
                                bytes * 1000 * CLIENT_MS_NS / deep->bytes_per_second;
@@ -231,7 +231,6 @@ static int checker_fetch(struct client *client, struct checker *checker, uint32_
                        kho_min(page->omitted_count - page->fetched, (uint32_t)DEEP_FETCH_MAX), now);
 }
 
-/* Requests the next page. */
 static int checker_list(struct client *client, struct checker *checker, uint32_t node,
                         struct kho_now now)
 {

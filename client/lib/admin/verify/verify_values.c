@@ -26,12 +26,12 @@
 #define VALUES_KEPT_MAX     (4u << 20) /* limit on `kept_bytes`; the last record may exceed it */
 enum { VALUES_PAGE_MAX = 1024, VALUES_ATTEMPTS_MAX = 25 };
 
-/* What the call requested last: nothing, a listing, the references, or the other copies. */
+/* What the call requested last: nothing, a listing, one replica's records, or those of the rest. */
 enum values_phase { VALUES_IDLE, VALUES_LISTING, VALUES_REFERENCES, VALUES_OTHERS };
 
 /* One key of a batch, with the record that the other replicas' records are compared with. */
 struct reference {
-    struct merge_entry *entry; /* its `have_value` is the replicas that remain to be compared */
+    struct merge_entry *entry; /* `entry->have_value` has the replicas still to be compared */
     uint8_t *bytes;            /* the encoded record, or NULL */
     struct record record;      /* points into `bytes` */
     bool conflicts;
@@ -44,7 +44,7 @@ struct values {
     uint64_t paused_until_ns, progress_ns;
     struct kho_value_conflict conflicts[KHO_VALUE_CONFLICTS_MAX];
 
-    /* Where the call continues. It visits collections in id order, which no new map changes. */
+    /* The call's position. Collections are visited in id order, which is the same in every map. */
     uint32_t collection;
     bool named_found; /* `name` has been resolved to the id in `collection` */
     struct position from;
@@ -60,7 +60,7 @@ struct values {
     struct merge merge;
 
     /* The batch: those keys of the page whose records are being compared now. */
-    uint32_t source; /* index of the replica from which the references are read */
+    uint32_t source; /* the replica whose records the others are compared with */
     uint32_t count, count_max;
     uint64_t kept_bytes;
     struct reference references[FETCH_MAX];
@@ -84,8 +84,8 @@ static bool bytes_equal(const uint8_t *a, size_t a_len, const uint8_t *b, size_t
     return a_len == b_len && (a_len == 0 || memcmp(a, b, a_len) == 0);
 }
 
-/* Returns 1 if two intact records differ for an application, 0 if not, or -ENOMEM. A write that was
- * retried with a token may have compressed the same value in another way. */
+/* Returns 1 if an application would see a difference between two intact records, 0 if not, or
+ * -ENOMEM. Values are compared uncompressed, because a retry may compress a value differently. */
 static int records_differ(struct client *client, const struct record *a, const struct record *b)
 {
     if (a->flags != b->flags || a->raw_len != b->raw_len || a->expires_s != b->expires_s ||
@@ -169,8 +169,8 @@ static int values_keep(struct client *client, struct values *values, struct refe
     return 0;
 }
 
-/* Counts the bytes of a record, and delays the next request by the time that they take at the rate.
- * Time that has already passed is deducted, but at most VALUES_PAUSE_NS, which limits bursts. */
+/* Counts the bytes of a record, and delays the next request to keep to `bytes_per_second`. Time
+ * that has already passed is deducted, but at most VALUES_PAUSE_NS, which limits bursts. */
 static void values_charge(struct values *values, const struct record *record, struct kho_now now)
 {
     uint64_t bytes = (uint64_t)record_prefix_size(record) + record->raw_len;
@@ -246,7 +246,7 @@ static int values_fetch(struct client *client, struct values *values, uint32_t k
     return count > 0 ? fetch_start(client, fetch, keys, count, now) : 0;
 }
 
-/* Frees the references. If they were large, the next batch shrinks; if small, it grows. */
+/* Frees the batch's stored records, and adapts the size of the next batch to their total size. */
 static void values_end_batch(struct client *client, struct values *values)
 {
     for (uint32_t i = 0; i < values->count; i++)
@@ -259,7 +259,8 @@ static void values_end_batch(struct client *client, struct values *values)
     values->kept_bytes = 0;
 }
 
-/* Fills the batch with keys that have two or more holders left, and have the same first holder. */
+/* Fills the batch with keys that still have two or more replicas to compare. The first of those
+ * replicas must be the same for all keys, and becomes `source`. */
 static void values_choose_batch(struct values *values)
 {
     for (uint32_t i = 0; i < values->merge.count && values->count < values->count_max; i++) {
@@ -308,7 +309,7 @@ static bool values_find_collection(const struct map *map, struct values *values,
     return found;
 }
 
-/* Lists the next page. Returns 0, 1 if there is none, KHO_ENOCOLLECTION or -ENOMEM. */
+/* Requests the next page. Returns 0 if it did, 1 if none is left, KHO_ENOCOLLECTION or -ENOMEM. */
 static int values_list(struct client *client, struct values *values, struct kho_now now)
 {
     struct merge *merge = &values->merge;

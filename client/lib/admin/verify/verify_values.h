@@ -1,4 +1,4 @@
-/* verify_values.h: the call that finds different values under one version. */
+/* verify_values.h: the call that finds replicas with different values for the same version. */
 #ifndef KHO_CLIENT_LIB_ADMIN_VERIFY_VERIFY_VALUES_H
 #define KHO_CLIENT_LIB_ADMIN_VERIFY_VERIFY_VALUES_H
 
