@@ -152,7 +152,7 @@ enum kho_request_result {
 /* The requests of one kind that a node has finished since it started. */
 struct kho_operation_stats {
     const char *name; /* static: "write", "read", "probe", "list", "stream" or "admin" */
-    uint64_t requests[KHO_REQUEST_RESULTS]; /* counts, by each request's worst entry */
+    uint64_t requests[KHO_REQUEST_RESULTS]; /* counts, by the worst result in each request */
     uint64_t entries;                       /* the records or keys in those requests */
     struct kho_latency latency;             /* from receiving a request to its last response */
 };
@@ -200,10 +200,10 @@ enum kho_verdict {
 
 /* What one node contributes to the cluster's availability. */
 struct kho_node_health {
-    int can_read;  /* 1 if the node votes and can supply values in all its partitions */
+    int can_read;  /* 1 if it counts for read quorums and has values in all its partitions */
     int can_write; /* 1 if the node acknowledges new records in all its partitions */
-    /* 1 if every partition of this node can be read and written, both now and without the node. A
-     * node that is already down is therefore safe to stop unless one of them is unavailable. */
+    /* 1 if every partition of this node can be read and written, both now and without the node. For
+     * a node that is already down, it is 1 unless one of its partitions is unavailable. */
     int safe_to_stop;
     uint32_t partitions; /* partitions of which the node is a replica, in either placement */
 };
@@ -232,11 +232,11 @@ struct kho_health_report {
     /* Partitions that have a replica among the nodes in options.stopping, and that are unavailable
      * now or would be without those nodes. It is safe to stop the nodes together if this is 0. */
     uint32_t partitions_lost_if_stopped;
-    /* Partitions that would drop to exactly one intact copy without options.stopping's nodes. */
+    /* Partitions that would have only one intact copy if the nodes in options.stopping stopped. */
     uint32_t partitions_single_if_stopped;
-    /* The unreadable partitions that have a quorum, and only lack an intact replica. */
+    /* Partitions that have a quorum, but are unreadable because no replica is undamaged. */
     uint32_t partitions_damaged;
-    /* How many of `partitions_short` have `copies_min` of `copies_wanted` working replicas. */
+    /* The partitions in `partitions_short` with the worst `copies_min` and `copies_wanted`. */
     uint32_t partitions_worst;
     size_t node_count;
     const struct kho_node_status *nodes;       /* as kho_status reports them */
@@ -365,8 +365,8 @@ typedef void (*kho_verify_values_cb)(struct kho *client, int status,
 /* Reads each record from all replicas that have its newest version, and compares the bytes. It
  * finds what only a faulty or malicious writer can store: different values, expiry times or
  * lineages under one version. Gets of such a key return either record, and neither kho_verify nor
- * kho_repair notices it. A put or a delete of the key heals it. A record that is written meanwhile
- * may be missed.
+ * kho_repair notices it. A put or a delete of the key ends the conflict. A record that is written
+ * meanwhile may be missed.
  *
  * The options, the deadline and the callback are as for kho_verify_deep. The final status may also
  * be KHO_EDENIED, if the client may not list a collection. Conflicts are results, not errors. */
@@ -529,10 +529,10 @@ enum kho_collection_setting {
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* Gets the latest time that the caller's clock and those of a majority of the nodes have reached,
- * in milliseconds since 1970. Expiry uses this time, which is too high only if all those clocks are
- * ahead. The call does no I/O, and uses the responses of the last minute; kho_status gets one from
- * every node. Returns 0, KHO_EUNAVAILABLE if too few have responded, or KHO_ECLOSED. */
+/* Gets the latest time, in milliseconds since 1970, that both the caller's clock and the clocks of
+ * a majority of the nodes have reached. Records expire by this time. The call does no I/O: it uses
+ * the nodes' responses of the last minute, so call kho_status first to get one from every node.
+ * Returns 0, KHO_EUNAVAILABLE if too few nodes have responded, or KHO_ECLOSED. */
 KHO_API int kho_cluster_time(struct kho *client, uint64_t *ret_ms);
 
 /* --- Membership changes ----------------------------------------------------------------------- */
@@ -598,9 +598,9 @@ struct kho_node_change {
      * authority, as "a,b". The listed nodes do not count towards the majority that must accept the
      * map. NULL means that only the authority is lost. */
     const char *lost;
-    /* A data directory that leaves a signed map is listed there as lost (struct
-     * kho_lost_directory). The exception is the one with this incarnation, which the caller has
-     * erased after it was drained. If there is no such directory, it is all zero. */
+    /* The incarnation of a drained data directory that the caller has erased, or all zero. Any
+     * other data directory that is removed from a signed map is listed in that map as lost (struct
+     * kho_lost_directory). */
     uint8_t erased[16];
 };
 struct kho_node_change_result {
@@ -670,12 +670,12 @@ enum kho_security_action {
     KHO_SECURITY_SIGN = 1,
     KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end time */
     KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; an empty purpose matches every purpose */
-    KHO_SECURITY_LIMIT,        /* sets `limit`; with two rates of 0, removes it */
+    KHO_SECURITY_LIMIT,        /* sets `limit`; removes it if both of its rates are 0 */
     KHO_SECURITY_REVOKE,       /* adds `revocation` */
-    /* Signs the map again if this client's certificate should take over: the signer is no longer
-     * valid, or is in the last third of its life and expires earlier, or this client's certificate
-     * has been renewed, or wrong clocks have dated the map over a day ahead. Otherwise, or if the
-     * map is unsigned, the call sends nothing and ends with -EALREADY. */
+    /* Signs the map again if one of these holds: the signer's certificate is invalid; it is in the
+     * last third of its life and expires before this client's; this client's certificate has been
+     * renewed; or the map is dated over a day ahead. Otherwise, or if the map is unsigned, the call
+     * sends nothing and ends with -EALREADY. */
     KHO_SECURITY_RENEW,
     /* Lists `auditor`, so that the nodes keep their audit logs until it has collected them. */
     KHO_SECURITY_ADD_AUDITOR,
@@ -690,9 +690,9 @@ struct kho_security_change {
     struct kho_grant grant;
     struct kho_limit limit;
     struct kho_revocation revocation;
-    /* If the signer of the current map has expired, a majority of the nodes must hold that map,
-     * because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. It must be 0 for
-     * the other actions. */
+    /* If the certificate that signed the current map has expired, the map could be forged, so a
+     * majority of the nodes must hold it. With `force` 1, KHO_SECURITY_SIGN skips that check.
+     * `force` must be 0 for the other actions. */
     int force;
     int reserved;                             /* must be 0 */
     char auditor[KHO_PRINCIPAL_NAME_MAX + 1]; /* the name in an auditor's certificate */
@@ -718,7 +718,7 @@ KHO_API int kho_security_change(struct kho *client, const struct kho_security_ch
 
 /* A party whose certificate is in use, summed over all nodes that respond. */
 struct kho_principal {
-    enum kho_role role; /* KHO_ROLE_NONE stands for all plaintext connections */
+    enum kho_role role; /* one entry with KHO_ROLE_NONE covers all plaintext connections */
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     int is_signer; /* 1 if this entry describes the certificate that signed the client's map */
     /* The validity of its certificate, in seconds since 1970. If it uses several, this is the one
@@ -816,8 +816,8 @@ struct kho_cluster_plan {
     const char *zones;     /* one zone per node; NULL puts each node in a zone of its own */
     uint32_t partitions;   /* a power of two up to 8,192; 0 selects 4,096 */
     unsigned replicas;     /* 0 selects 3, or the number of nodes if that is smaller */
-    /* NULL, or options of which only `certs` is used. Nodes that have
-     * certificates need the certificate of an admin. */
+    /* Client options, or NULL. Only `certs` is used. It must name an admin's certificate if the
+     * nodes have certificates. */
     const struct kho_options *options;
 };
 typedef void (*kho_init_cb)(int status, const char *message, const void *map, size_t map_len,

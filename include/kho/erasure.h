@@ -29,14 +29,14 @@ enum {
 struct kho_erasure {
     const char *collection;
     /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. To repeat an erasure
-     * in a copy of a collection, give them the condition KHO_IF_NEWER. All groups must then
-     * have the same version, and its time becomes the receipt's `time_ms`. */
+     * in a copy of a collection, set each item's condition to KHO_IF_NEWER. Items that are groups
+     * must then all have one version, whose time becomes the receipt's `time_ms`. */
     const struct kho_item *items;
     size_t count;
     unsigned flags; /* KHO_ERASE_* */
     /* If the groups have too many keys for one receipt, erase them in several parts. The keys are
      * divided by hash, and this call erases those of `part`, counted from 0. `parts` is a power of
-     * two up to 32,768, and 0 means 1. Part p of n has the keys of parts p and p + n of 2n. */
+     * two up to 32,768, and 0 means 1. Doubling `parts` from n splits part p into p and p + n. */
     uint16_t part, parts;
     /* For admins: the name of a drained node, instead of a collection and items. */
     const char *node;
@@ -49,7 +49,7 @@ enum kho_receipt_state {
     KHO_RECEIPT_COMPLETE = 2    /* no file of any node holds an erased value */
 };
 
-/* What a receipt still needs from a node. If the node's shards differ, the highest value wins. */
+/* What a receipt still needs from a node. It is the highest value among the node's shards. */
 enum kho_erasure_wait {
     KHO_WAIT_NOTHING = 0,
     KHO_WAIT_REWRITE = 1,   /* the node has not finished its rewrite, which starts at `due_ms` */
@@ -96,16 +96,16 @@ struct kho_receipt {
     const char *current_name; /* the collection's name in the receipt's map; empty if dropped */
     uint32_t collection_id;
     int separator; /* as in struct kho_collection_info */
-    /* When the erasure was requested, in milliseconds since 1970, or the time in the groups'
-     * condition. After a clock fault, it can be in the future (R15.4). The records of `groups` with
-     * a version from before this time are erased, even if `keys` lacks them so far. */
+    /* When the erasure was requested, in milliseconds since 1970. For groups with KHO_IF_NEWER, it
+     * is the time of their version. After a clock fault, it can be in the future (R15.4). All older
+     * records of `groups` count as erased, even those that `keys` does not list yet. */
     uint64_t time_ms;
     /* `time_ms`, or the time of the lowest version in `keys` if that is earlier. The nodes'
      * statements cover what was written before this time. */
     uint64_t before_ms;
     const struct kho_receipt_key *keys; /* the erased keys, sorted by length, then by bytes */
     size_t key_count;
-    const struct kho_receipt_key *groups; /* the erased groups, as keys cut before the separator */
+    const struct kho_receipt_key *groups; /* the erased groups' key prefixes (no separator) */
     size_t group_count;
     uint16_t part, parts;
     uint64_t epoch;     /* the epoch of the cluster map in the receipt */
@@ -116,9 +116,9 @@ struct kho_receipt {
     size_t node_count;
 };
 
-/* `receipt` is NULL if there is nothing to store. Otherwise store it, even after an error. An open
- * receipt is not an error: the status is 0 if a minority of the nodes is unreachable or refuses a
- * statement. */
+/* Receives a receipt, or NULL. The caller should store the receipt, even after an error. An
+ * incomplete receipt is not an error: the status is 0 even if a minority of the nodes is
+ * unreachable or refuses to sign. */
 typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_receipt *receipt,
                                void *arg);
 
@@ -126,9 +126,9 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * key's replicas, and the signatures of a majority of all nodes. If it fails without a receipt,
  * some records may have been deleted; repeat the call. `cb` must not be NULL.
  *
- * If a replica of a group is away, the call first waits until the cluster's time has passed the
- * versions of all earlier writes (R14.10). That can take 60 s, so the default deadline for groups
- * is 60 s longer than usual. If the deadline ends first, the status is KHO_EDEADLINE.
+ * If a replica of a group is unreachable, the call first waits until the cluster's time has passed
+ * the versions of all earlier writes (R14.10). That can take 60 s, so the default deadline for
+ * groups is 60 s longer than usual. If the deadline ends first, the status is KHO_EDEADLINE.
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,
@@ -153,9 +153,10 @@ KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t le
                                 uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
                                 kho_call_id *ret_call);
 
-/* Decodes a receipt, and verifies it against the CA certificates in the PEM file `ca_file`. That
- * may also be a certificate directory, whose domain the map's signer must then have. If it is NULL,
- * nothing is verified. The bytes are copied. The caller frees *ret_receipt with kho_receipt_free.
+/* Decodes a receipt, and verifies it against the CA certificates in the PEM file `ca_file`.
+ * `ca_file` may also be a certificate directory; the map's signer must then be in its domain. With
+ * NULL, nothing is verified. The bytes are copied. The caller frees *ret_receipt with
+ * kho_receipt_free.
  *
  * Returns 0, -ENOMEM, KHO_ECERTFILES, or KHO_ERECEIPT if the receipt is damaged, edited or forged.
  * After an error, `ret_error` has a sentence that names the cause. */
@@ -167,7 +168,8 @@ KHO_API void kho_receipt_free(struct kho_receipt *receipt);
 
 /* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. That is a
  * lower version of one of its keys, or a record of one of its groups from before `time_ms`. Pass
- * the version zero if it is unknown. Without groups, a `conditional` key may match later writes. */
+ * the version zero if it is unknown. A receipt without groups may also match later writes of a key
+ * that has `conditional` set. */
 KHO_API int kho_receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
                                struct kho_version version);
 

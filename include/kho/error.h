@@ -14,8 +14,8 @@
 #endif
 
 /* A class groups the codes that a caller handles in the same way. Treat a class that you do not
- * know as KHO_CLASS_OTHER. After a failed write, look at the `outcome` of its result first, because
- * a write can also be in doubt with a code of another class. */
+ * know as KHO_CLASS_OTHER. After a failed write, check its result's `outcome` first: the write may
+ * be in doubt even if the class is not KHO_CLASS_IN_DOUBT. */
 enum kho_error_class {
     /* The code is not negative, so it is not an error. */
     KHO_CLASS_NONE = 0,
@@ -29,7 +29,7 @@ enum kho_error_class {
     KHO_CLASS_TRANSIENT = 4,
     /* Nodes are unreachable or overloaded. Retry with growing pauses. */
     KHO_CLASS_UNAVAILABLE = 5,
-    /* The write may be stored. Resolve it with its token, and never repeat it as a new write. */
+    /* The write may be stored. Retry it with its token, and never repeat it as a new write. */
     KHO_CLASS_IN_DOUBT = 6,
     /* Later writes hide whether the write was applied. Read the record and decide by its value. */
     KHO_CLASS_UNDECIDABLE = 7,

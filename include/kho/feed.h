@@ -46,9 +46,9 @@ KHO_API uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor);
 KHO_API int kho_feed_open(struct kho *client, const char *collection,
                           const struct kho_feed_cursor *from, struct kho_feed **ret_feed);
 
-/* Each result has a key, a version, and either a value or `deleted`. Store `cursor` once the
- * results have been processed. `caught_up` is set on the last page of a round. After a failure,
- * there are no results and `cursor` is NULL. */
+/* Receives a page. Each result has a key, a version, and either a value or `deleted`. Store
+ * `cursor` once the results have been processed. `caught_up` is set on the last page of a round.
+ * After a failure, there are no results and `cursor` is NULL. */
 typedef void (*kho_feed_cb)(struct kho *client, int status, const struct kho_result *results,
                             size_t count, const struct kho_feed_cursor *cursor, int caught_up,
                             void *arg);

@@ -70,13 +70,14 @@ enum kho_outcome {
 };
 
 /* Identifies a write that is in doubt. A token is plain bytes, so it may be stored and used by
- * another process. A retry with the token and the same collection, key and value needs no condition
- * and never applies the write twice, but it may finish the first attempt. It reports that the write
- * was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or KHO_EUNDECIDABLE if
- * it stays permanently in doubt. Retry promptly, because two later writes of the key hide the
- * outcome. A single write that could not read the previous record, a purge of tombstones or an
- * accepted loss of data may also hide it. A token identifies its collection only by name, so do not
- * use it after that name has passed to another collection. */
+ * another process. A retry passes the token with the same collection, key and value, and needs no
+ * condition. It may complete the first attempt, but never applies the write twice. It reports that
+ * the write was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or
+ * KHO_EUNDECIDABLE if it stays permanently in doubt. Retry promptly, because the outcome cannot be
+ * found after two later writes of the key. A single write that could not read the previous record,
+ * a purge of tombstones or an accepted loss of data can have the same effect. A token identifies
+ * its collection only by name, so do not use it after that name has passed to another
+ * collection. */
 struct kho_token {
     uint8_t bytes[64];
 };
@@ -246,8 +247,8 @@ KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
  * replica could not store it by the write's deadline, or the option retained_bytes_max was reached.
  * A service in a secured cluster also gives up if the map changes. kho_repair copies such writes. A
- * write that ended in doubt has the same effect on a flush, even if it has been resolved since.
- * Once such a write has made a flush fail, it does not affect flushes that begin later. */
+ * write that ended in doubt also fails the flush, even if a retry has since found its outcome. Once
+ * such a write has made a flush fail, it does not affect flushes that begin later. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Listing ---------------------------------------------------------------------------------- */

@@ -9,9 +9,9 @@
  * were accepted. In a child created by fork(), calls on an inherited queue return KHO_ECLOSED or
  * have no effect.
  *
- * Batching. After 32 or more requests have completed at once, the queue waits for as many new ones,
- * so that they share network messages and commits. It waits for at most 4 ms, and a request with
- * KHO_REQUEST_PRIVATE starts at once.
+ * Batching. After 32 or more requests have completed at once, the queue waits for the same number
+ * of new requests, so that they share network messages and commits. It waits for at most 4 ms, and
+ * a request with KHO_REQUEST_PRIVATE starts at once.
  *
  * Backpressure. The option inflight_bytes_max limits the memory of the requests in flight, which
  * includes about 400 bytes per record. A request that does not fit is not copied, and waits in a
@@ -91,7 +91,7 @@ struct kho_request {
     uint64_t tag;         /* a nonzero id, unique until its completion has been taken */
     int operation;        /* enum kho_operation */
     unsigned flags;       /* enum kho_request_flag */
-    uint32_t deadline_ms; /* includes the wait in line; 0 selects the option deadline_ms */
+    uint32_t deadline_ms; /* includes any wait to be accepted; 0: the option deadline_ms */
     unsigned replicas;
     const char *collection;
     const struct kho_item *items;
@@ -100,7 +100,7 @@ struct kho_request {
     uint64_t scan;                             /* the caller's nonzero id for a scan or feed */
     const char *separator;                     /* the byte that ends a key's group, or NULL */
     const struct kho_feed_cursor *feed_cursor; /* where a feed resumes; NULL is the start */
-    int expiry; /* this and the next six are as in struct kho_collection_info */
+    int expiry; /* this and the next six members: see struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
@@ -137,7 +137,7 @@ struct kho_completion {
 /* Creates a queue and starts to connect, without waiting. The options are copied. Returns 0, the
  * errors of kho_open, or -errno if a thread or a file descriptor cannot be created. */
 KHO_API int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_queue);
-/* Begins to close the queue, and returns at once. New requests and those in line fail with
+/* Begins to close the queue, and returns at once. New requests and waiting ones fail with
  * KHO_ECLOSED. Accepted requests run to their end, as under kho_close. Repeating it is safe. */
 KHO_API void kho_queue_shutdown(struct kho_queue *queue);
 /* Shuts the queue down, waits until its client has closed, and frees it with all completions that
@@ -148,10 +148,10 @@ enum { KHO_QUEUE_WAITING = 1 };
 
 /* Submits a request. Unless the result is negative, exactly one completion follows.
  *
- * Returns 0 if the request was accepted, or KHO_QUEUE_WAITING if it has a place in line. In the
+ * Returns 0 if the request was accepted, or KHO_QUEUE_WAITING if it must wait for memory. In the
  * second case the completion's status is KHO_EDEADLINE, KHO_ECANCELED, KHO_ECLOSED, or KHO_EBUSY if
  * its turn has come. After KHO_EBUSY, submit the same request with the same tag, or cancel the tag.
- * The room stays reserved until then, and the original deadline applies. If that deadline passes
+ * Its memory stays reserved until then, and the original deadline applies. If that deadline passes
  * first, the reservation ends without a completion, and the tag is free.
  *
  * Errors: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ECLOSED, -EEXIST (the tag is in
@@ -160,8 +160,8 @@ KHO_API int kho_queue_submit(struct kho_queue *queue, const struct kho_request *
 /* Cancels a request. Its completion still arrives and has the actual outcome: a write may have been
  * applied or be in doubt, and a page may have succeeded. An unknown tag is ignored. */
 KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
-/* Frees a scan or feed, and cancels its page as kho_queue_cancel does, whether that is in flight or
- * in line. An unknown number is ignored. */
+/* Frees a scan or feed, and cancels its page as kho_queue_cancel does, whether the page is in
+ * flight or waiting. An unknown number is ignored. */
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
 /* Returns a non-blocking file descriptor that is readable whenever kho_queue_take has a completion

@@ -58,8 +58,8 @@ enum kho_security {
     KHO_SECURITY_ENFORCED /* the cluster is secured: TLS, grants, audit and encryption */
 };
 
-/* There is no right to write without reading, because the response to a conflicting write would let
- * its holder confirm a guessed value. */
+/* The right to write includes the right to read, because a writer could confirm a guessed value
+ * anyway, from the response to a conflicting write. */
 #define KHO_RIGHT_READ  1u /* get records by key */
 #define KHO_RIGHT_LIST  2u /* list, scan and follow the change feed; includes KHO_RIGHT_READ */
 #define KHO_RIGHT_WRITE 4u /* put and delete; includes KHO_RIGHT_READ */

@@ -25,8 +25,8 @@ struct capacity_limit capacity_cgroup_memory(const char *proc);
  * Otherwise it writes the cause and the remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
 bool capacity_memory_fits(uint64_t memory_bytes, char *ret_text);
 
-/* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients
- * fit into it. If that is fewer, it writes the cause and the remedy to `ret_text`, as above. */
+/* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients it
+ * allows. If the limit is too low, it writes a warning to `ret_text` (CAPACITY_TEXT_MAX bytes). */
 uint32_t capacity_clients(uint32_t wanted, uint32_t shards, char *ret_text);
 
 /* Returns the free space of the volume that holds `path`, or UINT64_MAX if it is unknown. */
@@ -38,7 +38,7 @@ uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint6
  * remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
 bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
                           uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text);
-/* Returns true if no earlier shard is on this shard's volume. Each shard may have its own mount. */
+/* Returns true if no shard with a lower index is on the same volume as `shard`. */
 bool capacity_first_on_volume(const struct datadir *datadir, uint32_t shard);
 /* Like capacity_volume_fits(), for the volume of `shard` and all shards on it. The space that their
  * files already occupy counts as available. `path` is that of the open data directory. */

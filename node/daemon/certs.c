@@ -4,10 +4,10 @@
  * loads the directory again and publishes the new credentials to the other threads.
  *
  * Invalid files leave the old credentials in use. They are tried again every second, because a
- * certificate that is not valid yet becomes valid without any change. Three files cannot be
- * replaced at once, so they count as rejected only if they are still the same at the second
- * attempt. A rejection is logged once. If the certificate in use expires, the node keeps running
- * and waits for new files. */
+ * certificate that is not valid yet becomes valid without any change. An admin cannot replace the
+ * three files at once, so invalid files count as rejected only if they are unchanged a second
+ * later. A rejection is logged once. If the certificate in use expires, the node keeps running and
+ * waits for new files. */
 #include "node/daemon/certs.h"
 
 #include <time.h>

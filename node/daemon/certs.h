@@ -16,8 +16,8 @@ struct certs {
     bool expiry_logged;
 };
 
-/* Loads a node's credentials. `key` may be NULL if they are only checked. Returns 0 or an error of
- * credentials_load(), with the cause and the remedy in `error`. */
+/* Loads a node's credentials. `key` may be NULL if the caller only validates the files. Returns 0
+ * or an error of credentials_load(), with the cause and the remedy in `error`. */
 int certs_load(const char *directory, const struct node_key *key,
                struct credentials **ret_credentials, char error[CERTS_TEXT_MAX]);
 /* Writes the name and the expiry of a certificate, for a log line or a check. */

@@ -75,7 +75,7 @@ static void message_print(const char *text)
     fflush(stdout); /* the next check may take a while */
 }
 
-/* Records a result. `name` is stable, for programs; the text output shows it with spaces. */
+/* Records a result. `name` is the check's stable id in JSON; text output shows '_' as a space. */
 __attribute__((format(printf, 4, 5))) static void
 report(struct check *check, const char *name, enum result result, const char *format, ...)
 {
@@ -183,7 +183,7 @@ static bool master_keys_report(struct check *check)
     const struct options *options = check->options;
     const char *name = "master_keys";
     char text[MASTER_KEYS_TEXT_MAX];
-    /* systemd hides the credentials from the commands of ExecReload=. */
+    /* systemd does not pass its credential files to ExecReload= commands, such as this check. */
     if (options->key_credential[0] != '\0' &&
         (options->config_only || getenv("CREDENTIALS_DIRECTORY") == NULL)) {
         report(check, name, options->config_only ? RESULT_OK : RESULT_WARNING,
@@ -345,7 +345,7 @@ static void clock_check(struct check *check)
 
 /* --- The directory ---------------------------------------------------------------------------- */
 
-/* Opens the directory in which `init` would create a node, or reports why it could not. */
+/* Checks that `init` could create a node here, and opens the directory or its parent as new_fd. */
 static void new_directory_check(struct check *check)
 {
     const char *path = check->options->data;

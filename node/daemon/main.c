@@ -171,7 +171,7 @@ static void settings_refresh_credentials(void *argument, bool requested,
     certs_refresh(&settings->certs, requested, mailboxes);
 }
 
-/* Reloads the master keys. It runs in another thread, so it reads only unchanging settings. */
+/* Reloads the master keys. It runs in another thread, so it reads only constant settings. */
 static bool settings_reload_keys(void *argument, struct keyring *keyring)
 {
     const struct settings *settings = argument;
@@ -236,8 +236,8 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
 
 /* Disables transparent huge pages. The first access to one zeroes 2 MiB, which blocks the shard for
  * milliseconds. If the system enables them by default, every compaction buffer causes many such
- * pauses. Since Linux 6.18, memory that asks for them can be exempted, which the table of promises
- * does. Older kernels reject that flag. */
+ * pauses. Since Linux 6.18, a flag keeps them for memory that requests them with madvise(), as the
+ * table of promises does. Older kernels reject that flag. */
 static void huge_pages_disable(void)
 {
     const unsigned long except_advised = 1 << 1; /* PR_THP_DISABLE_EXCEPT_ADVISED */
@@ -256,7 +256,7 @@ static bool needs_admin(int status)
            status == -EPERM || status == -EROFS || status == -EOPNOTSUPP || status == -EBADMSG;
 }
 
-/* Returns EXIT_FAILED, which asks for a restart, if a renewal or a clock fix may cure the error. */
+/* Maps a certificate error to an exit code. EXIT_FAILED lets systemd retry a temporary error. */
 static int certs_exit_code(int status)
 {
     if (status == KHO_ECERTEXPIRED || status == -ENOMEM)

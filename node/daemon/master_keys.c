@@ -1,13 +1,14 @@
 /* master_keys.c: the master keys of an encrypted node, outside its shards.
  *
- * Before a start changes anything, it reads the key id of every envelope in the data directory. The
- * cores would refuse a wrong key too, but by then the lock file and other shards may have changed.
+ * Before a starting node changes anything, it reads the key id of every envelope in the data
+ * directory. The cores would refuse a wrong key too, but by then the lock file and other shards may
+ * have changed.
  *
  * A reload stores the node key under the new master key before the shards learn of that key. Once
  * the shards report that no file needs an old key, that is therefore true of the whole directory.
  *
- * Failure: a file that is damaged or unreadable is left to its owner, which reports the cause. If a
- * reload fails, the old keys stay in use. */
+ * Failure: a file that is damaged or unreadable is skipped; the code that uses it reports that. If
+ * a reload fails, the old keys stay in use. */
 #include "node/daemon/master_keys.h"
 
 #include <errno.h>
@@ -86,7 +87,7 @@ static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *
     return found;
 }
 
-/* Judges one file by the result of file_key_id(). Returns false if the node must not start. */
+/* Adds a file's key to the survey. `found` is from file_key_id(). False means a key mismatch. */
 static bool survey_add(struct survey *survey, const char *file, int found, const struct kho_id *id)
 {
     const struct keyring *keyring = survey->keyring;
@@ -155,8 +156,8 @@ int master_keys_check(const struct options *options, const struct datadir *datad
 
 /* --- Reload ----------------------------------------------------------------------------------- */
 
-/* Logs a reload. If the key source lacks the current key, the reload only warns and continues: the
- * next start will have only the source's keys, so the envelopes must switch to them now. */
+/* Logs a reload. If the new keys lack the key in use, that is only a warning. The next start will
+ * have only the new keys, so the files must be re-encrypted with them now. */
 static void reload_log(const struct keyring *old, const struct keyring *wanted)
 {
     uint32_t from = key_id_short(&old->keys[0].id), to = key_id_short(&wanted->keys[0].id);

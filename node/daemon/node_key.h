@@ -18,7 +18,7 @@ struct node_key {
     uint8_t secret[CREDENTIALS_NODE_SECRET_SIZE];
 };
 
-/* Returns 1 and the id of the file's master key, or -errno. */
+/* Finds the id of the master key that encrypts the node key's file. Returns 1 or -errno. */
 int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id);
 /* Reads the key. -ENOENT means that there is none yet, -EBADMSG that the file is damaged, and
  * KHO_EWRONGKEY that the keyring lacks its master key. */

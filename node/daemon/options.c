@@ -281,12 +281,12 @@ static bool command_line_read(struct args *args, int argc, char **argv)
         return args_fail(args,
                          "unexpected argument '%.200s': the data directory is already '%.200s'",
                          args->words[args->word_count - 1], data != NULL ? data : args->words[0]);
-    /* Unlike an option, an environment variable also reaches nodes that other programs start. */
+    /* The environment variable selects the engine even if another program starts the node. */
     return args_add_default(args, "io-engine", args_environment("KHO_IO_ENGINE"), "KHO_IO_ENGINE");
 }
 
-/* Overrides the defaults in `options`. Returns false if the command line is invalid. If only the
- * file is, it applies the valid lines and returns true. In both cases, `error` has the reason. */
+/* Reads the command line and the configuration file into `options`. Returns false if the command
+ * line is invalid. An invalid file still gives true. In both cases, `error` has the reason. */
 static bool options_read(enum node_command command, int argc, char **argv, struct options *options,
                          char *error)
 {

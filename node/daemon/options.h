@@ -58,9 +58,9 @@ void options_print_help(enum node_command command);
  * `error`. If `help` is set in the result, the other options have not been fully validated. */
 int options_read_run(int argc, char **argv, struct options *ret_options, char *error);
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error);
-/* Like options_read_run(), but an invalid configuration file is a finding, not an error. The result
- * is then 0, with the reason in `error` and with the file's valid lines applied. Otherwise `error`
- * is empty. */
+/* Like options_read_run(), but it does not fail for an invalid configuration file. The result is
+ * then 0, with the reason in `error` and with the file's valid lines applied. Otherwise `error` is
+ * empty. */
 int options_read_check(int argc, char **argv, struct options *ret_options, char *error);
 
 /* Copies the options that can change at run time from `wanted` to `options`. It lists those that

@@ -7,8 +7,8 @@
  *
  * The cost of hostile clients is bounded. At most HANDSHAKES_MAX sockets wait for a HELLO, each for
  * ten seconds. At that limit a new socket replaces the oldest, so that silent clients cannot lock
- * others out. A source address with many waiting sockets replaces only its own. An invalid HELLO
- * gets a response with the reason, unless it lacks the magic number. */
+ * others out. A source address with many waiting sockets loses its own oldest socket instead. An
+ * invalid HELLO gets a response with the reason, unless it lacks the magic number. */
 #include "node/io/acceptor.h"
 
 #include <errno.h>
@@ -24,7 +24,7 @@
 
 enum {
     HANDSHAKES_MAX = 1024,
-    SOURCE_SHARE = 64, /* if all slots are in use, a source with this many drops its oldest */
+    SOURCE_SHARE = 64, /* at HANDSHAKES_MAX, an address with this many sockets loses its oldest */
     ACCEPTS_PER_STEP = 48,
     HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
     HANDSHAKE_TIMEOUT_S = 10,

@@ -326,8 +326,8 @@ static bool directory_is_empty(int parent_fd, const char *name)
     return empty;
 }
 
-/* Returns true if an interrupted init left `name`: an empty shard directory or the temporary
- * identity file. With `remove`, it returns true only if it has also removed it. */
+/* Returns true if `name` is left over from an interrupted init: an empty shard directory or the
+ * temporary identity file. With `remove`, it returns true only if it has also removed it. */
 static bool is_init_leftover(int fd, const char *name, bool remove)
 {
     if (strcmp(name, IDENTITY_NAME ".new") == 0)

@@ -75,8 +75,7 @@ int datadir_file_system(const char *path, int fd, const struct file_system **ret
 /* Returns the alignment that direct I/O to the open file needs. */
 uint32_t datadir_alignment(int fd);
 
-/* Writes the file's name within the shard's directory to `ret`, which has DATADIR_NAME_MAX
- * bytes. */
+/* Writes the file's name, without a directory, to `ret` (DATADIR_NAME_MAX bytes). */
 void datadir_file_name(const struct file_name *name, char *ret);
 /* Parses a file name. Returns false if the node does not use names of that form. */
 bool datadir_file_parse(const char *text, struct file_name *ret_name);

@@ -34,7 +34,7 @@ static int socket_bind(const struct addrinfo *info)
 }
 
 /* Binds the socket, and retries for 3 s if the address is in use. After a node is killed, the
- * kernel needs some time to destroy its ring, which still holds the old listening socket. */
+ * kernel needs time to destroy its io_uring, which still holds the old listening socket. */
 static int socket_bind_with_retry(const struct addrinfo *info)
 {
     enum { TRIES = 150, PAUSE_MS = 20 };

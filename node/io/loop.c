@@ -117,7 +117,7 @@ static void mailbox_read(struct driver *driver)
         keyring_update(driver);
     credentials_update(driver);
     while (mailbox_next_socket(mailboxes, shard, &arrival)) {
-        if (arrival.tls != NULL) /* its handshake may have used even newer credentials */
+        if (arrival.tls != NULL) /* the credentials may have been reloaded since the last update */
             credentials_update(driver);
         sockets_adopt(driver->sockets, &arrival);
     }
@@ -145,8 +145,7 @@ static void mailbox_readable(struct task *task, int result)
     mailbox_watch(driver);
 }
 
-/* Returns true if another shard has a newer map, and this shard is serving and can therefore adopt
- * it. */
+/* Returns true if another shard has a newer map that this shard can adopt now. */
 static bool newer_map_available(const struct driver *driver)
 {
     return mailbox_epoch_newest(driver->options->mailboxes) > shard_epoch(driver->shard) &&
@@ -270,8 +269,7 @@ static void inputs_feed(struct driver *driver)
         shard_tick(driver->shard, driver->now);
 }
 
-/* Logs an event. If the node has several shards, it adds the shard's index unless the text starts
- * with it. */
+/* Logs an event. On a node with several shards, the line always names the shard. */
 static void event_write(const struct driver *driver, const struct event *event)
 {
     const struct shard_options *shard = &driver->options->shard;

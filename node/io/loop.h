@@ -20,7 +20,7 @@ struct loop_options {
 
 enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING };
 
-/* Returns the number of requests in flight for which a shard's engine is created. */
+/* Returns the most I/O requests that a shard's engine must be able to have in flight. */
 uint32_t loop_tasks_max(const struct shard_options *shard);
 /* Recovers the shard and serves in the calling thread until the stop command arrives. It reports
  * MAILBOX_SERVING; the caller must report MAILBOX_ENDED. */

@@ -65,9 +65,9 @@ void mailbox_send_tuning(struct mailboxes *mailboxes, const struct shard_tuning 
  * take no lock. A stale value is harmless, because each change also signals the eventfds. */
 uint64_t mailbox_epoch_newest(const struct mailboxes *mailboxes);
 uint64_t mailbox_epoch_lowest(const struct mailboxes *mailboxes);
-/* Publishes the shard's current map to the other shards. If the map is `received`, not loaded at
- * startup, and no other shard has it yet, this logs what it changes. Returns false if there is no
- * memory; the caller must then try again. */
+/* Publishes the shard's current map to the other shards. `received` is false for a map that was
+ * loaded at startup. If it is true and the map is the node's newest, the changes are logged.
+ * Returns false if there is no memory; the caller must then try again. */
 bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map,
                          bool received);
 /* Returns a copy of the newest map, which the caller must free, or NULL if there is no map or no
@@ -81,8 +81,7 @@ uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length);
 void mailbox_publish_credentials(struct mailboxes *mailboxes, struct credentials *credentials);
 /* Returns a new reference to the node's credentials, or NULL if it has none. */
 struct credentials *mailbox_credentials(struct mailboxes *mailboxes);
-/* These write and read the statistics certificate_rejected and handshakes_failed, without a
- * lock. */
+/* These access the statistics certificate_rejected and handshakes_failed without a lock. */
 void mailbox_reject_certificate(struct mailboxes *mailboxes);
 bool mailbox_certificate_rejected(const struct mailboxes *mailboxes);
 void mailbox_count_failed_handshake(struct mailboxes *mailboxes);
@@ -92,22 +91,19 @@ uint64_t mailbox_failed_handshakes(const struct mailboxes *mailboxes);
 
 /* Replaces the node's master keys with a copy, and sends the command new_keys to all shards. */
 void mailbox_publish_keyring(struct mailboxes *mailboxes, const struct keyring *keyring);
-/* Copies the master keys, which the caller must wipe. There are none unless the node is encrypted.
- */
+/* Copies the master keys, if the node is encrypted. The caller must wipe the copy. */
 void mailbox_keyring(struct mailboxes *mailboxes, struct keyring *ret_keyring);
 
 /* --- Shard states ----------------------------------------------------------------------------- */
 
-/* Returns an eventfd that is readable after a shard has reported a state; an 8-byte read resets
- * it. */
+/* Returns an eventfd that signals that a shard has reported a state. An 8-byte read resets it. */
 int mailbox_state_eventfd(const struct mailboxes *mailboxes);
 /* Reports a shard's new state. With MAILBOX_SERVING, `records` is the number of recovered records.
  * With MAILBOX_ENDED, `result` is the thread's enum loop_exit. */
 void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mailbox_state state,
                           uint64_t records, int result);
 /* Reports that a shard or its thread has become unhealthy, or healthy again. Each caller must
- * alternate between the two. When the last one has recovered, this logs that the node is healthy.
- */
+ * alternate between the two. Once none is unhealthy, this logs that the node is healthy. */
 void mailbox_report_health(struct mailboxes *mailboxes, bool healthy);
 struct mailbox_summary {
     uint32_t serving; /* shards that have reached MAILBOX_SERVING, even if they ended later */

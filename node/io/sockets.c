@@ -30,8 +30,9 @@
 enum {
     BUFFER_BYTES = KHO_FRAME_MAX,
     RETRIES_MAX = 16,
-    /* TLS encrypts a response in slices. A slice is a whole frame while the shard's unsent slices
-     * fit into SLICES_BYTES_MAX, and one TLS record otherwise. */
+    /* TLS encrypts a response in slices. A slice has up to SLICE_LARGE bytes if the shard's unsent
+     * slices then total at most SLICES_BYTES_MAX, and up to SLICE_SMALL (one TLS record)
+     * otherwise. */
     SLICE_LARGE = KHO_FRAME_MAX,
     SLICE_SMALL = 16 << 10,
     SLICES_BYTES_MAX = SOCKETS_TLS_SHARD_BYTES - BUFFER_BYTES
@@ -94,7 +95,7 @@ struct sockets *sockets_create(struct io_engine *engine, struct shard *shard,
     if (sockets == NULL)
         return NULL;
     sockets->table = calloc(connections_max, sizeof *sockets->table);
-    /* The second half is `decrypted`. Without TLS it is never touched, so it takes no memory. */
+    /* `decrypted` is the second half of this buffer. Without TLS, its pages are never touched. */
     sockets->buffer = malloc((size_t)2 * BUFFER_BYTES);
     if (sockets->table == NULL || sockets->buffer == NULL) {
         free(sockets->table);
@@ -232,8 +233,7 @@ static void arrival_refuse(struct sockets *sockets, const struct arrival *arriva
     hello.protocol = KHO_PROTOCOL;
     hello.status = status;
     wire_hello_node_encode(&hello, bytes);
-    /* The send buffer of a new socket always holds these bytes, so a failure means that the client
-     * is gone. */
+    /* A new socket always has room for these bytes, so a failure means that the client is gone. */
     if (arrival->tls == NULL)
         (void)send(arrival->fd, bytes, sizeof bytes, MSG_DONTWAIT | MSG_NOSIGNAL);
     else if (tls_send(arrival->tls, bytes, sizeof bytes) == 0)

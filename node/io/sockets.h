@@ -9,7 +9,7 @@
 #include "node/shard.h"
 
 /* The memory that TLS needs. A connection holds its keys, the client's certificates, and at most
- * one record in each direction. A shard holds the rest of the encrypted responses. */
+ * one record in each direction. Each shard also has memory for larger encrypted responses. */
 enum { SOCKETS_TLS_CONNECTION_BYTES = 56 << 10, SOCKETS_TLS_SHARD_BYTES = 2 << 20 };
 
 struct sockets;
@@ -27,8 +27,8 @@ void sockets_adopt(struct sockets *sockets, const struct arrival *arrival);
 /* Sets the credentials that TLS connections must satisfy, and ends those that do not. They are
  * borrowed until the next call. */
 void sockets_set_credentials(struct sockets *sockets, const struct credentials *credentials);
-/* Ends each connection for which this node used a certificate that has since expired. Call it
- * once per step, before io_engine_reap(). */
+/* Ends each TLS connection whose server certificate (this node's) has expired. Call it once per
+ * step, before io_engine_reap(). */
 void sockets_tick(struct sockets *sockets);
 /* Returns the monotonic time in ns at which sockets_tick() is due, or UINT64_MAX. */
 uint64_t sockets_deadline(const struct sockets *sockets);

@@ -10,7 +10,7 @@
  *
  * The calling thread also notifies systemd's watchdog, unless a shard is spinning, that is, using
  * the CPU without ending its step. A shard that is blocked uses no CPU and is only logged. It waits
- * for the disk, which a restart cannot cure, and the restart would cost the other shards' service.
+ * for the disk, which a restart cannot cure, and a restart would interrupt the other shards.
  *
  * If a shard cannot start or ends unexpectedly, the others are stopped cleanly, and the node exits
  * with that shard's result. A disk failure only makes its shard read-only (R4); the other shards
@@ -209,7 +209,7 @@ static void listen_begin(struct node *node, const struct mailbox_summary *summar
     notify_send("READY=1\nSTATUS=serving");
 }
 
-/* Logs a shard whose thread is blocked in a system call, which it cannot log itself (health.h). */
+/* Logs when a shard's thread blocks or resumes. A blocked thread cannot log that itself. */
 static void stall_check(struct node *node, uint32_t number, uint64_t late_ms)
 {
     struct worker *worker = &node->workers[number];

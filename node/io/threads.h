@@ -12,7 +12,7 @@ struct threads_options {
     int listen_fd;                   /* bound, not listening yet; borrowed */
     const char *address;             /* the address of listen_fd */
     const char *description;         /* a description of the node for the "serving on" log line */
-    struct credentials *credentials; /* the initial ones, or NULL; borrowed until a refresh */
+    struct credentials *credentials; /* those at startup, or NULL; borrowed until reloaded */
     struct keyring *keyring;         /* the master keys at startup, if any; wiped once copied */
     /* Runs in the calling thread when SIGHUP arrives. If it returns true, all shards apply
      * *ret_tuning. */

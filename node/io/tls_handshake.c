@@ -4,9 +4,9 @@
  * This file owns a socket from its first TLS byte until the client's HELLO is decrypted.
  * The socket, the TLS connection and the HELLO then go to the mailbox of the HELLO's shard.
  *
- * A socket first waits in the queue of its source (listen.h), where it needs almost no memory. A
- * limited number of handshakes are started, and the source with the fewest goes first. If the
- * queues are full, the source with the longest one loses a socket. A burst from one machine is
+ * A socket first waits in the queue of its source address (listen.h), where it needs almost no
+ * memory. Only a limited number of handshakes run at once, and the source with the fewest running
+ * goes first. If the queues are full, the longest queue loses a socket. A burst from one machine is
  * therefore served, but a flood from it delays only that machine's clients.
  *
  * A handshake that fails, times out or is dropped is counted and logged. After a failure, the
@@ -230,7 +230,7 @@ static void failure_report(struct tls_handshaker *handshaker, const struct pendi
     listen_log_refusal(&handshaker->logs[cause], clock_ns(), &pending->peer, why);
 }
 
-/* Closes a started socket. A handshake that has already failed is not reported again. */
+/* Closes a socket whose handshake has started, and reports `error` unless it failed earlier. */
 static void started_drop(struct tls_handshaker *handshaker, struct pending *pending, int error,
                          const char *detail)
 {
@@ -361,9 +361,9 @@ static void handshakes_continue(struct tls_handshaker *handshaker, int timeout_m
     }
 }
 
-/* Gives this thread (on Linux, no other) the policy SCHED_BATCH, so that it does not preempt a
- * shard when it wakes up. It keeps its share of the CPU, because new clients would otherwise miss
- * their deadlines on a busy machine. */
+/* Gives only this thread the scheduling policy SCHED_BATCH, so that it does not preempt a shard
+ * when it wakes up. It keeps its share of the CPU, because new clients would otherwise miss their
+ * deadlines on a busy machine. */
 static void priority_lower(void)
 {
     if (sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) != 0)

@@ -87,12 +87,12 @@ static enum access_kind request_kind(uint8_t type, const uint8_t *body, uint32_t
     /* Any client may relay a map, because the node checks the map's signature (R10). */
     if (type == WIRE_MAP_PUSH && len >= WIRE_MAP_PUSH_HEADER && body[16] == KHO_PUSH_RELAY)
         return ACCESS_CONNECT;
-    /* Only an admin may list from disk, since that empties the cache that all collections share. */
+    /* Only an admin may use KHO_LIST_FROM_DISK, since it evicts blocks from the shared cache. */
     if (type == WIRE_LIST && len == WIRE_LIST_REQUEST && body[13] == KHO_LIST_FROM_DISK)
         return ACCESS_ADMIN;
     if (type == WIRE_LIST && len >= WIRE_LIST_REQUEST && body[13] == KHO_LIST_GROUP)
         return ACCESS_GROUP;
-    /* A rewrite loads the disk, so only an admin may start one ahead of its period. */
+    /* Rewriting segments is expensive, so only an admin may start that early (the `now` byte). */
     if (type == WIRE_ERASE && len >= 2 && body[1] != 0 && !KHO_MUTATION(erase_now_by_anyone))
         return ACCESS_ADMIN;
     if (type == WIRE_ERASE && len >= 2 && body[0] == ERASURE_PROGRESS)
@@ -386,8 +386,7 @@ bool access_is_replica(const struct server *server, uint32_t partition, uint32_t
     int self = store_map_self(server->store);
     const struct map *map = store_map(server->store);
     const struct shard_options *options = server->options;
-    /* Without the shard check, the keys of another shard's partition would be reported as
-     * absent. */
+    /* Check the shard too, or keys of another shard's partition would be reported as absent. */
     return self >= 0 && partition < map->partitions &&
            (partition % options->shard_count == options->shard || KHO_MUTATION(wrong_shard)) &&
            map_is_replica_in_any_placement(map, partition, replicas, (uint32_t)self);

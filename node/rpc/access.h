@@ -33,7 +33,7 @@ enum access_kind {
 
 /* --- Connections ------------------------------------------------------------------------------ */
 
-/* Returns true if the node has a certificate. Nothing on its disk can turn the checks off. */
+/* Returns true if the node has a certificate. Access checks are then on, whatever its map says. */
 static inline bool access_secured(const struct server *server)
 {
     return server->options->crypto != NULL;
@@ -56,22 +56,22 @@ void access_apply_map(struct server *server);
 /* Checks a request against the table of request types. Returns 0 or KHO_EDENIED. */
 int access_check_request(struct conn *conn, const struct wire_header *header, const uint8_t *body,
                          uint32_t len);
-/* Returns the collection that a request names as a whole, or KHO_ALL. */
+/* Returns the one collection to which the whole request applies, or KHO_ALL if there is none. */
 uint32_t access_request_collection(const struct server *server, uint8_t type, const uint8_t *body,
                                    uint32_t len);
 /* Returns the index of the first grant that allows the client this access, or -1. */
 int access_grant(const struct conn *conn, uint32_t collection, enum access_kind kind);
-/* Counts and logs a map that breaks R10 as a denial of the client that has sent it. */
+/* Counts and logs a denial for a client that sent a map which fails the signature rules (R10). */
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
 /* Returns false if the client may no longer continue a running LIST, CHANGES, DIGEST or STREAM. */
 bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
-/* Returns true if the shard lets the client do this in `collection`, which is KHO_ALL for the whole
- * cluster. It counts and logs nothing. */
+/* Returns true if the shard allows the client access `kind` to `collection`, which is KHO_ALL for
+ * the whole cluster. It counts and logs nothing. */
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind);
 /* Like access_permits(), but it also records a denial, at most once per frame. */
 bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
-/* Checks again a request that was allowed when it began, because its grant may have ended since. It
- * records a denial if it returns false. */
+/* Repeats the access check of a running request, because its grant may have ended since. It records
+ * a denial if it returns false. */
 bool access_still_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
 
 /* Caches one collection's settings, so that consecutive entries of a frame need only one lookup in

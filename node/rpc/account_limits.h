@@ -14,7 +14,7 @@
 /* Making or checking a signature is charged as this many operations. */
 enum { ACCOUNT_SIGNATURE_OPERATIONS = 100 };
 
-/* A token bucket, which holds the tokens of one second. Work is charged after it is done, so the
+/* A token bucket with a capacity of one second's tokens. Work is charged after it is done, so the
  * bucket can be in debt. Its level is derived from `empty_ns`, so no timer has to refill it. */
 struct token_bucket {
     uint64_t rate;     /* tokens per second for the whole node, or 0 for no limit */
@@ -43,8 +43,8 @@ struct accounts {
     uint32_t count, capacity;
     uint32_t shard_count; /* the shards among which a limit is divided */
     uint64_t throttled_ns;
-    /* The earliest end of the pauses that account_throttled() has reported, or UINT64_MAX. The
-     * server resets it in each step, before it retries the paused work. */
+    /* The earliest time at which a throttled account may continue, or UINT64_MAX. The server resets
+     * it in each step, before it retries the paused work. */
     uint64_t resume_ns;
 };
 

@@ -89,7 +89,7 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
         return true;
     if (KHO_MUTATION(audit_fails_open))
         return false;
-    /* An auditor may use the reserve, unless its denied requests already take space in the log. */
+    /* Admins may use the reserved space. So may an auditor, unless its denials fill log space. */
     if (role == KHO_ROLE_ADMIN || (role == KHO_ROLE_AUDITOR && account->audit_bytes == 0) ||
         KHO_MUTATION(audit_no_reserve))
         return space == 0;
@@ -97,8 +97,8 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
            (account->audit_bytes / SHARE_FACTOR > space - reserve && !KHO_MUTATION(audit_unfair));
 }
 
-/* Returns 0 if work that logs up to `keys` keys may run, -EAGAIN if it must wait, or KHO_EAUDIT. A
- * node without a certificate has no log, but its driver does not let it serve a signed map. */
+/* Returns 0 if work that logs up to `keys` keys may run, -EAGAIN if it must wait, or KHO_EAUDIT.
+ * The log is NULL only on a node without a certificate, which must not serve a signed map. */
 static int admit(struct conn *conn, uint32_t keys)
 {
     struct server *server = server_of(conn);
@@ -123,7 +123,7 @@ static bool is_auditing(const struct server *server)
     return map != NULL && map->security.level != KHO_SECURITY_OFF;
 }
 
-/* Returns true unless the id is that of an unaudited collection. KHO_ALL and 0 give true. */
+/* Returns false only for an existing, unaudited collection. KHO_ALL and 0 give true. */
 static bool is_audited(const struct server *server, uint32_t collection)
 {
     struct access_policy policy = {0};
@@ -204,8 +204,8 @@ static uint16_t client_add(struct conn *conn, int grant_index)
     return audit_buffer_add_client(&server->auditing.log->buffer, &client, server->shared.now);
 }
 
-/* Returns the number, in the open block, of the CLIENT entry with the purpose that allows this
- * access. The connection remembers a few, until the block, the map or the second changes. */
+/* Returns the index, in the current audit block, of the CLIENT entry for this client and the grant
+ * that allows the access. It adds the entry unless the connection's cache has it. */
 static uint16_t client_number(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
     struct server *server = server_of(conn);
@@ -274,7 +274,7 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
 void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                      const struct store_entry *entries, const int32_t *statuses, uint32_t count)
 {
-    /* If auditing refuses this frame, the frame has written nothing to an audited collection. */
+    /* While `refusing` is set, no write to an audited collection succeeds, so none is logged. */
     if (!is_auditing(server_of(conn)) || server_of(conn)->auditing.refusing)
         return;
     for (uint32_t i = 0; i < count; i++)

@@ -8,7 +8,7 @@
  * - A handler of keys gets KHO_EAUDIT from access_policy() if it must not serve a key. It passes
  *   each key that it serves or denies to auditing_key().
  * - A job that moves request->query through a range needs no call, because the dispatcher
- *   logs the range that it has passed.
+ *   logs the range that the job has listed.
  * - A request of any other type is logged as an event, unless auditing.c lists it as exempt. */
 #ifndef KHO_NODE_RPC_AUDITING_H
 #define KHO_NODE_RPC_AUDITING_H
@@ -30,9 +30,9 @@ void auditing_frame_end(struct conn *conn, const struct wire_header *header);
 bool auditing_may_resume(const struct server *server, uint32_t entries);
 /* Like auditing_frame_begin(), for one run of a job. */
 int auditing_job_begin(struct request *request);
-/* Logs the range that the job has passed in this run. request_end() calls it too. */
+/* Logs the key range that the job listed since auditing_job_begin(). request_end() calls it too. */
 void auditing_job_end(struct request *request);
-/* Logs, per principal, how many denials got no entry of their own. Call it periodically. */
+/* Logs, per principal, the number of denials that were not logged singly. Call it periodically. */
 void auditing_count_denials(struct server *server);
 /* Sets the statistics of the audit log. */
 void auditing_stats(const struct server *server, uint64_t *stats);
@@ -72,13 +72,13 @@ static inline int auditing_frame_status(const struct conn *conn)
     return server_of(conn)->auditing.key_refused ? KHO_EAUDIT : 0;
 }
 
-/* The part of auditing_key() that begins a new entry. */
+/* The slow path of auditing_key(): begins a new KEYS entry, and returns where its key goes. */
 uint8_t *auditing_entry_begin(struct conn *conn, uint32_t collection, enum audit_action action,
                               enum access_kind kind);
 
-/* Logs a key of the collection that `policy` has just checked for access of this `kind`, which
- * selects the grant whose purpose is logged. Call it only if auditing_wants() is true, and at most
- * once per entry of the frame. Returns where the version goes, if the action has one. */
+/* Logs an access to a key. `policy` must have just checked its collection for `kind`. The log names
+ * the purpose of the grant that allows `kind`. Call it only if auditing_wants() is true, and at
+ * most once per entry of the frame. Returns where the caller must store a write's version. */
 static inline uint8_t *auditing_key(struct conn *conn, const struct access_policy *policy,
                                     enum audit_action action, enum access_kind kind,
                                     struct audit_key key)
@@ -104,14 +104,14 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
                      const struct store_entry *entries, const int32_t *statuses, uint32_t count);
 /* Logs that a STREAM exports the wanted partitions; see wire.h for `wanted`. */
 void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted);
-/* Logs the whole remaining range of a group's listing before its job begins. The request's body is
- * the placement key. */
+/* Logs the range of keys that a KHO_LIST_GROUP request may return. Call it before the job begins.
+ * request->body must hold the group's placement key (key.h). */
 void auditing_group(const struct request *request, const struct access_policy *policy);
 /* Logs one of an account's denials, if the shard audits and the log has space. */
 void auditing_denial(struct server *server, struct account *account, const struct principal *peer,
                      uint32_t collection, const char *text);
-/* Logs a sentence about a frame that auditing_frame_begin() has admitted. Like every entry, it
- * counts towards the space that the connection's principal has used. */
+/* Logs `text` as an event of a frame that passed auditing_frame_begin(). The entry is charged to
+ * the audit log usage of the connection's principal. */
 void auditing_event(struct conn *conn, enum audit_action action, uint32_t collection,
                     const char *text);
 

@@ -108,8 +108,8 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
 }
 
 /* Write-backs, repairs, listings, streams and admin requests may use the eighth of the buffer
- * budget that user requests must leave free. A secured cluster keeps it for admins, because any
- * client can choose a type and a flag. The check includes the memory for the response. */
+ * budget that user requests must leave free. In a secured cluster only admins may, because any
+ * client can set a request's type and flags. The check includes the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {
     if (conn_over_limit(conn, 1)) {

@@ -3,8 +3,8 @@
  *
  * The budget is taken from the shard's memory once, at creation, so that the index and the
  * connections cannot starve each other. Code that admits (accepts) a new request calls
- * buffers_available() first, and waits if it returns false. Responses to admitted work may exceed
- * the budget, but only by their rounding to whole buffers. */
+ * buffers_available() first, and waits if it returns false. Responses to admitted requests may
+ * exceed the budget, because their sizes are rounded up to whole buffers. */
 #ifndef KHO_NODE_RPC_BUFFERS_H
 #define KHO_NODE_RPC_BUFFERS_H
 

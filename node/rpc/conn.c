@@ -387,7 +387,7 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     if (conn->unsent_bytes == 0)
         conn->last_progress_ns = shared->now.mono_ns;
     conn->unsent_bytes += header.length;
-    /* Only listings are charged per response entry here. Other entries were charged on arrival. */
+    /* Listings count against the rate limit per entry sent. Other entries counted on arrival. */
     bool listing = header.type == WIRE_LIST || header.type == WIRE_CHANGES ||
                    header.type == WIRE_STREAM || header.type == WIRE_DIGEST;
     conn_charge(conn, listing ? header.count : 0, header.length);
@@ -473,8 +473,7 @@ void conn_frame_zero_copy(struct conn *conn, uint8_t type, uint64_t request, uin
     buffer->zero_copy_body = body;
     buffer->zero_copy_len = len;
     buffer->zero_copy_pin = pin;
-    /* The store owns this memory, but it is charged to the budget like any other unsent
-     * response. */
+    /* The store owns this memory, but it counts against the budget like any unsent response. */
     conn->shared->budget.used += len;
     conn_frame_end(conn, flags, 0);
 }

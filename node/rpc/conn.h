@@ -69,7 +69,7 @@ struct conn_rights {
     uint8_t rights[CONN_RIGHTS_CACHED];
 };
 
-/* Caches the connection's CLIENT entries. It is valid for one audit block, epoch and second. */
+/* Caches the indexes of the connection's CLIENT audit entries, for one block, epoch and second. */
 struct conn_audit {
     uint64_t block, epoch, time_s;
     uint32_t added;
@@ -153,8 +153,7 @@ struct conn {
         uint8_t type, flags;
     } frame;
 
-    /* State of the handlers: requests that take several steps, and values that span several
-     * frames. */
+    /* The state of requests that take several steps, and of values that span several frames. */
     struct queue jobs;             /* jobs, linked by request.link */
     struct queue incoming_values;  /* incomplete WRITE_LARGE requests, linked by request.link */
     struct queue large_send_queue; /* large values that wait to be sent, linked by read_slot.link */
@@ -179,13 +178,12 @@ void conn_drain(struct conn *conn);
 /* Discards the remaining responses and closes the connection. */
 void conn_abort(struct conn *conn);
 void conn_completed(struct conn *conn, struct op *op);
-/* Seals the open frame, starts a send and advances a pending close. Call it at the end of a
- * step. */
+/* Seals the open frame, starts a send and continues any close. Call it at the end of a step. */
 void conn_flush(struct conn *conn);
 /* Issues OP_CLOSE if the connection is closing and has no requests left. */
 void conn_close_if_done(struct conn *conn);
 void conn_fini(struct conn *conn);
-/* These account for a request of `bytes` while it is in flight. */
+/* These add a request of `bytes` to the connection's in-flight totals, and remove it again. */
 void conn_request_began(struct conn *conn, uint32_t bytes);
 void conn_request_ended(struct conn *conn, uint32_t bytes);
 

@@ -1,5 +1,4 @@
-/* conn_admission.c: decides which clients get the shard's connections and memory if those are
- * short.
+/* conn_admission.c: decides which clients get connections and memory when those are scarce.
  *
  * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
  * the limit, a new client replaces the least recently used connection that has nothing in flight. A
@@ -8,8 +7,9 @@
  * evicts other connections until the reserve is free again.
  *
  * In a secured cluster, the principal that uses most of a scarce resource loses it first. Even its
- * busy connections are evicted for a principal with fewer connections, but never the other way
- * round. If a principal lacks memory, another that holds far more loses its largest connections.
+ * busy connections are evicted to admit a principal with fewer connections, but never to admit one
+ * with more. If a principal lacks memory, another that holds far more loses its largest
+ * connections.
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
  * its deadline. */
@@ -29,7 +29,7 @@ static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
 
 /* How long a connection must have waited for memory before others are closed for it. */
 static const uint64_t RECLAIM_AFTER_NS = SECOND_NS;
-/* Memory is reclaimed only if half of the largest user's memory exceeds the claimant's by this. */
+/* Connections are closed only if (largest user's memory / 2) >= waiting user's memory + this. */
 enum { RECLAIM_MIN_BYTES = 1 << 20 };
 
 /* One search for a connection to evict examines at most this many connections. */
@@ -74,7 +74,7 @@ static void evict(struct server *server, struct conn *conn)
     log_limit(server);
 }
 
-/* Returns true if `conn` may be evicted for `claimant`. NULL stands for the admins' reserve. */
+/* Returns true if `conn` may be evicted to admit `claimant`. NULL skips the fairness check. */
 static bool may_evict(const struct conn *conn, const struct account *claimant, uint64_t now_ns)
 {
     if (claimant != NULL && conn->account != claimant &&
@@ -101,8 +101,8 @@ static bool evict_idle(struct server *server, const struct account *claimant)
     return false;
 }
 
-/* Evicts a connection, preferably an idle one, of the restricted principal with the most
- * connections, provided that it keeps more than `claimed`. Returns true if it evicted one. */
+/* Evicts a connection, preferably an idle one, of the non-admin principal with the most
+ * connections, if more than `claimed` of them then remain. Returns true if it evicted one. */
 static bool evict_from_largest(struct server *server, uint32_t claimed)
 {
     struct conn *victim = NULL;
@@ -163,7 +163,7 @@ static uint64_t memory_of(const struct conn *conn)
            conn->unsent_bytes;
 }
 
-/* Sets `memory_bytes` in all accounts. Returns the largest restricted account, or NULL. */
+/* Sets `memory_bytes` in all accounts. Returns the non-admin account with the most, or NULL. */
 static const struct account *largest_memory_user(struct conn_shared *shared)
 {
     const struct account *largest = NULL;

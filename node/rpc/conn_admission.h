@@ -1,6 +1,4 @@
-/* conn_admission.h: enforces the limit on a shard's connections, and shares its memory among
- * principals.
- */
+/* conn_admission.h: limits a shard's connections, and shares its memory among principals. */
 #ifndef KHO_NODE_RPC_CONN_ADMISSION_H
 #define KHO_NODE_RPC_CONN_ADMISSION_H
 
@@ -12,8 +10,8 @@ int admission_check(struct server *server, const struct account *account, bool a
 /* Evicts idle connections while more than `clients_max` are admitted, so that the connections
  * reserved for admins become free again. Returns true if there are still too many. */
 bool admission_restore_reserve(struct server *server);
-/* Closes connections of the principal that holds most memory, if it holds far more than `claimant`
- * and the cluster is secured. Returns true if it closed any. They are never the claimant's. */
+/* Frees memory for the account `claimant` in a secured cluster. If another principal holds far more
+ * memory, some of its connections are closed. Returns true if any were closed. */
 bool admission_reclaim_memory(struct server *server, const struct account *claimant);
 /* Calls admission_reclaim_memory() for a principal whose connection has waited for memory too long,
  * if there is one. */

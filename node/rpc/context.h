@@ -10,16 +10,16 @@
 enum {
     SERVER_READS_MAX = 512,         /* reads in flight per shard */
     SERVER_READS_PER_REQUEST = 128, /* reads in flight per READ request */
-    /* The read-ahead of one LIST: reads that are in flight or not yet written to the response. */
+    /* The limit on one LIST's reads that are in flight or not yet written to the response. */
     SERVER_LIST_WINDOW = 128,
     SERVER_LIST_BYTES_MAX = 1 << 20, /* record bytes per response to a LIST */
     SERVER_REQUESTS_MAX = 16384,     /* requests in flight per shard */
-    /* Stream requests per shard: one runs, and the others wait. */
+    /* The limit on STREAM requests per shard: one runs, and the others wait. */
     SERVER_STREAMS_MAX = 8,
     /* The budget of work per step, which limits how long jobs (job.h) can delay other requests.
      * Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
-    /* A step begins no further attested request once it has handled this many signatures. */
+    /* Once a step has made or checked this many signatures, requests that need more must wait. */
     SERVER_SIGNATURES = 32,
     SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
 };
@@ -50,7 +50,7 @@ struct health {
         active_conditions; /* bit i is set while conditions[i] (health.c) is logged as started */
 
     struct queue disk_ops; /* disk ops in flight, oldest first; linked by op.in_flight */
-    /* The start time of the oldest of those ops at the previous check. */
+    /* The start time of the op that was the oldest in `disk_ops` at the previous check. */
     uint64_t disk_checked_op_ns;
 
     uint64_t
@@ -78,14 +78,14 @@ struct quota_shares {
     uint32_t partitions[KHO_MAP_REPLICAS_MAX + 1];
 };
 
-/* The server's part of the audit log (auditing.h). */
+/* The server's state for writing and reading the audit log (auditing.h). */
 struct auditing {
     struct audit_log *log; /* NULL if the node has no certificate */
     bool refusing;         /* the current frame's keys in audited collections must be refused */
     bool key_refused;      /* at least one key of the current frame was refused for that reason */
     uint64_t refusals;
-    uint64_t entry;      /* identifies the frame's or the job's last KEYS entry; 0 if it has none */
-    struct request *job; /* the audited listing that is running, or NULL */
+    uint64_t entry;            /* collection, action and access kind of the open KEYS entry, or 0 */
+    struct request *job;       /* the audited listing that is running, or NULL */
     struct audit_key job_from; /* that listing's cursor when its current run began */
     struct request *reading;   /* the AUDIT request that uses the log's reader, or NULL */
 };
@@ -111,7 +111,7 @@ struct server {
 
     struct queue awaiting_mark;     /* requests that wait for the promise mark to be durable (R8) */
     struct queue awaiting_boundary; /* ERASE requests whose boundary is not durable yet (R14) */
-    struct queue awaiting_fence;    /* CHANGES requests that may not list yet (R9) */
+    struct queue awaiting_fence;    /* CHANGES requests that wait for a durable fence (R9) */
     uint64_t promises_given, promises_refused, writes_outbid; /* counters that STATUS reports */
     uint64_t attestations;                                    /* attestations signed or checked */
 

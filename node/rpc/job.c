@@ -135,8 +135,8 @@ void slot_end(struct read_slot *slot)
 void job_schedule(struct conn *conn)
 {
     bool work = !queue_empty(&conn->jobs) || conn->large_slot != NULL;
-    /* A starved connection (JOB_STARVED) is scheduled too. It may already hold slots, so the
-     * completion of its own reads or sends may be all that it needs to continue. */
+    /* A connection that waits for resources (JOB_STARVED) is scheduled too. It may already hold
+     * slots, so the completion of its own reads or sends may be all that it needs to continue. */
     if (work && conn->starved)
         queue_remove(&conn->work_link);
     conn->starved = false;

@@ -39,8 +39,7 @@ void job_begin(struct request *request);
 /* Stops issuing reads for the job. The job then responds with `status` once its reads in flight
  * have completed. */
 void job_stop(struct request *request, int32_t status);
-/* Makes a job wait for the audit log. It runs again in every step, and thus after each of the log's
- * ops. */
+/* Makes a job wait for the audit log. The job is retried in every step. */
 static inline enum job_result job_await_audit(struct request *request)
 {
     request->conn->awaits_audit = true;

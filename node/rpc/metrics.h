@@ -21,7 +21,7 @@ struct metrics {
     struct kho_operation_stats operations[WIRE_OPERATIONS];
 };
 
-/* Starts the tally of a frame whose last byte arrived at `received_ns`. */
+/* Initialises metrics->frame for a frame whose last byte arrived at `received_ns`. */
 void metrics_frame_begin(struct metrics *metrics, const struct wire_header *header,
                          uint64_t received_ns);
 /* Records the error of a request or of one of its entries. `status` must be negative. */

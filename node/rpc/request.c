@@ -151,8 +151,7 @@ static void send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t st
     const struct map *map = store_map(server->store);
     if (status < 0)
         server->refused_count++;
-    /* Omit the map if the client is not reading its responses, so that copies of it do not pile
-     * up. */
+    /* Omit the map if the client is not reading, so that unsent copies do not accumulate. */
     bool with_map = status == KHO_EEPOCHOLD && map != NULL &&
                     conn->unsent_bytes + map->length <= CONN_UNSENT_MAX;
     uint32_t bytes = with_map ? map->length : 0;

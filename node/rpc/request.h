@@ -18,7 +18,7 @@ struct request {
     uint8_t flags;
     struct tally tally;     /* this request's metrics, which request_end() records */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
-    uint64_t mark;          /* PREPARE, FENCE, CHANGES: the promise mark to wait for */
+    uint64_t mark;          /* PREPARE, FENCE, CHANGES: the promise mark that must be durable */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
     int32_t error;          /* the error for the whole request, or 0 */
     uint32_t pending_count; /* entries (READ) or changes (admin requests) that are still pending */
@@ -74,13 +74,12 @@ void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t s
  * NULL, all are 0. */
 void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
                            const int32_t *statuses);
-/* The two functions above respond to the frame that is being dispatched. These two do the same for
- * a request from the pool. */
+/* Like request_send_status() and request_send_statuses(), but for a request from
+ * request_begin(). */
 void request_respond(struct request *request, int32_t status);
 void request_respond_statuses(struct request *request, const int32_t *statuses);
 
-/* Holds back the response to a write or flush until the commit with the number request->sequence is
- * durable. */
+/* Delays the response to a write or flush until the commit request->sequence is durable. */
 void request_await_commit(struct server *server, struct request *request);
 
 /* Frees the pool of requests, including those that are still in flight. */

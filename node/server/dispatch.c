@@ -125,8 +125,7 @@ static uint8_t allowed_flags(uint8_t type)
 }
 
 /* Checks the cluster id, the epoch and the map hash, in that order (R5). MAP and MAP_PUSH are
- * exempt, and STATUS needs only the right cluster id. DATA is checked when its value is complete.
- */
+ * exempt, and STATUS needs only the right cluster id. DATA is checked at its last frame. */
 static int check_epoch(const struct server *server, const struct wire_header *header)
 {
     if (header->type == WIRE_MAP || header->type == WIRE_MAP_PUSH)
@@ -248,7 +247,7 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
     }
     if (status == KHO_EBEHIND && access_permits(conn, KHO_ALL, ACCESS_REPORT))
         health_epoch_seen(server, header->epoch);
-    /* Check access after the epoch, so that a client whose map lacks its grant gets the new map. */
+    /* Check access after the epoch, so that a client with an old map gets the new map first. */
     if (status == 0)
         status = access_check_request(conn, header, body, len);
     if (status == 0)

@@ -138,7 +138,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
     *ret_hello = hello;
 }
 
-/* Checks a permitted client's shard, cluster and limits. Returns 0, or the error for its HELLO. */
+/* Checks a HELLO's shard and cluster, and the connection limit. Returns 0 or the error to send. */
 static int server_admit(struct server *server, const struct wire_hello_client *hello,
                         const struct account *account, bool admin)
 {
@@ -215,8 +215,7 @@ void server_received(struct server *server, int32_t handle, const uint8_t *bytes
 void server_disconnected(struct server *server, int32_t handle)
 {
     struct conn *conn = server_conn(server, handle);
-    /* Even after an orderly close, the client no longer waits for responses, so they are
-     * discarded. */
+    /* A client that has closed the connection waits for no responses, so discard them. */
     if (conn->phase != CONN_FREE)
         conn_abort(conn);
 }
@@ -369,8 +368,7 @@ void server_stop(struct server *server)
         struct conn *conn = &server->conns[i];
         if (conn->phase != CONN_OPEN)
             continue;
-        /* Refuse the buffered requests explicitly, so that the client knows that they were not
-         * applied. */
+        /* Refuse the buffered requests, so that the client knows that they were not applied. */
         queue_remove(&conn->paused_link);
         conn->wait_reason = CONN_WAIT_NOTHING;
         dispatch_bytes(server, conn, NULL, 0);

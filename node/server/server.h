@@ -12,8 +12,7 @@
 #include "node/rpc/context.h"
 
 int server_init(struct server *server, const struct shard_options *options, struct shard_env *env);
-/* Attaches the store. It is created after the server, so that the buffer budget is reserved
- * first. */
+/* Attaches the store, which is created after the server has reserved its buffer budget. */
 void server_attach(struct server *server, struct store *store);
 void server_fini(struct server *server);
 

@@ -43,7 +43,7 @@ static inline const char *address_format(const char *host, uint16_t port, struct
     return ret->text;
 }
 
-/* Returns true if both addresses are spelled alike. DNS names ignore case. */
+/* Returns true if the ports and the texts of the hosts are equal, ignoring case. */
 static inline bool address_equal(const char *host, uint16_t port, const char *other_host,
                                  uint16_t other_port)
 {

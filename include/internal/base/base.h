@@ -23,9 +23,9 @@
             __assert_fail(#condition, __FILE__, __LINE__, __func__);                               \
     } while (0)
 
-/* This function of the C library prints the condition and its place to standard error, and aborts.
- * It never returns, so it is the only output that tests/lib/purity allows in the cores. It is
- * declared here because <assert.h> hides it if NDEBUG is defined. */
+/* This function of the C library prints the failed condition and its source line, and aborts. It is
+ * the only output function that the cores may call (tests/lib/purity checks that). It is declared
+ * here because <assert.h> hides it if NDEBUG is defined. */
 /* NOLINTNEXTLINE */
 _Noreturn void __assert_fail(const char *condition, const char *file, unsigned line,
                              const char *function);
@@ -120,7 +120,7 @@ static inline bool kho_id_is_zero(const struct kho_id *id)
     return (kho_load64(id->bytes) | kho_load64(id->bytes + 8)) == 0;
 }
 
-/* The time of a step. The cores never read a clock: the driver reads it and passes it in. */
+/* The current time. The cores never read a clock: the driver reads it and passes it in. */
 struct kho_now {
     uint64_t mono_ns; /* monotonic, for deadlines and intervals */
     uint64_t wall_ms; /* milliseconds since 1970, for versions and for display */

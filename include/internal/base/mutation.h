@@ -9,7 +9,7 @@
 #ifndef KHO_MUTATION
 /* Evaluates to true if the mutation `name` is enabled. */
 #define KHO_MUTATION(name) 0
-/* Runs the code of an enabled mutation (tests/mutation). Evaluates to true if that code acted. */
+/* If `name` is enabled, runs its function in tests/mutation. True if that changed the behaviour. */
 #define KHO_MUTATION_RUN(name, ...) 0
 #endif
 

@@ -1,4 +1,4 @@
-/* sha256.h: OpenSSL's SHA-256, for input that an attacker could choose in order to collide.
+/* sha256.h: OpenSSL's SHA-256, for input that an attacker could choose to cause a hash collision.
  *
  * It allocates nothing, cannot fail and has no global state, so the cores may call it. */
 #ifndef KHO_INTERNAL_BASE_SHA256_H

@@ -61,7 +61,7 @@ struct args {
     struct args_default defaults[ARGS_OPTIONS_MAX];
     size_t default_count;
     char *file_words;   /* the "arguments" of a configuration file, or NULL */
-    char *cluster_file; /* the kho.conf that names a cluster, even if that is overridden, or NULL */
+    char *cluster_file; /* path of the kho.conf that selects a cluster, used or not; or NULL */
 };
 
 /* Stores an error in args->error, or prints it. Returns false. */
@@ -70,15 +70,15 @@ bool args_fail(const struct args *args, const char *format, ...)
 
 /* Parses the option at argv[*at] and advances *at past it. args->command may still be NULL. */
 bool args_parse_option(struct args *args, int argc, char **argv, int *at);
-/* Parses all options and words from argv[at] on, and borrows them. */
+/* Parses all options and positional arguments from argv[at] on. `argv` must outlive `args`. */
 bool args_parse_argv(struct args *args, int argc, char **argv, int at);
-/* Appends a word, which it borrows. */
+/* Appends a positional argument. `word` is not copied, so it must outlive `args`. */
 bool args_add_word(struct args *args, const char *word);
-/* Fails if the number of words is outside the limits of `command`. */
+/* Fails if the number of positional arguments is outside the limits of `command`. */
 bool args_check_words(const struct args *args, const struct command *command);
 void args_fini(struct args *args);
-/* Returns true if argv has a flag such as "--json". It does no parsing, so the flag can also apply
- * to a usage error. */
+/* Returns true if argv contains `flag`, such as "--json". It works even if argv cannot be parsed,
+ * so the flag can select the format of a usage error. */
 bool args_mention(int argc, char **argv, const char *flag);
 
 /* Returns option number `index`, or NULL. The command's own options precede the global ones. */
@@ -88,8 +88,8 @@ const struct option_spec *args_spec_at(const struct args *args, size_t index);
 const struct option_spec *args_spec_find(const struct args *args, const char *name,
                                          const char **ret_similar);
 
-/* Sets the value that an option has if the command line omits it. `name` must be static, and the
- * rest is copied. It fails only if there is no memory. */
+/* Sets the value that an option has if the command line omits it. `name` must be static, and `text`
+ * and `source` are copied. It fails only if there is no memory. */
 bool args_set_default(struct args *args, const char *name, const char *text, const char *source);
 /* Like args_set_default(), but does nothing if the option has a value, or if `text` is NULL. */
 bool args_add_default(struct args *args, const char *name, const char *text, const char *source);
@@ -100,8 +100,8 @@ const char *args_environment(const char *name);
 
 /* Returns true if the option is on the command line. */
 bool args_given(const struct args *args, const char *name);
-/* Returns how a message names the option: the source of its default, or else "--NAME", which is
- * valid until the next call. */
+/* Returns the text that identifies the option in a message: the `source` of its default if that
+ * default applies, or else "--NAME". The latter is valid until the next call. */
 const char *args_source(const struct args *args, const char *name);
 /* Returns the last value given for an option, or else its default. Returns "" for a flag, and NULL
  * if the option is absent. */

@@ -61,7 +61,7 @@ static char *read_line(char *to, int size, void *arg)
     return good ? to : NULL;
 }
 
-/* Returns the length of the file's directory name if the path `value` is relative to it, or 0. */
+/* If `value` is relative to the config file's directory, returns the directory's length, else 0. */
 static int path_prefix_len(const struct reader *reader, const char *value)
 {
     const char *slash = strrchr(reader->path, '/');

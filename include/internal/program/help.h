@@ -22,7 +22,7 @@ void help_print_option(const struct option_spec *spec);
 void help_print_options(const char *title, const struct option_spec *specs);
 void help_print_command(const struct program *program, const struct command *command);
 
-/* The search for the name that is closest to what the user typed. Zero it and set `typed`. */
+/* The state of a search for the name closest to what the user typed. Zero it, then set `typed`. */
 struct suggestion {
     const char *typed;
     const char *best; /* the closest name so far, or NULL if none is close enough */

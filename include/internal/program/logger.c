@@ -23,7 +23,7 @@
 #include <internal/base/base.h>
 #include <internal/program/args.h>
 
-/* Escaping for JSON at most doubles a text. A line stays below PIPE_BUF, so its write is atomic. */
+/* JSON escaping at most doubles a text's size. A line fits in PIPE_BUF, so its write is atomic. */
 enum { TEXT_MAX_BYTES = 1000, MEMBERS_MAX_BYTES = 1900, LINE_MAX_BYTES = PIPE_BUF };
 
 enum style { STYLE_PLAIN, STYLE_COLOR, STYLE_JOURNAL };

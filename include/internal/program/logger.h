@@ -26,10 +26,10 @@ bool logger_started(void);
 /* Sets the lowest level that is logged, and the format. Other threads may be logging meanwhile. */
 void logger_configure(enum log_level level, enum logger_format format);
 
-/* Logs an event. Control characters in the message are replaced, and it is truncated to 1,000
- * bytes. The next three parameters appear only in JSON. `event` is the stable name for programs, or
- * NULL. `status` is the error that a named event reports, or 0, and becomes its "code". `facts`
- * holds further members, and this function takes ownership of it; NULL is allowed. */
+/* Logs an event. The message is cut to 1,000 bytes, and its control characters are replaced. Only
+ * JSON lines show `event`, `status` and `facts`. `event` is a stable name for programs, or NULL.
+ * `status` is 0 or an error, and is shown as "code" if `event` is set. `facts` is a JSON object
+ * with further members, or NULL; this function takes ownership of it. */
 void logger_event(enum log_level level, const char *event, int status, json_t *facts,
                   const char *format, ...) __attribute__((format(printf, 5, 6)));
 /* Logs an event that has only a message. */

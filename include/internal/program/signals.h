@@ -10,8 +10,8 @@
 #include <signal.h>
 #include <stdbool.h>
 
-/* Sets up the signals that end a daemon, and SIGPIPE and SIGXFSZ. SIGTERM and SIGINT are fatal
- * until the caller blocks or catches them. A handler that a sanitizer installed stays in place. */
+/* Installs handlers that log fatal signals, and ignores SIGPIPE and SIGXFSZ. SIGTERM and SIGINT are
+ * fatal until the caller blocks or catches them. A sanitizer's handlers stay in place. */
 void signals_init(void);
 /* Fills `ret_set` with the signals that must not end a daemon, including SIGHUP. */
 void signals_ignored(sigset_t *ret_set);
@@ -24,7 +24,7 @@ void signals_catch(int number, int flags);
 bool signals_arrived(int number);
 /* Returns true once a caught SIGTERM or SIGINT has arrived. */
 bool signals_stop_requested(void);
-/* Returns and clears a recorded signal other than SIGTERM and SIGINT, or returns 0. */
+/* Returns one caught signal other than SIGTERM and SIGINT, and forgets it. Returns 0 if none. */
 int signals_take(void);
 
 #endif

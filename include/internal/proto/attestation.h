@@ -1,4 +1,4 @@
-/* attestation.h: the signed statements with which a client proves to one node what another has.
+/* attestation.h: the signed statements that prove to one node what another node stores.
  *
  * A reader must be able to complete a write-back or a rewrite, but must not be able to forge a
  * record or roll it back. Nodes never talk to each other, so the reader carries their signatures
@@ -77,7 +77,7 @@ static inline int attestation_digest(const struct crypto *crypto, const struct r
     return crypto->digest(parts, with_value ? 2 : 1, ret_digest);
 }
 
-/* Fills in the subject for a record of one of the map's collections. Returns 0 or -ENOMEM. */
+/* Fills in the key, version and digest of `record`, to be attested. Returns 0 or -ENOMEM. */
 static inline int attestation_subject_of(const struct crypto *crypto, const struct map *map,
                                          const struct record *record,
                                          struct attestation_subject *ret_subject)
@@ -121,9 +121,9 @@ static inline int attestation_sign(const struct crypto *crypto, const struct map
                              ret_attestation + 4 + CRYPTO_NODE_KEY_SIZE);
 }
 
-/* Checks that a replica of the subject's partition, in either placement, has signed the statement
- * in the map's epoch with the key that the map names. `replicas` is the collection's number of
- * replicas. The caller checks the kind. Returns 0, KHO_ESIGNATURE or -ENOMEM. */
+/* Checks that the signer is a current or previous replica of the subject's partition, and that it
+ * signed the statement in the map's epoch with the key that the map lists. `replicas` is the
+ * collection's replica count. The caller checks the kind. Returns 0, KHO_ESIGNATURE or -ENOMEM. */
 static inline int attestation_verify(const struct crypto *crypto, const struct map *map,
                                      uint32_t replicas, const struct attestation_subject *subject,
                                      const uint8_t attestation[ATTESTATION_SIZE])
@@ -160,7 +160,7 @@ enum {
     WIRE_ATTESTED_PREPARE_RESPONSE = WIRE_PREPARE_RESPONSE + ATTESTATION_SIZE
 };
 
-/* The attestations of one record in a write. */
+/* The attestations that accompany one record in a write request. */
 struct attestations {
     const uint8_t *bytes; /* `count` attestations; borrowed */
     uint32_t count;

@@ -154,9 +154,9 @@ struct audit_key {
     uint32_t group;
 };
 
-/* Returns 32 more bits of the hash of a key's group, or 0 if the collection has no separator. The
- * partition and the fingerprint do not identify a group, because many groups share them. `hash`
- * comes from key_locate(). */
+/* Returns a 32-bit tag that identifies a key's group (key.h), or 0 if the collection has no
+ * separator. The partition and the fingerprint are not enough, because many groups share them.
+ * `hash` comes from key_locate(). */
 static inline uint32_t audit_group_tag(const struct key_scheme *scheme, struct key_hash hash)
 {
     if (scheme->separator == KHO_NO_SEPARATOR)
@@ -223,7 +223,7 @@ static inline int audit_block_hash(const struct crypto *crypto, const uint8_t *b
     return crypto->digest(&signed_part, 1, ret_statement->hash);
 }
 
-/* Writes the signature at the end of a block, and stores its hash. Returns 0 or -ENOMEM. */
+/* Signs a block in place, and writes the block's hash to `ret_hash`. Returns 0 or -ENOMEM. */
 static inline int audit_block_sign(const struct crypto *crypto, uint8_t *block, uint32_t length,
                                    uint8_t ret_hash[CRYPTO_DIGEST_SIZE])
 {
@@ -237,8 +237,8 @@ static inline int audit_block_sign(const struct crypto *crypto, uint8_t *block, 
     return status;
 }
 
-/* Checks that the key in a block's header has signed it, and stores its hash. The caller must check
- * whose key that is. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
+/* Verifies a block's signature with header->node_key, and writes the block's hash to `ret_hash`.
+ * The caller must check which node owns that key. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
 static inline int audit_block_verify(const struct crypto *crypto, const uint8_t *block,
                                      const struct audit_header *header,
                                      uint8_t ret_hash[CRYPTO_DIGEST_SIZE])
@@ -289,8 +289,8 @@ static inline bool audit_entry_valid(const struct audit_entry *entry)
 }
 
 /* Decodes the entry at *offset and advances *offset; the first entry is at AUDIT_HEADER. Returns 1
- * for an entry, 0 at the end, or KHO_EMALFORMED. A node may lie, so the caller must check the
- * entry's `client` before using it, and must escape all text. */
+ * for an entry, 0 at the end, or KHO_EMALFORMED. The block is untrusted, so the caller must check
+ * the index ret->client before using it, and must escape all text. */
 static inline int audit_entry_next(const uint8_t *block, const struct audit_header *header,
                                    uint32_t *offset, struct audit_entry *ret)
 {

@@ -52,8 +52,8 @@ static inline bool audit_directory_parse(const uint8_t *from, size_t len,
     return true;
 }
 
-/* Finds the next statement that names a data directory in a MAP event. The search begins at
- * *offset, which is 0 at first, and advances it. Returns false if there is none. */
+/* Finds the next statement that names a data directory in a MAP event. The search starts at *offset
+ * (0 for the first call), and advances *offset. Returns false if there is none. */
 static inline bool audit_directory_next(const struct audit_entry *event, size_t *offset,
                                         struct audit_directory *ret)
 {

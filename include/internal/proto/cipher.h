@@ -35,7 +35,7 @@ struct cipher_key {
     uint8_t bytes[CIPHER_KEY_SIZE];
 };
 
-/* What is encrypted or decrypted, and how. No two texts may share both a key and a nonce. */
+/* The arguments of an encryption or decryption. Never encrypt twice with one key and nonce. */
 struct cipher_text {
     const struct cipher_key *key;
     uint8_t nonce[CIPHER_NONCE_SIZE];
@@ -61,7 +61,7 @@ struct cipher {
     void (*random)(struct cipher *cipher, uint8_t *to, size_t len);
 };
 
-/* The master keys. New envelopes use the first, and the others only open older ones. */
+/* The master keys. The first encrypts new envelopes. The others only decrypt older envelopes. */
 struct keyring {
     uint32_t count; /* the number of keys; 0 if nothing is encrypted */
     struct master_key {

@@ -32,9 +32,9 @@ struct crypto {
     struct principal self;
     /* The party's certificate, followed by its intermediate CAs, each in DER. */
     struct crypto_bytes chain;
-    /* The size of each signature that sign() makes, which pads shorter ones. */
+    /* The fixed size of the signatures from sign(). Shorter signatures are padded to it. */
     uint32_t signature_size;
-    /* The public half of the node key. Only a node has one; it is zero for a client. */
+    /* The public key that verifies this node's signatures (the node key). Zero for a client. */
     uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
 
     /* Computes the SHA-256 of the concatenation of `count` parts. */

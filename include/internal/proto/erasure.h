@@ -43,7 +43,7 @@
 #include <internal/proto/version.h>
 #include <kho/error.h>
 
-/* An erasure is overdue if its rewrite has not ended this long after the boundary was signed. */
+/* An erasure is overdue if the segments are not rewritten this long after BOUNDARY was signed. */
 #define ERASURE_DEADLINE_MS (UINT64_C(72) * 3600 * 1000)
 
 enum {
@@ -120,7 +120,7 @@ static inline struct erasure_key erasure_key_decode(const uint8_t from[ERASURE_K
         .tombstone = {.counter = kho_load64(from + 24), .writer = kho_load32(from + 32)}};
 }
 
-/* Computes the subject of the statement that answers a valid request. Returns 0 or -ENOMEM. */
+/* Computes a statement's `subject` field, the hash of the request `body`. Returns 0 or -ENOMEM. */
 static inline int erasure_subject(const struct crypto *crypto, const uint8_t *body, size_t len,
                                   uint8_t ret_subject[CRYPTO_DIGEST_SIZE])
 {
@@ -170,8 +170,8 @@ static inline int erasure_statement_decode(const uint8_t from[ERASURE_STATEMENT_
     return 0;
 }
 
-/* Decodes a statement, and checks that the key in it has signed it. The caller must check whose key
- * that is. Returns 0, -ENOMEM, KHO_EMALFORMED or KHO_ESIGNATURE. */
+/* Decodes a statement, and verifies its signature with the node_key that it contains. The caller
+ * must check which node owns that key. Returns 0, -ENOMEM, KHO_EMALFORMED or KHO_ESIGNATURE. */
 static inline int erasure_statement_verify(const struct crypto *crypto,
                                            const uint8_t from[ERASURE_STATEMENT_SIZE],
                                            struct erasure_statement *ret)

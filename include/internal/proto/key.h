@@ -64,9 +64,9 @@ static inline uint32_t key_partition(uint32_t collection, const void *key, size_
     return (uint32_t)(hash.low & (partitions - 1));
 }
 
-/* The bits of a hash's or fingerprint's `high` that the keys of a group share. */
+/* The bits of key_hash.high and key_fingerprint.high that are equal for all keys of a group. */
 #define KHO_GROUP_MASK (UINT64_C(0xFFFF) << 48)
-/* The position of the 32 bits of a hash's `low` that the keys of a group share. */
+/* The position of the 32 bits of key_hash.low that are equal for all keys of a group. */
 #define KHO_GROUP_TAG_SHIFT 16
 
 /* What determines the hashes and partitions of a collection's keys; see map_key_scheme(). */

@@ -1,4 +1,4 @@
-/* logical_clock.h: the clocks that versions follow after the wall clocks have been set back (R15).
+/* logical_clock.h: clocks that give new versions their time after wall clocks are set back (R15).
  *
  * A logical clock can be raised, but never goes back. It runs at half the speed of the monotonic
  * clock, so that the wall clock catches up with it. */
@@ -38,7 +38,7 @@ static inline bool logical_clock_raise(struct logical_clock *clock, uint64_t ms,
     return true;
 }
 
-/* Returns true if another party's time `ms` is no further ahead than R6 allows for a copy. */
+/* Returns true if the time `ms` is less than 100 years ahead of `wall_ms`, the limit of R6. */
 static inline bool logical_clock_plausible(uint64_t ms, uint64_t wall_ms)
 {
     return version_counter_at(ms) < version_counter_limit(wall_ms, 0);

@@ -192,10 +192,9 @@ static inline bool map_is_forced(const struct map *m)
 {
     return m->term == m->epoch;
 }
-/* Returns true if the map's own fields prove that it is committed. `term` is the epoch of the
- * latest forced map, so a term below the epoch shows that this map is an ordinary one. A node
- * receives an ordinary map only after the authority has committed it, so every map but a forced one
- * is committed. A term of 0 means that it is unknown whether the map is forced, so the result is
+/* Returns true if the map's own fields prove that it is committed. Only a forced map (see above) is
+ * sent to nodes before it is committed. `term` is the epoch of the latest forced map, so a term
+ * below the epoch shows that this map is not forced. A term of 0 means unknown, and the result is
  * then false. */
 static inline bool map_is_marked_committed(const struct map *m)
 {
@@ -392,8 +391,8 @@ static inline bool map_is_replica_in_any_placement(const struct map *m, uint32_t
         found |= map_row_replica(row, k) == node;
     return found;
 }
-/* Returns the epoch since which the node is a replica of the partition in either placement, or 0 if
- * it is not one. */
+/* Returns the epoch in which the node became a replica of the partition. It searches the current
+ * placement and then the previous one, and returns 0 if the node is in neither. */
 static inline uint64_t map_node_replica_since(const struct map *m, uint32_t partition,
                                               uint32_t node)
 {

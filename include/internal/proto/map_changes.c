@@ -162,8 +162,7 @@ static void rebalancing_compare(struct changes *changes)
         add(changes, "rebalancing continues with %u partition%s", left, plural(left));
 }
 
-/* Returns the first of `count` encoded entries whose first `key_size` bytes are those of `key`, or
- * NULL. */
+/* Returns the first entry that starts with the `key_size` bytes of `key`, or NULL. */
 static const uint8_t *entry_find(const uint8_t *entries, uint32_t count, size_t size,
                                  const uint8_t *key, size_t key_size)
 {
@@ -202,7 +201,7 @@ static void grants_compare(struct changes *changes)
             grant_describe(changes, changes->before, i, "removed");
 }
 
-/* Reports each limit of `s` that `other` lacks. Only the first `key_size` bytes are compared. */
+/* Reports each rate limit in `s` that `other` lacks, comparing the first `key_size` bytes. */
 static void limits_compare(struct changes *changes, const struct map_security *s,
                            const struct map_security *other, size_t key_size, const char *verb)
 {
@@ -297,7 +296,7 @@ static void maps_compare(struct changes *changes)
     security_compare(changes);
     if (changes->after->watermark != changes->before->watermark)
         add(changes, "the purge watermark rose");
-    /* A repair raises the epoch without another change before it clears damage markers (R2). */
+    /* Before a repair clears damage markers, it commits a map that only raises the epoch (R2). */
     if (changes->len == 0)
         add(changes, "nodes and collections are unchanged");
 }
@@ -329,7 +328,7 @@ static void unaudited_list(struct changes *changes)
     }
 }
 
-/* Names the new data directories, so that an auditor who missed the map knows of their logs. */
+/* Lists the new data directories, so that an auditor learns of their logs even without this map. */
 static void directories_list(struct changes *changes)
 {
     for (uint32_t i = 0; i < changes->after->node_count; i++) {

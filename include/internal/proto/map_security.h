@@ -32,7 +32,7 @@
  *     0  32 name         the name in an auditor's certificate, NUL-padded
  *
  * Lost data directories (lost_count entries of 56 bytes). Each has left the cluster without being
- * erased, and keeps every receipt open until an admin declares it destroyed (R14).
+ * erased, so no erasure receipt is complete until an admin declares it destroyed (R14).
  *     0  16 incarnation
  *    16  32 node         the name that it had, NUL-padded
  *    48   8 since_s      when it left the map

@@ -22,7 +22,7 @@ static inline int map_signed_message(const struct crypto *crypto, const uint8_t 
     return crypto->digest(parts, 2, ret + sizeof MAP_SIGNED_PREFIX);
 }
 
-/* Names `crypto` as the signer in the parts of a secured map. Call it before map_size(). */
+/* Sets the signer's certificate chain and signature size in `parts`. Call it before map_size(). */
 static inline void map_parts_set_signer(struct map_parts *parts, const struct crypto *crypto)
 {
     parts->security.chain = crypto->chain.data;
@@ -65,7 +65,7 @@ static inline int map_signer(const struct crypto *crypto, const struct map *map,
 
 /* How far the time of a signed map may be ahead of a node's clock. */
 #define MAP_TIME_AHEAD_S 86400u
-/* A client passes this as `now_s`, so that it still accepts a map whose signer has expired. */
+/* A client passes this as `now_s`, so that it accepts a map signed with an expired certificate. */
 #define MAP_NO_CLOCK UINT64_MAX
 
 static inline bool map_is_signed(const struct map *map)
@@ -73,8 +73,8 @@ static inline bool map_is_signed(const struct map *map)
     return map->security.level != KHO_SECURITY_OFF;
 }
 
-/* Returns true if a map with the time `changed_ms` proves that a certificate which is valid until
- * `until_s` has expired on every node that accepts the map. Its revocation is then not needed. */
+/* Returns true if a certificate that is valid until `until_s` has expired on every node that
+ * accepts a map dated `changed_ms`. Such a map no longer needs to list its revocation. */
 static inline bool map_time_outlives(uint64_t changed_ms, uint64_t until_s)
 {
     uint64_t time_s = changed_ms / 1000;
@@ -161,11 +161,11 @@ struct map_judgement {
 
 /* Decides whether a party that holds the map `held`, which is NULL if it has none, may replace it
  * with `next`. `now_s` is a node's time, or MAP_NO_CLOCK. A client may also move to a map that is
- * not newer (R5), and only the signer of such a map is judged.
+ * not newer (R5), and only the signer and time of such a map are checked.
  *
  * Returns 0, -ENOMEM, KHO_EUNSIGNED (no valid admin has signed `next`) or KHO_EMAPLIMIT (`next`
- * drops a revocation, is dated too far ahead, or has a signer that ends before the time of `held`).
- */
+ * drops a revocation, is dated too far ahead, or its signer's certificate expired before the time
+ * of `held`). */
 static inline int map_may_follow(const struct crypto *crypto, const struct map *held,
                                  const struct map *next, uint64_t now_s, struct map_judgement *ret)
 {

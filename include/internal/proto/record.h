@@ -106,8 +106,8 @@ static inline void record_encode_lineage(const struct record *r, uint8_t to[KHO_
     else
         lineage_encode((struct lineage){.origin = r->version}, to);
 }
-/* Returns a hash that is equal for two records of one version only if they do not conflict (R6). It
- * is the content hash, combined with the lineage and the expiry time. */
+/* Returns a hash of the record's content hash, lineage and expiry time. Two records with the same
+ * version conflict if their results differ (R6). */
 static inline struct kho_id record_identity(const struct record *r)
 {
     struct kho_id id = r->hash;
@@ -207,8 +207,7 @@ static inline void record_fill(const uint8_t *from, const uint8_t *value, struct
     ret->lineage = ret->key + ret->key_len;
     ret->value = value;
 }
-/* Decodes the header, key and lineage, and sets `value` to NULL. Returns what record_check_header()
- * returns. */
+/* Decodes all of a record except its value. Returns the result of record_check_header(). */
 static inline int record_decode_header(const uint8_t *from, size_t len, struct record *ret)
 {
     int header = record_check_header(from, len);

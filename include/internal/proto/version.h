@@ -24,8 +24,8 @@
 /* No write has a higher counter. It corresponds to 1 January 2200. */
 #define KHO_COUNTER_CEILING (UINT64_C(7258118400000) << KHO_COUNTER_TIME_BITS)
 
-/* The writer id that marks an unprepared ballot, under which an append is sent without promises
- * (R8.10). No node promises such a ballot. */
+/* The writer id that marks an unprepared ballot. An append uses such a ballot to write in one round
+ * trip, without first asking for promises (R8.10). No node promises such a ballot. */
 #define KHO_WRITER_UNPREPARED (UINT32_MAX - 1)
 /* A ballot is outdated if it is this far behind the nodes' time. Its record would look old, and a
  * retention period would end too early. */

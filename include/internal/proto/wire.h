@@ -73,8 +73,8 @@
  * codec 1). Nodes return such a value as they received it, and readers decompress it. The lengths
  * of a record and of its DATA frames count the bytes that are sent.
  *
- * PROBE looks keys up in the index, without disk I/O. It serves the votes of a get. `state` is enum
- * wire_state. `watermark` and `purge_generation` are those of the partition (R7).
+ * PROBE looks keys up in the index, without disk I/O. A get uses it to compare replicas. `state` is
+ * enum wire_state. `watermark` and `purge_generation` are those of the partition (R7).
  *   request   { collection 4, partition 4, hash_low 8, hash_high 8 } x count
  *   response  { counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }
  *             x count, in the same order
@@ -83,9 +83,10 @@
  * answered like a PROBE, whether or not the promise is given. `refusal` is enum wire_refusal.
  * `promise` is the counter that the next ballot must exceed: the highest of the key's promise, its
  * version and the purge watermark. `bound` is the highest counter that the proposer expects the key
- * to have, or KHO_COUNTER_MAX. With `release` 1, the entry asks for no promise, and ends the hold
- * that this ballot's promise began. With `insist` 1, the ballot may be as far ahead as a copy (R6).
- * A proposer insists only if another replica's version or promise has forced its ballot that high.
+ * to have, or KHO_COUNTER_MAX. A promise briefly reserves the key for its ballot (the hold). With
+ * `release` 1, the entry only ends that hold. With `insist` 1, the ballot may be up to 100 years
+ * ahead of the clock (R6). A proposer sets `insist` only if another replica's version or promise
+ * has forced its ballot that high.
  *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, release 1,
  *             insist 1, reserved 2, bound 8 } x count
  *   response  { the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in
@@ -97,17 +98,17 @@
  * replica cannot vote.
  *
  * FENCE makes the shard refuse all ballots below `counter`, in every collection.
- * The response comes when that survives a restart. `highest` is the counter with which a FENCE
- * passes all promises and fences of the shard on to another one. It is 0 if there are none. A
- * request with counter 0 only asks for `highest`. Any other is rejected with KHO_ETOOFAR if the
- * counter is too far ahead.
+ * The response comes when that survives a restart. `highest` is a counter that covers all promises
+ * and fences of the shard, or 0 if there are none; a FENCE with it makes another shard refuse the
+ * same ballots. A request with counter 0 only asks for `highest`. A counter that is too far ahead
+ * is rejected with KHO_ETOOFAR.
  *   request   { counter 8 }, count 1
  *   response  { highest 8 }, count 1
  *
  * CLOCK with count 0 asks for a statement of the shard's logical clocks (R15). With count 1 or 2,
- * it raises them to those of other shards' statements, and the response is empty. Its status is
- * KHO_ETOOFAR if a time is 100 years ahead, and KHO_ESIGNATURE if an attestation is invalid. The
- * attestation is zero, and is not checked, unless the map is signed.
+ * it carries other shards' statements, the shard raises its clocks to their times, and the response
+ * is empty. Its status is KHO_ETOOFAR if a time is 100 years ahead, and KHO_ESIGNATURE if an
+ * attestation is invalid. The attestation is zero, and is not checked, unless the map is signed.
  *   request   { version_ms 8, limit_ms 8, attestation 100 } x count
  *   response  one such statement, count 1
  *
@@ -141,8 +142,8 @@
  * status is KHO_EUNSIGNED unless the map is signed.
  *
  * An attested WRITE or WRITE_LARGE proves that the client may store records which it has no right
- * to write. It is a rewrite, and has the signed promises of a quorum. The status of a record is
- * KHO_EDENIED in a COPY, and KHO_ESIGNATURE if an attestation is invalid or missing.
+ * to write. It is a rewrite, and has the signed promises of a quorum. A record's status is
+ * KHO_EDENIED with KHO_FRAME_COPY, and KHO_ESIGNATURE if an attestation is invalid or missing.
  *   request   { purge_generation 8 (COPY only), attestations 4, { attestation 100 } x attestations,
  *             record } x count
  *
@@ -233,8 +234,8 @@
  *
  * DISCARD makes the node give up a version, identified by fingerprint, whose value it has lost.
  * Either no other replica has the version and it was never acknowledged, or an admin has accepted
- * the loss (`accepted` 1). The partition then responds with unknown until repair has cleared its
- * markers.
+ * the loss (`accepted` 1). Keys of the partition then have the state WIRE_UNKNOWN until repair has
+ * cleared its markers.
  *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4,
  *             accepted 4 } x count
  *   response  { status 4, reserved 4 } x count
@@ -286,9 +287,9 @@
  * absent.
  *
  * PRINCIPALS lists the shard's own certificate, and then the principals that
- * are connected or were denied something recently. Role 0 stands for all plaintext connections. If
- * a principal uses several certificates, the period is that of the one which expires first.
- * `denials` includes refused connections.
+ * are connected or were denied something recently. All plaintext connections share one entry with
+ * role 0. If a principal uses several certificates, the period is that of the one which expires
+ * first. `denials` includes refused connections.
  *   request   empty
  *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
  *             denials 8, throttled_ms 8 } x count, over one or more frames
@@ -378,7 +379,7 @@
 #define KHO_TOMBSTONES_ENTRIES_MAX 16u
 #define KHO_LIST_RECORD_MAX        (64u << 10)
 #define KHO_ALL                    0xFFFFFFFFu
-#define KHO_FEED_LAG_MS            200u /* how far a fence stays behind the clock (R9) */
+#define KHO_FEED_LAG_MS            200u /* how far a feed's fence lags the clock (R9) */
 #define WIRE_LEASE_MS_MAX          60000u
 /* The highest valid durable sequence; no real log reaches it. */
 #define WIRE_DURABLE_MAX   (UINT64_C(1) << 56)
@@ -454,14 +455,14 @@ enum wire_state {
     WIRE_TOMBSTONE = 2,
     WIRE_VALUE_UNKNOWN = 3, /* the version is known and is a vote, but the value is damaged (R2) */
     WIRE_UNKNOWN = 4,       /* not a vote: the partition is damaged and may have lost versions */
-    WIRE_DENIED = 5 /* PROBE and PREPARE: the client lacks the right; stands for KHO_EDENIED */
+    WIRE_DENIED = 5         /* PROBE and PREPARE: access is denied, as with KHO_EDENIED */
 };
 
 /* Why a PREPARE got no promise. */
 enum wire_refusal {
     WIRE_PROMISED = 0,        /* not a refusal */
     WIRE_REFUSED_BALLOT = 1,  /* the ballot is too low for the promise, version or watermark */
-    WIRE_REFUSED_WAIT = 2,    /* a write of the key is in flight, or another ballot has the hold */
+    WIRE_REFUSED_WAIT = 2,    /* the key is being written, or is reserved for another ballot */
     WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
     WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
     WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the shard
@@ -701,8 +702,7 @@ struct wire_stream_request {
     struct wire_stream_position from;
     uint32_t limit;
     uint32_t frame;
-    /* The next two fields are derived from the rest of the request: the `wanted` array and the
-     * optional collection. */
+    /* These two are derived from the request's `wanted` array and its optional collection. */
     bool all_partitions; /* `wanted` is 0 for every partition, so it excludes nothing */
     uint32_t collection; /* 0 for all collections */
 };

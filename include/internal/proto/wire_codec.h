@@ -477,7 +477,7 @@ static inline void wire_health_report_decode(const uint8_t *from, struct wire_he
     ret->epoch = kho_load64(from + 8);
 }
 
-/* Returns a clock's time in ms from a CLOCK statement. `kind` is an enum logical_clock_kind. */
+/* Returns the time in ms of the clock `kind` (enum logical_clock_kind) in a CLOCK statement. */
 static inline uint64_t wire_clock_time(const uint8_t statement[WIRE_CLOCK_TIMES], int kind)
 {
     return kho_load64(statement + 8 * (size_t)kind);

@@ -77,7 +77,7 @@ int certificate_name(X509 *certificate, struct certificate_name *ret_name)
     if (X509_check_ca(certificate) != 0 ||
         (X509_get_key_usage(certificate) & KU_DIGITAL_SIGNATURE) == 0)
         return KHO_ECERTNAME;
-    /* This also fails if the extension occurs twice. */
+    /* This returns NULL if the extension is missing, and also if it occurs twice. */
     GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
     if (names == NULL)
         return openssl_error(KHO_ECERTNAME);
@@ -161,8 +161,8 @@ X509_STORE *certificate_store_create(const STACK_OF(X509) * cas)
     return NULL;
 }
 
-/* Makes OpenSSL ignore validity periods, which certificate_verify() checks last. Only an otherwise
- * good certificate is then reported as expired, and its last second counts as valid. */
+/* Makes OpenSSL ignore validity periods, which certificate_verify() checks last. So a certificate
+ * is reported as expired only if it has no other fault, and only after its last second. */
 static int defer_period_check(int valid, X509_STORE_CTX *context)
 {
     int error = X509_STORE_CTX_get_error(context);

@@ -31,15 +31,15 @@ enum kho_role certificate_role(const char *text, size_t len);
  * Returns 0 or KHO_ECERTNAME. */
 int certificate_parse_uri(const char *uri, size_t len, struct certificate_name *ret_name);
 
-/* Reads a party's name. Returns 0, -ENOMEM, or KHO_ECERTNAME if the certificate does not have
- * exactly one URI, if that URI is invalid, if it belongs to a CA, or if its key may not sign. */
+/* Reads the name in a certificate. Returns 0, -ENOMEM or KHO_ECERTNAME. The certificate must have
+ * exactly one URI, which is valid. It must allow digital signatures, and must not be a CA's. */
 int certificate_name(X509 *certificate, struct certificate_name *ret_name);
 /* Computes the SHA-256 of the certificate's DER SubjectPublicKeyInfo. Returns 0 or -ENOMEM. */
 int certificate_fingerprint(const X509 *certificate, uint8_t ret[KHO_FINGERPRINT_SIZE]);
 /* Converts a time to seconds since 1970. Returns false if it is malformed. */
 bool certificate_time(const ASN1_TIME *time, uint64_t *ret_time_s);
 /* Derives the principal of a chain's first certificate, without verifying the chain. Returns 0,
- * -ENOMEM, or KHO_ECERTNAME, also if the certificate is not of `domain`. */
+ * -ENOMEM, or KHO_ECERTNAME, if the name is invalid or is not in `domain`. */
 int certificate_principal(const STACK_OF(X509) * chain, const char *domain,
                           struct principal *ret_principal);
 

@@ -22,7 +22,7 @@
 #include <kho/error.h>
 
 #define TLS_CIPHERS "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-/* Anyone can make a node do a key exchange, so the expensive groups are left out. */
+/* Anyone can make a node do a key exchange, so only cheap key-exchange groups are allowed. */
 #define TLS_GROUPS "X25519:P-256"
 /* The largest certificate message: a chain, and the framing of its certificates. */
 #define TLS_CERTIFICATES_MAX (CRYPTO_CHAIN_MAX + 1024)
@@ -140,7 +140,7 @@ static bool paths_init(struct paths *paths, const char *directory)
            snprintf(paths->cas, PATH_MAX, "%s/" CREDENTIALS_CAS, directory) < PATH_MAX;
 }
 
-/* Rejects a file or the CA's directory, which are easily mistaken for a certificate directory. */
+/* Reports two common mistakes: `directory` is a regular file, or it is the CA's own directory. */
 static int check_directory(const char *directory, const struct paths *paths, char *ret_error)
 {
     char ca_key[PATH_MAX];

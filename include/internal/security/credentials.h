@@ -38,13 +38,13 @@ struct credentials *credentials_ref(struct credentials *credentials);
 void credentials_unref(struct credentials *credentials);
 
 /* Returns a value that changes whenever one of the directory's files is changed or replaced. It
- * reads only the files' metadata. Take it before loading, so that no change is missed. */
+ * reads only the files' metadata. Call it before loading, so that no change is missed. */
 uint64_t credentials_files_stamp(const char *directory);
 
 /* These return parts of the credentials, which are valid as long as a reference is held. */
 const struct crypto *credentials_crypto(const struct credentials *credentials);
 const char *credentials_domain(const struct credentials *credentials);
-/* Returns the context, which requires TLS 1.3 and a peer certificate, and allows no resumption. */
+/* Returns the TLS context. It requires TLS 1.3 and a peer certificate, and allows no resumption. */
 SSL_CTX *credentials_tls_context(const struct credentials *credentials);
 
 /* Derives a peer's principal from a chain that OpenSSL has verified, which starts with the peer's

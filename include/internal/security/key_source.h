@@ -22,8 +22,7 @@ struct key_source {
  * cause and the remedy. That sentence never contains any of the source's text. */
 int key_source_load(const struct key_source *source, struct keyring *ret_keyring,
                     char ret_error[KEY_SOURCE_ERROR_SIZE]);
-/* Parses one line of the text. Returns 1 if it is a key, 0 if it is to be ignored, or
- * KHO_EKEYSOURCE. */
+/* Parses one line. Returns 1 for a key, 0 for an empty line or a comment, or KHO_EKEYSOURCE. */
 int key_source_parse_line(const char *line, size_t len, struct cipher_key *ret_key);
 
 #endif

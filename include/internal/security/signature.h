@@ -22,9 +22,9 @@
 
 /* Returns the size of the key's signatures, or 0 if the key is NULL or of an unsupported type. */
 size_t signature_size(const EVP_PKEY *key);
-/* Signs into signature_size() bytes, which must not be 0. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
+/* Writes a signature of signature_size(key) > 0 bytes. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
 int signature_make(EVP_PKEY *key, struct crypto_bytes message, uint8_t *ret_signature);
-/* Checks a signature by any key. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
+/* Verifies a signature; `key` may be of any type. Returns 0, -ENOMEM or KHO_ESIGNATURE. */
 int signature_check(EVP_PKEY *key, struct crypto_bytes message, struct crypto_bytes signature);
 
 #endif

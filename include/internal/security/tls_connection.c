@@ -8,8 +8,8 @@
  * The peer's principal is derived while its certificate is verified. A wrong name therefore fails
  * the handshake, with an alert from which the peer learns the cause.
  *
- * The first error ends the connection, and all later calls return it. A peer can neither make the
- * output grow by what it sends, nor keep a thread busy with key updates.
+ * The first error ends the connection, and all later calls return it. Limits keep a peer from
+ * making the unsent output grow, and from keeping a thread busy with key updates.
  *
  * The TLS version and the cipher suites are set in credentials.c, which owns the SSL_CTX. */
 #include <internal/security/tls_connection.h>
@@ -69,7 +69,7 @@ struct tls {
     uint32_t records_sent; /* TLS records sent under the current key */
 };
 
-/* Each reason to refuse a certificate has one alert, so that both sides report the same error. */
+/* Each reason to refuse a certificate has its own TLS alert, so both sides report one error. */
 static const struct refusal {
     int verify_error; /* the verification error that makes OpenSSL send `alert` */
     uint8_t alert;

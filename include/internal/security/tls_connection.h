@@ -34,7 +34,7 @@ void tls_destroy(struct tls *tls);
 int tls_receive(struct tls *tls, struct crypto_bytes *input, uint8_t *plain, size_t capacity);
 /* Returns the peer, or NULL until the handshake is complete. */
 const struct principal *tls_peer(const struct tls *tls);
-/* Returns true if other credentials, such as reloaded ones, also trust the peer's CA and have its
+/* Returns true if `credentials`, such as reloaded ones, trust the peer's CA and match the peer's
  * domain. It verifies no signature, so it is cheap. The handshake must be complete. */
 bool tls_peer_trusted(const struct tls *tls, const struct credentials *credentials);
 /* Returns the credentials with which the connection was created. */

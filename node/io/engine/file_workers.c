@@ -6,8 +6,7 @@
  *
  * The pool grows if a task finds no idle worker, so that a slow call does not delay the others. If
  * no further thread can be created, the task waits for one of the existing workers. Idle workers
- * exit, except for the last one, so that they do not use up a limit on the threads of the process.
- */
+ * exit, except for the last one, so that the process stays below its limit on threads. */
 #include "node/io/engine/file_workers.h"
 
 #include <errno.h>
@@ -70,8 +69,7 @@ static bool worker_idle(struct file_workers *workers)
     return error != ETIMEDOUT || workers->thread_count == 1;
 }
 
-/* Waits for the next task. If it returns NULL, the worker has left the pool and must not touch it.
- */
+/* Waits for the next task. After NULL, the worker must exit without accessing `workers` again. */
 static struct task *task_take(struct file_workers *workers)
 {
     bool needed = true;

@@ -290,7 +290,7 @@ static void busy_poll_record(struct uring *uring, bool short_wait)
         uring->poll_score--;
 }
 
-/* Notes that a poll has ended more than POLL_OVERRUN_NS late. If that happens twice within
+/* Records that busy polling has ended more than POLL_OVERRUN_NS late. If that happens twice within
  * POLL_OVERRUNS_APART_NS, the shard is probably yielding to a task that keeps the CPU for a whole
  * time slice. The kernel preempts that task for a shard that wakes up, but not for one that has
  * yielded. The shard therefore sleeps instead of polling for the next POLL_PAUSE_NS. */

@@ -167,9 +167,9 @@ static int map_admit(struct server *server, const struct map *next, enum map_tru
     return status;
 }
 
-/* Checks the first map of a node that has a certificate. Such a node may have lost its files. The
- * old map in which it became a replica would make it vote as if it had lost nothing (R2), and it
- * cannot tell that a map is old. It therefore trusts only an admin to send the right one. */
+/* Checks that a secured node without a map gets its first map from an admin. The node may have lost
+ * its files. If another client sent it an old map, it could not tell that the map is old, and would
+ * vote as if it had lost nothing (R2). */
 static int map_check_first(const struct conn *conn, const char **ret_reason)
 {
     if (conn->peer.role == KHO_ROLE_ADMIN || KHO_MUTATION(map_first_from_anyone))
@@ -189,8 +189,8 @@ static int map_authenticate(struct conn *conn, const struct map *next)
     int status = 0;
     if (map != NULL && (next->epoch <= map->epoch || !kho_id_equal(&map->cluster, &next->cluster)))
         return 0;
-    /* The other shards copy the first shard's map without checking it. If they accepted maps too,
-     * one that has yet to learn of a revocation could pass a forged map to the rest. */
+    /* Only shard 0 accepts signed maps, and the other shards copy them without a check. Otherwise a
+     * shard that has not yet seen a revocation could accept a forged map and spread it. */
     if (map_is_signed(next) && server->options->shard != 0 && !KHO_MUTATION(map_any_shard))
         return KHO_ESHARD;
     if (crypto == NULL) {
@@ -397,7 +397,7 @@ static bool discard_valid(const uint8_t *body, uint32_t len, uint32_t count)
     return true;
 }
 
-/* Logs a discarded version as a delete. */
+/* Writes a discarded version to the audit log, as a delete. */
 static void discard_audit(struct conn *conn, const struct wire_discard_request *query)
 {
     struct access_policy policy = {0};

@@ -1,5 +1,4 @@
-/* handle_admin.h: handles the requests for statistics, the cluster map, flushes and damage
- * markers. */
+/* handle_admin.h: handles requests for statistics, the cluster map, flushes and damage markers. */
 #ifndef KHO_NODE_SERVER_ADMIN_HANDLE_ADMIN_H
 #define KHO_NODE_SERVER_ADMIN_HANDLE_ADMIN_H
 

@@ -2,14 +2,14 @@
  * log (R13).
  *
  * A job first waits until the entries from before the request are readable, so that the auditor
- * misses no earlier access. It then takes its turn at the log's reader, and copies consecutive
- * blocks into the response. It ends the response instead of waiting for the client, so that no
- * auditor can keep another one from reading. For the same reason, an auditor may have only one
- * request in flight.
+ * misses no earlier access. It then waits until the log's single reader is free, and copies
+ * consecutive blocks into the response. It ends the response instead of waiting for the client, so
+ * that no auditor can keep another one from reading. For the same reason, an auditor may have only
+ * one request in flight.
  *
  * If the disk fails, the response's `next` still counts the blocks that could not be written, so
- * that the auditor does not take its copy for complete. An unreadable block ends the response too.
- * It is an error only if it is the first. */
+ * that the auditor knows that its copy is incomplete. An unreadable block ends the response too. It
+ * is an error only if it is the first. */
 #include "node/server/admin/handle_audit.h"
 
 #include "node/audit/audit_log.h"
@@ -50,8 +50,9 @@ enum frame_result handle_audit(struct conn *conn, const struct wire_header *head
     return FRAME_DONE;
 }
 
-/* Appends a block to the response, or only opens its frame. request->after and request->mark are
- * the response's `oldest` and `next`. Returns false if the connection is closing. */
+/* Appends a block to the response; an empty block only opens the frame. request->after and
+ * request->mark are the response's `oldest` and `next`. Returns false if the connection is
+ * closing. */
 static bool audit_write(struct request *request, struct crypto_bytes block)
 {
     struct conn *conn = request->conn;

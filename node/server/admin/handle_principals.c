@@ -30,7 +30,7 @@ static void principal_write(struct conn *conn, uint64_t request, const struct ac
     conn_frame_added(conn, WIRE_PRINCIPAL_ENTRY, 1);
 }
 
-/* Sets each connected account's principal from the connection whose certificate expires first. */
+/* Makes each connected account show the certificate that expires first among its connections. */
 static void select_certificates(struct conn_shared *shared)
 {
     for (uint32_t i = 0; i < shared->accounts.count; i++)

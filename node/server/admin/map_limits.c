@@ -1,8 +1,8 @@
 /* map_limits.c: checks the numbers of a pushed map (map_limits.h).
  *
  * Each check returns the reason for a refusal, or NULL. A value that the current map already
- * contains is never refused. A cluster can therefore still change a map that a node accepted
- * while its clock was ahead. */
+ * contains is never refused. So if a node accepted a high value while its clock was ahead, later
+ * maps may keep that value. */
 #include "node/server/admin/map_limits.h"
 
 enum {

@@ -5,7 +5,7 @@
  * promises for it. Each statement is derived from the request and the current map, so a signature
  * for another record, key or epoch does not match.
  *
- * A proof is refused as a whole if any of its attestations is invalid. */
+ * A record is refused if any one of the attestations that come with it is invalid. */
 #include "node/server/data/attested.h"
 
 #include <internal/proto/clock_statement.h>
@@ -125,7 +125,7 @@ struct promise_count {
     uint32_t votes; /* the signers that are not suspect */
 };
 
-/* Adds `node` to the count if it has signed in `proof`. Several signatures count only once. */
+/* Adds `node` to the count if `proof` has an attestation by it. A node counts only once. */
 static void promise_count_add(struct promise_count *count, struct attestations proof, uint32_t node)
 {
     for (uint32_t i = 0; i < proof.count; i++) {
@@ -140,8 +140,8 @@ static void promise_count_add(struct promise_count *count, struct attestations p
     }
 }
 
-/* Returns true if the signers are a quorum as in R8.4. `row` is the partition's row in the previous
- * placement, or NULL to check the current one. */
+/* Returns true if a majority of non-suspect replicas, or all replicas, signed `proof` (R8.4). `row`
+ * is the partition's row in the previous placement, or NULL to check the current placement. */
 static bool placement_has_promised(const struct map *map, uint32_t partition, const uint8_t *row,
                                    uint32_t replicas, struct attestations proof)
 {
@@ -179,7 +179,7 @@ int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof)
 {
     struct attestation_subject subject;
-    /* A copy could revive a record that a later ballot has overruled (R8.8). */
+    /* A copy could revive a record that a later ballot has replaced (R8.8). */
     if (copy && !KHO_MUTATION(attested_copy))
         return KHO_EDENIED;
     int status = subject_of(conn, record, &subject);

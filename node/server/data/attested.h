@@ -6,8 +6,8 @@
 
 #include <internal/proto/attestation.h>
 
-/* Accounts for `signatures` that a request is going to make or check. Call it only after the last
- * check that can return FRAME_WAIT, so that a frame is charged once. */
+/* Charges `signatures` to the step's limit and to the client's rate limit. Call it only after the
+ * last check that can return FRAME_WAIT, so that a frame is charged once. */
 void attested_charge(struct conn *conn, uint32_t signatures);
 
 /* These write an attestation by this node, which must have a signed map. They return 0, -ENOMEM,
@@ -18,12 +18,12 @@ int attested_sign_record(struct conn *conn, const struct record *record,
 int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare *prepare,
                           uint8_t ret_attestation[ATTESTATION_SIZE]);
 
-/* Checks that a replica has the record that a PREPARE names. `policy` is that of its collection.
- * Returns 0, KHO_ESIGNATURE or -ENOMEM. */
+/* Verifies the attestation which states that a replica has the record named in a PREPARE. `policy`
+ * is that of the record's collection. Returns 0, KHO_ESIGNATURE or -ENOMEM. */
 int attested_check_prepare(struct conn *conn, const struct access_policy *policy,
                            const struct wire_attested_prepare *prepare);
-/* Checks that `proof` allows the record to be stored as a rewrite. `policy` is that of its
- * collection. Returns 0, KHO_EDENIED (for a copy), KHO_ESIGNATURE or -ENOMEM. */
+/* Checks that `proof` has a quorum's signed promises for the record. `policy` is that of its
+ * collection. Returns 0, KHO_EDENIED (if `copy` is set), KHO_ESIGNATURE or -ENOMEM. */
 int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof);
 /* Returns 0 if the node may sign statements under its map. Otherwise it returns KHO_EUNSIGNED,

@@ -1,12 +1,12 @@
 /* handle_changes.c: CHANGES, which raises a collection's fence and lists the versions above a
  * feed's cursor (R9).
  *
- * The fence takes effect when the request arrives. The request then waits until the promise mark
- * covers the fence and all writes accepted before it are in the index. From then on, the shard can
- * gain a version at or below the fence only as the copy of a chosen one. A job lists the changes,
- * partition by partition, until the page is full.
+ * A fence makes the shard refuse new versions at or below it, from the moment the request arrives.
+ * The request waits until the fence is durable and all earlier writes are in the index. After that,
+ * only a copy of a version that a quorum has accepted can appear at or below the fence. A job then
+ * lists the changes, partition by partition, until the page is full.
  *
- * If the mark or one of those writes cannot be made durable, the request is refused: a restart
+ * If the fence or one of those writes cannot be made durable, the request is refused: a restart
  * might forget the fence, or find the write. A partition with a damage marker is reported as
  * unknown, and the others are listed as usual. */
 #include "node/server/data/handle_changes.h"
@@ -22,8 +22,8 @@ enum { CHANGES_BATCHES_MAX = 1 << 16 };
 /* A margin for the difference between this node's clock and a client's estimate of the time. */
 enum { CHANGES_LEAD_MARGIN_MS = 1000 };
 
-/* Returns the highest fence that a client may set. If the version clock is only slightly ahead,
- * writers use the wall clock (R15). So must the fence, or it would refuse their ballots. */
+/* Returns the highest fence that a client may set. If the logical clock (R15) is only slightly
+ * ahead, writers use the wall clock. The fence then uses it too, so as not to refuse them. */
 static uint64_t changes_fence_limit(const struct store *store, struct kho_now now)
 {
     uint64_t time_ms = store_clock(store, LOGICAL_VERSION, now);

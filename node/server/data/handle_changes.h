@@ -7,8 +7,8 @@
 
 enum frame_result handle_changes(struct conn *conn, const struct wire_header *header,
                                  const uint8_t *body, uint32_t len);
-/* Starts the jobs of the waiting requests whose fence and earlier writes have become durable, and
- * refuses those for which that has failed. */
+/* Starts each waiting CHANGES request once its fence and all earlier writes are durable. Refuses
+ * the request if they cannot be made durable. */
 void handle_changes_resume(struct server *server);
 enum job_result handle_changes_run(struct request *request);
 

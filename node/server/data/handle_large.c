@@ -43,8 +43,8 @@ static uint32_t large_in_flight(const struct conn *conn)
     return count;
 }
 
-/* Returns the offset of the preamble (what preceded the record in its frame) in the request's
- * buffer. The buffer holds the whole record, an aligned struct value_check, then the preamble. */
+/* Returns the offset of the encoded struct write_preamble in the request's buffer. The buffer holds
+ * the whole record, then an aligned struct value_check, then that preamble. */
 static uint32_t large_preamble_offset(const struct record *record)
 {
     return (uint32_t)(record_size(record) + alignof(struct value_check) - 1 +
@@ -195,8 +195,9 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
                               const uint8_t *body, uint32_t len)
 {
     struct request *request = large_find(conn, header->request);
-    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. A rate
-     * limit pauses only ignored frames, because pausing an accepted value would hold its memory. */
+    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. The rate
+     * limit applies only to such frames, because pausing an accepted value would hold its
+     * memory. */
     if (request == NULL && !KHO_MUTATION(data_unlimited) && conn_throttled(conn))
         return backpressure_wait(conn, CONN_WAIT_RATE);
     if (request == NULL)

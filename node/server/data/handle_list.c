@@ -198,7 +198,7 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
     struct server *server = server_of(request->conn);
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
     bool wanted = request->query.mode != 0 && readable && entry->record_len <= KHO_LIST_RECORD_MAX;
-    /* Evict even records that are too large to list, because the client reads them next. */
+    /* Also evict cached records that are too large to list, because the client READs them next. */
     if (request->query.mode == KHO_LIST_FROM_DISK)
         store_evict(server->store, request->query.collection, entry, server->disk_listing_ns);
     if (!wanted && queue_empty(&request->queued_slots)) {
@@ -238,9 +238,9 @@ static bool list_group_write(struct request *request, const struct store_read *r
     const struct record *record;
     bool exists = list_apply_read_result(read, &entry, &record);
     uint32_t bytes = WIRE_LIST_ENTRY + entry.record_len;
-    /* This check must not be stricter than the one in slot_begin(). Otherwise an entry could fail
-     * here but succeed through a slot, and a whole group would be looked up in vain for each such
-     * entry. */
+    /* This check must not be stricter than the one in slot_begin(). Otherwise entries would be
+     * refused here and then read one at a time, and each would waste a whole batch of cache
+     * lookups. */
     uint64_t outstanding_bytes = conn->unsent_bytes;
     if (list_page_full(request) || !job_may_write(server_of(conn), bytes) ||
         (outstanding_bytes > 0 && outstanding_bytes + bytes > CONN_UNSENT_MAX))
@@ -253,8 +253,8 @@ static bool list_group_write(struct request *request, const struct store_read *r
 }
 
 /* Looks up the next STORE_LOOKUP_BATCH entries at the cursor, and writes them until one is not
- * cached or does not fit. That entry is then the next one. Returns false if not even the first
- * entry could be written; the caller must then read it through a slot. */
+ * cached or does not fit. The cursor then stops before that entry. Returns false if not even the
+ * first entry could be written; the caller must then read it through a slot. */
 static bool list_write_cached(struct request *request)
 {
     struct server *server = server_of(request->conn);

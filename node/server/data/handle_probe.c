@@ -9,7 +9,7 @@
 #include "node/rpc/auditing.h"
 
 /* Overrides the store's result if the collection is unknown, access is denied, or this node is not
- * a replica of the partition. Then it logs the key. */
+ * a replica of the partition. It then writes the key to the audit log. */
 static void probe_check(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)

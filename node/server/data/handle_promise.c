@@ -113,7 +113,7 @@ static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy
     return 0;
 }
 
-/* Promises or refuses each ballot, and encodes the responses. Returns the promise mark needed. */
+/* Promises or refuses each ballot, and encodes the responses. Returns the promise mark to await. */
 static uint64_t prepare_entries(struct conn *conn, const struct wire_header *header,
                                 const uint8_t *body, uint8_t *to)
 {
@@ -135,8 +135,8 @@ static uint64_t prepare_entries(struct conn *conn, const struct wire_header *hea
     return mark;
 }
 
-/* Counts the promises in the encoded responses. If the durable promise mark does not cover them
- * (`covered` is false), it turns them into refusals without signatures. */
+/* Counts the promises in the encoded responses. If they could not be made durable (`covered` is
+ * false), it turns them into refusals without signatures. */
 static void prepare_confirm(const struct request *request, uint8_t *responses, bool covered)
 {
     struct server *server = server_of(request->conn);
@@ -158,9 +158,9 @@ static void prepare_confirm(const struct request *request, uint8_t *responses, b
     }
 }
 
-/* Sends the encoded responses and ends the request. `status` is 0 if the mark covers them. If the
- * disk is too full for the mark, or a key could not be audited, the whole frame fails, so that the
- * client can name that cause. */
+/* Sends the encoded responses and ends the request. `status` is 0 if the promises are durable. If
+ * the disk is too full to store them, or a key could not be audited, the whole frame fails, so that
+ * the client can report that cause. */
 static void prepare_finish(struct request *request, uint8_t *responses, int status)
 {
     uint32_t bytes = request->count * prepare_response_size(request);
@@ -191,7 +191,7 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     uint64_t mark = prepare_entries(conn, header, body, responses);
-    request->tally = server->metrics.frame; /* the lookups recorded their errors in that tally */
+    request->tally = server->metrics.frame; /* the key lookups counted their errors there */
     uint32_t bytes = header->count * prepare_response_size(request);
     int status = auditing_frame_status(conn);
     if (status == 0)
@@ -263,8 +263,8 @@ static void clock_report(struct conn *conn, const struct wire_header *header)
     conn_frame_end(conn, 0, 0);
 }
 
-/* Raises the logical clocks to those in a CLOCK statement. The signature is checked only if the
- * statement is ahead. */
+/* Raises the logical clocks to those in a CLOCK statement. The signature is checked only if one of
+ * its times is ahead of this shard's. */
 static int clock_adopt(struct conn *conn, const uint8_t *statement)
 {
     struct store *store = server_of(conn)->store;

@@ -43,7 +43,7 @@ static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
     return mode == KHO_READ_HEADER ? ACCESS_HEADER : ACCESS_READ;
 }
 
-/* Logs a key after read_locate(), if its collection is audited. `policy` is only a cache. */
+/* Writes a key to the audit log if its collection is audited. Call read_locate() first. */
 static void read_audit(struct conn *conn, struct access_policy *policy,
                        const struct wire_read_request *query, enum audit_outcome outcome)
 {
@@ -78,8 +78,8 @@ static uint32_t read_entry_size(uint32_t mode)
     return WIRE_READ_RESPONSE + (mode == KHO_READ_ATTESTED ? ATTESTATION_SIZE : 0);
 }
 
-/* Marks the open frame as attested, and signs the record, if there is one, into the entry at `to`.
- * Returns false if that fails, which closes the connection. */
+/* Marks the open frame as attested, and writes the attestation of `record` (unless NULL) into the
+ * entry at `to`. If signing fails, it closes the connection and returns false. */
 static bool read_attest(struct conn *conn, const struct record *record, uint8_t *to)
 {
     conn_frame_add_flags(conn, KHO_FRAME_ATTESTED);
@@ -184,8 +184,8 @@ static bool read_still_allowed(const struct read_slot *slot)
                                 read_kind(slot->read.key_len, slot->mode));
 }
 
-/* Writes the result of a completed read, or queues its large value. A read that was never started
- * has been denied. Returns true if that ended the request. */
+/* Writes the result of a completed read, or queues its large value. If the read was never started,
+ * the result is KHO_EDENIED. Returns true if that ended the request. */
 static bool read_deliver(struct read_slot *slot)
 {
     struct request *request = slot->request;
@@ -514,7 +514,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
     struct access_policy policy = {0};
     struct read_group group;
     uint32_t at = 0, index = 0;
-    /* Set once a whole group misses the cache. Later entries are then deferred without a lookup. */
+    /* Set once a whole batch misses the cache. Later entries are then deferred without a lookup. */
     bool cache_is_cold = false;
     while (at < len) {
         group.count = 0;

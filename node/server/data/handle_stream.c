@@ -19,7 +19,7 @@ enum { STREAM_FRAME_BLOCKS = 64 };
 /* The maximum number of records that a stream examines per step. They take about 0.2 ms, during
  * which all other requests wait. */
 enum { STREAM_UNITS = 1024 };
-/* How long a restricted principal's STREAM request may keep other principals' requests waiting. */
+/* How long a non-admin principal's STREAM request may keep other principals' requests waiting. */
 static const uint64_t STREAM_TURN_NS = 2ull * 1000 * 1000 * 1000;
 
 /* Restricts `wanted` to the data of which this node is a replica, because the node may still have
@@ -54,7 +54,7 @@ static bool all_zero(const uint8_t *bytes, size_t len)
     return bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0;
 }
 
-/* Returns 0 if the request may join the queue. A restricted principal gets at most half of it. */
+/* Returns 0 if the request may join the queue. A non-admin principal may fill half of it. */
 static int stream_admit(const struct conn *conn, uint32_t collection)
 {
     const struct server *server = server_of(conn);
@@ -68,8 +68,7 @@ static int stream_admit(const struct conn *conn, uint32_t collection)
     return collection != 0 ? access_policy_load(server, &policy, collection) : 0;
 }
 
-/* Removes an ending request from the queue, whether or not it has run, and schedules the next
- * one. */
+/* Removes a request from the stream queue, whether or not it has run, and schedules the next. */
 static void stream_release(struct request *request)
 {
     struct server *server = server_of(request->conn);

@@ -8,7 +8,7 @@
 enum frame_result handle_stream(struct conn *conn, const struct wire_header *header,
                                 const uint8_t *body, uint32_t len);
 enum job_result handle_stream_run(struct request *request);
-/* Ends the running page with KHO_EBUSY if it has kept another principal waiting too long. */
+/* Ends the running STREAM request with KHO_EBUSY if it has kept another client waiting too long. */
 void handle_stream_preempt(struct server *server);
 
 #endif

@@ -65,10 +65,11 @@ static int write_decode(struct server *server, const struct wire_header *header,
                                                                    : KHO_EMALFORMED;
 }
 
-/* Checks a first-hand write to a collection under a legal hold. A read may have to rewrite a
- * record, and the node cannot tell a rewrite from a new value by its lineage. A restricted client
- * must therefore attest its rewrites, and those do not come here. Any other client could bypass the
- * hold with a copy anyway, so its lineage is trusted. */
+/* Checks a put or delete in a collection under a legal hold: it must not replace a live record. A
+ * read may have to write an existing value again under a new version. Such a rewrite has an origin
+ * below its version, but a client can forge that. So it is exempt only if the client is
+ * unrestricted, and could bypass the hold anyway. Other clients' rewrites use attestations
+ * instead. */
 static int check_legal_hold(struct conn *conn, const struct store_entry *entry)
 {
     const struct record *record = &entry->record;
@@ -217,8 +218,7 @@ void handle_write_await(struct request *request, uint64_t sequence, uint32_t ref
         size_t bytes = sizeof *request->statuses * request->count;
         request->statuses = buffers_allocate_admitted(&server->shared.budget, bytes);
         if (request->statuses == NULL) {
-            /* No correct response is possible without the statuses. The client reconnects and
-             * retries. */
+            /* The statuses cannot be kept, so close the connection. The client then retries. */
             conn_abort(conn);
             metrics_note_error(&request->tally, -ENOMEM);
             request_end(request);

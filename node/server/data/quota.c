@@ -8,16 +8,16 @@
  * writes with which reads and repairs replicate an existing value.
  *
  * Tombstones take index memory too, and a client can delete any number of keys that it invents.
- * They therefore have a second share of the same size. While that is used up, no write may add a
- * key to the index. */
+ * They therefore have a separate allowance of the same size. While that is used up, no write may
+ * add a key to the index. */
 #include "node/server/data/quota.h"
 
-/* A rewrite is accepted up to a usage of 2 * max(the shard's share of the quota, this size). */
+/* A rewrite of an existing value is accepted until usage reaches 2 * max(shard's quota, this). */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
 /* However small its quota is, a collection may have this many bytes of tombstones per shard. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
 
-/* Returns the number of partitions for which this shard holds a collection with `replicas`. */
+/* Returns how many partitions this shard holds of a collection that has `replicas` replicas. */
 static uint32_t partitions_held(struct server *server, uint32_t replicas)
 {
     const struct map *map = store_map(server->store);
@@ -46,8 +46,8 @@ static struct wire_probe_response stored_state(const struct server *server,
     return stored;
 }
 
-/* Returns true if `used` leaves no room in `share` for this record. A rewrite gets a higher limit,
- * but still has one, because the node cannot verify that a record is a rewrite. */
+/* Returns true if `used` bytes exhaust the shard's `share` of the quota. A rewrite of an existing
+ * value has a higher limit. It is not exempt, because a client can falsely claim a rewrite. */
 static bool exceeds(uint64_t used, uint64_t share, const struct record *record)
 {
     return used >= share &&

@@ -4,8 +4,9 @@
 
 #include "node/rpc/access.h"
 
-/* Returns 0 or KHO_EQUOTA for a first-hand write without attestations. `policy` is that of the
- * entry's collection, which has a quota. The entry must have its partition and its hash. */
+/* Returns 0 or KHO_EQUOTA for an ordinary put or delete (not a copy, not attested). `policy` is
+ * that of the entry's collection, which has a quota. The entry must have its partition and its
+ * hash. */
 int quota_check(struct server *server, const struct access_policy *policy,
                 const struct store_entry *entry);
 

@@ -29,7 +29,7 @@ static struct erase *erase_of(const struct request *request)
     return (struct erase *)(void *)request->body;
 }
 
-/* Returns 0 if this shard can never again store an older version of any of the keys. It logs the
+/* Returns 0 if this shard can never again store an older version of any of the keys. It audits the
  * checked keys. A collection that the map lacks has been dropped, so its keys count as deleted. */
 static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
 {
@@ -101,8 +101,8 @@ static void erase_finish(struct request *request, int status)
     request_end(request);
 }
 
-/* Logs a request that starts or schedules a rewrite, even for an unaudited collection. Returns 0 or
- * KHO_EAUDIT. */
+/* Writes a request that starts or schedules a segment rewrite to the audit log, even for an
+ * unaudited collection. Returns 0 or KHO_EAUDIT. */
 static int log_request(const struct request *request, const struct erasure_request *asked)
 {
     struct server *server = server_of(request->conn);
@@ -121,9 +121,9 @@ static int log_request(const struct request *request, const struct erasure_reque
     return 0;
 }
 
-/* If the limit clock is ahead of the wall clock, the receipt takes its time from the limit clock
- * (R15.4). This function then fences the collection at that time. Otherwise a later write that uses
- * the wall clock would seem older than the receipt, and would be erased too. */
+/* If the clock LOGICAL_LIMIT is ahead of the wall clock, the erasure gets its time from it (R15.4).
+ * This function then makes the collection refuse versions from before that time. Otherwise a later
+ * write that uses the wall clock would seem older than the erasure, and would be erased too. */
 static int fence_later_writes(struct server *server, uint32_t collection)
 {
     struct kho_now now = server->shared.now;
@@ -133,7 +133,7 @@ static int fence_later_writes(struct server *server, uint32_t collection)
     return store_fence_collection(server->store, collection, version_counter_at(time_ms), now);
 }
 
-/* Checks the request, and begins its boundary if it asks for one. */
+/* Checks the request, and starts to store an erasure boundary (R14) if it asks for one. */
 static int erase_begin(struct request *request, const struct erasure_request *asked,
                        const uint8_t *body, uint32_t len)
 {

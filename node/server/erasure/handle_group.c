@@ -213,7 +213,7 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
     slot->read.sequential = true;
     slot->read_started = true;
     queue_push(&request->queued_slots, &slot->link);
-    /* The records of other groups cost a read too, although the response does not show them. */
+    /* Charge each read to the rate limit, even if the record turns out to be in another group. */
     conn_charge(request->conn, 1, 0);
     if (store_read(server->store, &slot->read, server->shared.now))
         slot_completed(slot);
