@@ -219,7 +219,6 @@ static int import_into_cluster(const struct args *args, struct import_options *o
             KHO_ENOCOLLECTION,
             "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
             name, name);
-
     } else {
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);

@@ -6,6 +6,7 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
 
 const struct policy_right policy_rights[] = {{"read", KHO_RIGHT_READ},
@@ -142,6 +143,8 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
         int status = connection_final_status(connection, KHO_ENOCOLLECTION);
         if (status == KHO_ENOCOLLECTION && strcmp(collection, HEALTH_COLLECTION) == 0)
             return ops_fail(error, status, "%s is missing; 'kho status' creates it", collection);
+        if (status == KHO_ENOCOLLECTION && strcmp(collection, LAYOUT_COLLECTION) == 0)
+            return ops_fail(error, status, "%s is missing; a CSV import creates it", collection);
         return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
     }
     struct kho_map map = policy_map(connection);

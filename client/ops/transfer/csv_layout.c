@@ -19,8 +19,7 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
-
-#define LAYOUT_COLLECTION "kho.imports"
+#include "client/ops/cluster/reserved.h"
 
 enum { VERSION = 1, FIXED_LEN = 12, KEY_MAX = 16 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
@@ -93,28 +92,21 @@ static int call_and_wait(struct connection *connection, const char *collection,
     return connection_await(connection, rc, &call.waited);
 }
 
-/* Reads the stored layout of a collection. Returns 0 or a negative error code. */
-static int load(struct connection *connection, const char *collection,
-                struct csv_layout *ret_layout)
+int csv_layout_load(struct connection *connection, const char *collection,
+                    struct csv_layout *ret_layout, struct ops_error *error)
 {
     *ret_layout = (struct csv_layout){0};
     if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
         return 0;
     int rc = call_and_wait(connection, collection, NULL, 0, ret_layout);
-    return rc == KHO_ENOTFOUND ? 0 : rc;
-}
-
-int csv_layout_load(struct connection *connection, const char *collection,
-                    struct csv_layout *ret_layout, struct ops_error *error)
-{
-    int rc = load(connection, collection, ret_layout);
-    if (rc == 0)
+    if (rc == 0 || rc == KHO_ENOTFOUND)
         return 0;
-    return ops_fail(
-        error, rc, "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION ": %s",
-        collection,
-        rc == KHO_EDENIED ? "access is denied; ask an admin to grant read on it"
-                          : kho_strerror(rc));
+    return ops_fail(error, rc,
+                    "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION
+                    ": %s; --header ROW supplies the header instead",
+                    collection,
+                    rc == KHO_EDENIED ? "access is denied; ask an admin to grant read on it"
+                                      : kho_strerror(rc));
 }
 
 /* Returns advice for a denied access. Only an admin's import can create LAYOUT_COLLECTION. */
@@ -144,7 +136,7 @@ void csv_layout_save(struct connection *connection, const char *collection,
                      const struct csv_layout *layout, const struct ops_observer *observer)
 {
     struct csv_layout old, merged = *layout;
-    int rc = load(connection, collection, &old);
+    int rc = csv_layout_load(connection, collection, &old, NULL);
     if (merged.header == NULL && old.dialect.delimiter == merged.dialect.delimiter &&
         old.dialect.columns == merged.dialect.columns) {
         merged.header = old.header;

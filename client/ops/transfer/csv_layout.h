@@ -20,8 +20,8 @@ struct csv_layout {
     bool mixed; /* an earlier import into the collection had other columns */
 };
 
-/* Reads the layout of a collection, which is all zeros if there is none. The caller frees its
- * header. Returns 0 or an error of the cluster. */
+/* Reads the layout of a collection, which is all zeros if there is none or the call fails. The
+ * caller frees its header. Returns 0 or an error of the cluster. */
 int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout, struct ops_error *error);
 

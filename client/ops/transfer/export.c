@@ -297,7 +297,8 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
     uint8_t wanted = ex->options->delimiter;
     char name[2];
     int rc = csv_layout_load(connection, collection, layout, error);
-    if (rc != 0)
+    /* If the options determine the header, the export can do without the stored layout. */
+    if (rc != 0 && header == NULL && !ex->options->no_header)
         return rc;
     if (wanted == 0 && ex->format == &format_tsv)
         wanted = '\t';

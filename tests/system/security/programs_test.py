@@ -122,13 +122,20 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     cluster.grant("tax", "records", "write")
     assert "ask an admin to run this import once" in cluster.kho(*import_csv, stdin=CSV).text, \
         "only an admin's import can create the reserved collection"
+    text = cluster.kho("grant", "add", "tax", "kho.imports", "write", "--purpose", "test", "--until", "1d",
+                       expect=7).text
+    assert "a CSV import creates it" in text and "collection create" not in text, "the advice works: " + text
     cluster.kho(*import_csv[:-2], stdin=CSV)
     assert "ask an admin to grant write on it" in cluster.kho(*import_csv, stdin=CSV).text
     cluster.kho("collection", "create", "other")
     cluster.grant("tax", "kho.imports", "write")
     assert "warning" not in cluster.kho(*import_csv, stdin=CSV).text, "the header is saved"
     cluster.grant("police", "records", "list", until="3d")
-    refused(cluster, police, ("export", "records", "-", "--format", "csv"), "kho.imports", "read on it")
+    export = "export", "records", "-", "--format", "csv"
+    for options, rows in (("--header", "id,name"), CSV.split()), (("--no-header",), CSV.split()[1:]):
+        exported = cluster.kho(*export, *options, "--certs", police).out
+        assert sorted(exported.split()) == sorted(rows), "the saved header is not needed: %s" % exported
+    refused(cluster, police, export, "kho.imports", "read on it", "--header")
     cluster.grant("police", "kho.imports", "read")
     exported = cluster.kho("export", "records", "-", "--format", "csv", "--certs", police).out
     assert sorted(exported.split()) == sorted(CSV.split()), "the export is complete: %s" % exported
