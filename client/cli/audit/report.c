@@ -83,11 +83,13 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
         (chain->collected_ms != 0 && chain->collected_ms < head->expired_ms))
         return;
     if (chain->collected_ms == 0)
-        print_wrapped(stdout, 0, 2, "Node %s left the cluster before shard %u was collected.",
+        print_wrapped(stdout, 0, 2,
+                      "A data directory of node %s left the cluster before shard %u was collected.",
                       chain->node, chain->shard);
     else
         print_wrapped(stdout, 0, 2,
-                      "Node %s has left the cluster; shard %u was collected until %s UTC.",
+                      "A data directory of node %s has left the cluster; its shard %u was "
+                      "collected until %s UTC.",
                       chain->node, chain->shard, utc_text(chain->collected_ms, &time));
 }
 

@@ -244,8 +244,8 @@ static int targets_add(struct search *search, const struct args *args)
                             group != NULL);
     if (status == -EINVAL)
         return report_error(status,
-                            "the collection %s has no separator, so it has no groups; give "
-                            "a KEY instead of --group",
+                            "the collection %s has no separator, so it has no groups; give a KEY "
+                            "instead of --group, or see 'Replace a whole collection' in backup.md",
                             collection);
     if (status != 0)
         return report_error(status,

@@ -77,11 +77,12 @@ static int load_receipts(const struct args *args, struct erase_source *source)
 }
 
 /* Prints the command that tracks the erasure, with the user's options that select the cluster. */
-static void print_next_command(const struct args *args)
+static void print_next_command(const struct args *args, size_t key_count)
 {
     static const char *const options[] = {"cluster", "dir", "certs"};
-    printf("The records are deleted. Follow their erasure with:\n  kho receipt check %s --online",
-           args_text(args, "receipt"));
+    puts(key_count == 0 ? "No key matched, so no record was deleted."
+                        : "If the keys had records, those are deleted.");
+    printf("Follow the erasure with:\n  kho receipt check %s --online", args_text(args, "receipt"));
     for (size_t i = 0; i < sizeof options / sizeof *options; i++)
         if (args_given(args, options[i]))
             printf(" --%s %s", options[i], args_text(args, options[i]));
@@ -105,7 +106,7 @@ static int erase_connected(const struct args *args, struct erase *erase,
                      : erase_keys(erase, args_flag(args, "group"), uuids, &error);
     receipt_report_fini(report);
     if (status == 0 && report->open > 0 && !args_flag(args, "json"))
-        print_next_command(args);
+        print_next_command(args, report->keys);
     return status != 0 ? report_failure(&error) : EXIT_OK;
 }
 

@@ -228,6 +228,7 @@ void receipt_report_add(struct receipt_report *report, const char *path,
                         const struct kho_receipt *receipt)
 {
     report->complete += receipt->state == KHO_RECEIPT_COMPLETE;
+    report->keys += receipt->key_count;
     report->open += receipt->state != KHO_RECEIPT_COMPLETE;
     if (report->receipts != NULL) {
         json_array_append_new(report->receipts, receipt_json(path, receipt, report->show_keys));

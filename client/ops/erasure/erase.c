@@ -153,8 +153,8 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
     bool has_groups = collection.separator >= 0;
     if (collection.id != 0 && groups && !has_groups)
         return ops_fail(erase->error, OPS_EUSAGE,
-                        "the collection '%s' has no separator, so it has no groups; name each "
-                        "key, without --group",
+                        "the collection '%s' has no separator, so it has no groups; name each key "
+                        "without --group, or see 'Replace a whole collection' in backup.md",
                         erase->collection);
     const struct kho_item *first = &erase->items[0];
     if (collection.id != 0 && !groups && has_groups &&

@@ -257,6 +257,21 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
     assert "No gap" not in text and "up to date" not in text, "the text does not call it complete: " + text
 
 
+def test_old_directory_of_a_replaced_node_has_left_but_not_the_node(site):
+    site.kho("collection", "create", "plain")
+    collect(site)
+    node = site.nodes[1]
+    node.stop()
+    shutil.rmtree(node.data)
+    node.init_data_dir()
+    site.kho("node", "replace", "b", "b", node.start().address)
+    collect(site, expect=None)
+    text = run(KHO, "audit", "who", "audit", "people", KEY).text
+    assert "A data directory of node b has left" in text and "Node b" not in text, text
+    text = run(KHO, "audit", "who", "audit", "plain", "--group", "1", expect=None).text
+    assert "Replace a whole collection" in " ".join(text.split()), "a missing separator has a remedy: " + text
+
+
 def test_lost_and_unreadable_parts_of_a_log_are_reported_as_gaps(site):
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     collect(site)

@@ -132,6 +132,18 @@ def test_group_is_also_erased_where_only_the_copy_has_its_keys(main, spare):
     assert "5/kept" in records(main, "citizens"), "the original keeps its newer record"
 
 
+def test_erasure_that_matches_nothing_does_not_claim_a_deletion(main):
+    def erase(*args, **options):
+        return " ".join(main.kho("erase", *args, "--receipt", "receipts", **options).text.split())
+
+    assert "no record was deleted" in erase("citizens", "001099012354", "--group"), "a mistyped group"
+    assert "If the keys had records" in erase("citizens", "001099012345"), "a group without --group"
+    assert len(records(main, "citizens")) == 4, "nothing was deleted"
+    assert "no record was deleted" not in erase("citizens", "001099012345", "--group"), "a group matches"
+    main.kho("collection", "create", "plain")
+    assert "Replace a whole collection" in erase("plain", "1", "--group", expect=2), "the remedy is named"
+
+
 def test_uuid_that_contains_the_separator_does_not_select_the_group_before_it(main):
     main.kho("put", "citizens", "A/name", "unrelated")
     for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):

@@ -146,8 +146,8 @@ const char *gap_describe(const struct gap *gap, struct gap_text *text)
     char expected[64] = "", since[64] = "before ";
     if (gap->uncollected) {
         snprintf(text->text, sizeof text->text,
-                 "node %s, shard %u: the node left the cluster before its log was collected "
-                 "(before %s UTC)",
+                 "node %s, shard %u: a data directory left the cluster before its log was "
+                 "collected (before %s UTC)",
                  gap->node, gap->shard, utc_text(gap->until_ms, &until));
         return text->text;
     }
