@@ -28,6 +28,7 @@ static const struct {
 };
 enum { COMMANDS = sizeof commands / sizeof commands[0], GROUP_WIDTH = 20, SUMMARY_COLUMN = 25 };
 
+#define AGENT_HINT "kho-agent runs jobs such as repair as daemons; see 'kho-agent help'."
 static const struct program program = {"kho", args_globals, report_message};
 
 static void print_command(const struct command *command)
@@ -40,7 +41,7 @@ static void print_command(const struct command *command)
 static void print_overview(void)
 {
     puts("Usage: kho COMMAND [ARGUMENT...] [OPTION...]\n\n"
-         "kho reads and writes the records of a replicated cluster, and manages it.");
+         "kho reads and writes the records of a replicated cluster, and manages it.\n" AGENT_HINT);
     for (size_t i = 0; i < COMMANDS; i++) {
         const char *words = commands[i].command->words;
         int len = (int)strcspn(words, " ");
@@ -67,6 +68,7 @@ static void print_commands(void)
     help_print_entry(stdout, "help [COMMAND]", "Show an overview, or the help of one command.",
                      SUMMARY_COLUMN);
     help_print_entry(stdout, "version", "Show the version of this program.", SUMMARY_COLUMN);
+    puts("\n" AGENT_HINT);
 }
 
 static void print_options(void)

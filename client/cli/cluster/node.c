@@ -345,7 +345,9 @@ const struct command command_node_readmit = {
     .details =
         "The map then names the node's new incarnation, which is the id of its data directory. All "
         "its partitions count as damaged until 'kho repair' has copied them from the other "
-        "replicas.",
+        "replicas.\n\n"
+        "If the node was the map authority, the command moves that role to another node by force. "
+        "The old data directory must then not be running anywhere.",
     .examples = "kho node readmit b\n"
                 "kho repair",
     .words_min = 1,

@@ -98,6 +98,7 @@ def test_help_fits_one_screen_and_leads_to_every_command():
     lines = overview.splitlines()
     assert len(lines) + 2 <= 24 and max(map(len, lines)) <= 80, "it fits between two prompts: " + overview
     assert re.findall(r"^  kho help (\w+)", overview, re.M) == ["COMMAND", "commands", "options"]
+    assert "kho-agent" in overview and "kho-agent" in run(KHO, "help", "commands").text, "the daemons"
     words = ", ".join(re.findall(r"^  [A-Z].*  (.*)", overview, re.M)).split(", ")
     reached = "".join(run(KHO, "help", word).text for word in words)
     listed = run(KHO, "help", "commands").text.split("\nOther:")[0]
