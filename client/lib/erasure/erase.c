@@ -27,8 +27,8 @@
 /* A replica may need a moment to receive a tombstone or a map that has already been sent. */
 #define RETRY_NS    (20 * CLIENT_MS_NS)
 #define RETRIES_MAX 5u
-/* The wait of R14.10 can take this long, so an erasure of groups adds it to the default deadline.
- */
+/* An erasure of groups may have to wait this long for the clocks to pass the time of earlier writes
+ * (R14.10). This time is therefore added to its default deadline. */
 #define WAIT_MAX_MS 60000u
 
 static struct erasure_call *erasure_of(struct admin_call *base)
@@ -103,8 +103,8 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     int status = receipt_create(&client->heap, claim, &client->map, &receipt);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
-    /* The boundaries are provisional, and are complete only because the nodes without one have left
-     * the map. Discard one, so that shard_signed() gets it again and renews the others (R14.8). */
+    /* No provisional boundary is missing, but only because the nodes without one have left the map.
+     * Discard one. When it is signed again, shard_signed() renews the others (R14.8). */
     if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
         memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
     if (status == 0)
@@ -143,9 +143,9 @@ static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
     return time_ms != 0 ? time_ms : now.wall_ms;
 }
 
-/* Chooses the erasure's time, which must be above the versions of earlier writes (R15.4). The limit
- * clock is read as of the call's start. A later reading could be ahead of the shards, which adopt
- * the relayed time without adding the time that has passed since. */
+/* Chooses the erasure's time, which must be above the versions of earlier writes (R15.4). The
+ * logical clock is read as of the call's start. A later reading could be ahead of the shards,
+ * because they do not add the elapsed time to a time that is relayed to them. */
 static void claim_choose_time(const struct client *client, struct erasure_call *call,
                               struct kho_now now)
 {
@@ -177,10 +177,10 @@ static int receipt_begin(struct client *client, struct erasure_call *call, struc
     return status;
 }
 
-/* Returns true if a majority of the nodes has a boundary in the verified receipt. Only the nodes of
- * `map` count, because the receipt's own map could be an old one with keys that were stolen since.
- * Nodes that have joined since do not raise the majority. At least two nodes must have signed,
- * unless the cluster has only one. */
+/* Returns true if a majority of the nodes has signed a boundary in the verified receipt. Only the
+ * nodes of `map` count, because the receipt's own map may be old and list stolen keys. Nodes that
+ * joined after the receipt was made do not raise the number of signers needed. At least two nodes
+ * must have signed, unless the cluster has only one. */
 static bool majority_has_signed(const struct receipt *receipt, const struct map *map)
 {
     uint32_t signers = 0;
@@ -223,7 +223,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     if (!call->authentic)
         return KHO_ERECEIPT;
     if (claim.group_count > 0)
-        key_list_clear(client, &call->keys); /* an earlier attempt listed these keys */
+        key_list_clear(client, &call->keys); /* they were listed by an earlier attempt */
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);
     return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
@@ -296,7 +296,7 @@ static bool shard_request(struct erasure_call *call, struct erasure_shard *shard
         return erasure_list_request(call, shard);
     bool boundary = call->step == ERASE_BOUNDARIES;
     uint8_t *body = boundary ? receipt->boundary_request : receipt->progress_request;
-    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* no signature covers this */
+    body[1] = call->started && (call->flags & KHO_ERASE_NOW) != 0; /* this byte is not signed */
     shard->request = (struct request){.type = WIRE_ERASE,
                                       .count = boundary ? (uint16_t)receipt->claim.key_count : 0,
                                       .body = body,
@@ -352,13 +352,13 @@ static bool some_shard_has(const struct erasure_call *call, int status)
     return false;
 }
 
-/* Notes which shards need a boundary. Returns true if one of them can be asked. */
+/* Notes which shards must sign a new boundary. Returns true if one of them can be asked now. */
 static bool boundaries_plan(const struct client *client, struct erasure_call *call)
 {
     bool needed = false;
     for (uint32_t i = 0; i < call->shard_count; i++) {
         struct erasure_shard *shard = &call->shards[i];
-        /* A boundary from an earlier attempt may precede the relay of the limit clock (R15.4). */
+        /* The shard may have signed an older boundary before it got our clock's time (R15.4). */
         shard->needs_boundary = receipt_needs_boundary(shard_slot(call, shard)) ||
                                 (call->clock_serial != 0 && !shard->has_new_boundary);
         needed |= shard->needs_boundary && shard_is_asked(client, call, shard);
@@ -366,7 +366,7 @@ static bool boundaries_plan(const struct client *client, struct erasure_call *ca
     return needed;
 }
 
-/* Each of the next functions ends one step, and returns the next one or an error. */
+/* Each function below ends one step of the erasure. It returns the next step, or an error. */
 static int survey_ended(const struct client *client, struct erasure_call *call)
 {
     if (some_shard_has(call, KHO_EDENIED))
@@ -432,8 +432,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
     }
 }
 
-/* Frees the attempt. Stores each shard's error in the receipt, unless the attempt and the receipt
- * may have different maps. */
+/* Frees the state of the current attempt. Stores each shard's error in the receipt, but only if the
+ * attempt and the receipt are known to use the same map. */
 static void attempt_stop(struct client *client, struct erasure_call *call)
 {
     bool record = call->step != ERASE_CONNECT && !call->outdated;
@@ -516,8 +516,8 @@ void erasure_deleted(struct client *client, struct erasure_call *call, int statu
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-/* Checks the client's certificate and role, and the receipt to advance, if any. Returns 0, 1 if
- * that receipt is already complete, or an error. */
+/* Checks the client's certificate and role, and the receipt that the caller gave, if any. Returns 1
+ * if that receipt is already complete, 0 if the call can proceed, or an error. */
 static int erasure_admit(const struct client *client, struct erasure_call *call)
 {
     if (client->crypto == NULL)
@@ -576,7 +576,7 @@ static void erasure_stop(struct client *client, struct admin_call *base)
     attempt_stop(client, erasure_of(base));
 }
 
-/* Restarts the attempt. A running delete finishes first, since the receipt needs its tombstones. */
+/* Restarts the attempt. A delete in flight ends first, because the receipt needs its result. */
 static void erasure_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct erasure_call *call = erasure_of(base);
@@ -632,7 +632,7 @@ static int erasure_submit(struct client *client, struct erasure_call *call, int 
                                    context, now, ret_call);
     if (status != 0)
         erasure_free_result(client, &owned.base);
-    client->relay_enabled |= status == 0; /* a node that was down may have an old map */
+    client->relay_enabled |= status == 0; /* a node that was down may need the map */
     return status;
 }
 

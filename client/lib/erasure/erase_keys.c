@@ -21,8 +21,8 @@ enum {
     FIRST_KEYS_MAX = KHO_RECEIPT_KEYS_MAX * 3 / 4
 };
 
-/* Notes that the key keeps a newer record, whose version is `kept`. The entry gets the version just
- * below `kept`, because a replica that has exactly the entry's version must hold a tombstone. */
+/* Notes that the key was not deleted, because it has a newer record with the version `kept`. The
+ * entry's version is set just below `kept`, since that exact version must belong to a tombstone. */
 static void supersede(struct kho_receipt_key *entry, struct version kept)
 {
     entry->superseded = 1;
@@ -84,8 +84,8 @@ bool erasure_list_request(const struct erasure_call *call, struct erasure_shard 
     return false;
 }
 
-/* Notes one listed record. Returns false if it is not of the group, so that a faulty node cannot
- * make the client delete other records. */
+/* Adds the key of a listed record to the keys to delete. Returns false if the key is not in the
+ * group, so that a faulty node cannot make the client delete other records. */
 static bool list_record(struct client *client, struct erasure_call *call, uint32_t group,
                         const struct record *record)
 {
@@ -150,8 +150,8 @@ void erasure_list_continue(struct erasure_shard *shard)
     }
 }
 
-/* Returns true if a quorum has listed the group, so that no acknowledged write was missed. A
- * shard counts only if it has accepted the relayed clocks up to `clock_serial`. */
+/* Returns true if a quorum has listed the group, so that no acknowledged write was missed. A shard
+ * counts only if it has accepted the clock update numbered `clock_serial`, or a later one. */
 static bool group_has_quorum(const struct client *client, const struct erasure_call *call,
                              uint32_t group, uint64_t clock_serial)
 {
@@ -183,7 +183,7 @@ bool erasure_groups_are_fenced(const struct client *client, const struct erasure
 }
 
 /* Returns true if a replica that has not listed its groups may hold an earlier write whose version
- * is not below the erasure's time. That write would later be kept as a new one (R14.10). */
+ * is not below the erasure's time. That write would later be taken for a new one (R14.10). */
 static bool time_is_too_early(struct erasure_call *call)
 {
     const struct receipt_claim *claim = &call->receipt->claim;
@@ -226,8 +226,8 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
 
 /* --- Deleting --------------------------------------------------------------------------------- */
 
-/* Sets the entry's version, which every replica must reach. It is the delete's ballot, which for a
- * conditional delete differs from the version in `result` (R8). Returns 0 or the delete's error. */
+/* Stores the outcome of one delete in `entry`, including the version that all replicas must reach.
+ * That is the delete's ballot, not always the version in `result` (R8). Returns 0 or its error. */
 static int delete_result(const struct key_op *key_op, const struct kho_result *result,
                          struct kho_receipt_key *entry)
 {
@@ -238,8 +238,8 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
     entry->conditional = key_op_condition(key_op).kind != KHO_ALWAYS;
     if (entry->conditional) {
         version = key_op->version;
-        /* A delete that was in doubt ends with the record that gave its verdict. That record may be
-         * from a later put. */
+        /* If the outcome of the delete was unknown at first, `key_op` has the record that was read
+         * to find it out. That record may be from a later put. */
         kept |= result->status == 0 && !key_op->tombstone;
     }
     entry->version = (struct kho_version){version.counter, version.writer};

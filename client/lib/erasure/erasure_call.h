@@ -9,15 +9,15 @@
 
 enum erasure_step {
     ERASE_CONNECT,    /* find the newest map, and the shards that respond */
-    ERASE_SURVEY,     /* query each shard's progress; a client without the right is denied here */
+    ERASE_SURVEY,     /* query each shard's progress, which also checks the client's rights */
     ERASE_LIST,       /* list the keys of the groups */
     ERASE_DELETE,     /* delete the keys that the receipt lacks */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
-    ERASE_PROGRESS,   /* ask for progress again, because it is signed for all boundaries */
+    ERASE_PROGRESS,   /* query the progress again, now signed for the new boundaries */
     ERASE_DONE
 };
 
-/* One shard's part in an attempt. */
+/* The state of one shard during one attempt of the erasure. */
 struct erasure_shard {
     struct request request;
     uint32_t node, shard;
@@ -25,7 +25,7 @@ struct erasure_shard {
     bool needs_boundary;
     bool has_new_boundary; /* the shard has signed a boundary in this attempt */
     bool answered;         /* a valid response has arrived, or the step needs none */
-    uint64_t promised_ms;  /* the time of its highest promise, or 0 */
+    uint64_t promised_ms;  /* the time in the highest ballot that it has promised, or 0 */
 
     /* How far the shard has listed the keys of the groups. */
     uint32_t group;              /* the group being listed, as an index in the claim's groups */
@@ -42,19 +42,18 @@ struct erasure_call {
     struct receipt_claim request;
     struct key_list groups;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
-    bool has_time_limit; /* the groups are erased only up to request.time_ms, which the caller has
-                            chosen */
-    /* If request.time_ms was taken from the limit clock, this is the value that
-     * client->clocks.serial had then. It is 0 otherwise, and once erasure_groups_are_fenced() is
-     * true. While it is not 0, the receipt is withheld, because it could erase later writes. */
+    bool has_time_limit; /* the caller has chosen request.time_ms, up to which to erase */
+    /* Not 0 if request.time_ms is ahead of the wall clocks, and the shards may not know that time
+     * yet (erasure_groups_are_fenced()). It is then the value of client->clocks.serial when the
+     * time was chosen. Meanwhile no receipt is returned, because it could erase later writes. */
     uint64_t clock_serial;
-    /* The time of the highest promise that the replicas of the groups had in the first attempt that
-     * listed them, or 0 before that. No write from before the call has a later version. */
+    /* The time in the highest ballot that the groups' replicas had promised when they first listed
+     * the groups, or 0 before that. No write from before this call has a later version. */
     uint64_t promised_ms;
     bool started;
     struct receipt *given; /* the receipt to advance, until it has been verified */
     struct receipt *receipt;
-    /* The claim comes from this call, or a majority of the current nodes had signed it. */
+    /* True if this call has created the receipt, or a majority of the current nodes signed it. */
     bool authentic;
     /* During this call, all shards have listed the groups while the receipt had no boundary. */
     bool all_listed;
@@ -92,9 +91,9 @@ void erasure_list_frame(struct client *client, struct erasure_call *call,
                         const uint8_t *body, size_t len);
 /* Moves the shard to its next page, after a complete response. */
 void erasure_list_continue(struct erasure_shard *shard);
-/* Ends the listing, and sets the conditions for deleting call->keys. Returns 0, -E2BIG,
- * KHO_EUNAVAILABLE if too few replicas of some group have responded, or -EAGAIN if the erasure must
- * begin again once its time can be above call->promised_ms. */
+/* Ends the listing, and sets the conditions for deleting call->keys. Returns 0, -E2BIG, or
+ * KHO_EUNAVAILABLE if too few replicas of some group have responded. Returns -EAGAIN if the erasure
+ * must start again after the clocks have passed call->promised_ms. */
 int erasure_list_end(struct client *client, struct erasure_call *call);
 /* Returns true if later writes to the groups will have versions above the receipt's time. If that
  * time is ahead of the wall clocks, a quorum of each group's replicas must have received the limit

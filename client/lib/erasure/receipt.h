@@ -68,8 +68,8 @@ struct receipt {
     struct kho_receipt_node *nodes;
     char current_name[KHO_NAME_MAX + 1], signer[KHO_PRINCIPAL_NAME_MAX + 1];
 
-    /* The bodies of the two requests, and their subjects, which are the hashes that the shards
-     * sign. receipt_bind() sets them. */
+    /* The bodies of the BOUNDARY and PROGRESS requests. The subject of a request is the hash of it
+     * that the shards sign. receipt_bind() sets these members. */
     uint8_t *boundary_request;
     uint32_t boundary_request_len;
     uint8_t progress_request[ERASURE_REQUEST_SIZE];
@@ -87,15 +87,15 @@ int receipt_create(const struct kho_heap *heap, const struct receipt_claim *clai
 /* Frees a receipt that was allocated from `heap`. NULL is allowed. */
 void receipt_destroy(const struct kho_heap *heap, struct receipt *receipt);
 
-/* Computes the requests and their subjects from the claim and the present boundaries. Returns 0 or
- * -ENOMEM. */
+/* Builds the receipt's BOUNDARY and PROGRESS requests and their hashes, from its claim and the
+ * boundaries that it has so far. Returns 0 or -ENOMEM. */
 int receipt_bind(const struct crypto *crypto, struct receipt *receipt);
 
 /* Returns the slot of a node's first shard. Its other shards follow. */
 struct receipt_slot *receipt_slots(const struct receipt *receipt, uint32_t node);
 /* Returns true if the claim needs statements from this node. */
 bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *node);
-/* A group's keys are divided into claim->parts by hash. Returns true if this is in claim->part. */
+/* Keys are divided by hash into claim->parts parts. Returns true if `key` is in claim->part. */
 bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len);
 /* Returns true if the erasure was requested after this version was written. */
 bool receipt_is_later_than(const struct receipt_claim *claim, struct version version);

@@ -32,7 +32,8 @@ int receipt_check_drained(const struct map *map, const struct kho_id *incarnatio
     return 0;
 }
 
-/* Returns true if the claim matches the map, also in how keys are hashed. Nodes see only hashes. */
+/* Returns true if the claim matches the map. That includes the separator, because it affects the
+ * hashes of the keys, and the nodes see only those hashes. */
 static bool claim_fits_map(const struct receipt_claim *claim, const struct map *map)
 {
     if (!kho_id_equal(&claim->cluster, &map->cluster))
@@ -41,7 +42,7 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
         return receipt_check_drained(map, &claim->node) == 0;
     struct key_scheme scheme = map_key_scheme(map, claim->scheme.collection);
     if (map_collection_by_id(map, scheme.collection) < 0)
-        return scheme.collection < map->epoch; /* an id is the epoch of its creation */
+        return scheme.collection < map->epoch; /* its id is the epoch that created it */
     return KHO_MUTATION(receipt_scheme) || scheme.separator == claim->scheme.separator;
 }
 
@@ -111,7 +112,7 @@ bool receipt_needs_boundary(const struct receipt_slot *slot)
 
 /* --- The state -------------------------------------------------------------------------------- */
 
-/* Returns the reason to wait for a shard whose last error is `cause`, by default `otherwise`. */
+/* Translates a shard's last error into the reason to wait for it. The default is `otherwise`. */
 static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise)
 {
     if (cause == KHO_EUNAVAILABLE || cause == KHO_EDEADLINE)
@@ -119,11 +120,11 @@ static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise
     return cause == KHO_ENOTDELETED ? KHO_WAIT_DELETION : otherwise;
 }
 
-/* Adds a shard, whose statements are valid, to the state of its node. */
+/* Updates the state of `node` from the verified statements of one of its shards. */
 static void judge_shard(const struct receipt_slot *slot, struct kho_receipt_node *node)
 {
     struct erasure_statement boundary = {0}, progress = {0};
-    /* Progress without a boundary is ignored, since a client that may not erase can get it too. */
+    /* PROGRESS counts only with a BOUNDARY, since a client without the erase right can get it. */
     bool has_both = erasure_statement_decode(slot->boundary, &boundary) == 0 &&
                     erasure_statement_decode(slot->progress, &progress) == 0;
     int cause = (int32_t)kho_load32(slot->cause);
@@ -231,8 +232,8 @@ bool receipt_erases(const struct kho_receipt *view, const void *key, size_t key_
     if (key_len > KHO_KEY_MAX)
         return false;
     const struct kho_receipt_key *entry = receipt_find(claim->keys, claim->key_count, key, key_len);
-    /* A group's key that was found late may have been written since the erasure, so its entry's
-     * version can be too high. The receipt's time decides for such a key. */
+    /* If a key was found by listing a group, it may have been written again since the erasure, so
+     * its entry's version can be too high. For such a key, compare with the receipt's time. */
     if (entry != NULL && !((entry->superseded || entry->conditional) && claim->group_count > 0))
         return version_compare(given,
                                (struct version){entry->version.counter, entry->version.writer}) < 0;

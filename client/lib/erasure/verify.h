@@ -18,8 +18,7 @@ int receipt_verify(const struct crypto *crypto, const struct kho_heap *heap, con
 bool receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
                     struct kho_version version);
 
-/* --- For client/lib/erasure
- * ----------------------------------------------------------------------- */
+/* --- For the other files of this directory ---------------------------------------------------- */
 
 /* Verifies a decoded receipt, and sets its state and nodes. Errors are as for receipt_verify(). */
 int receipt_judge(const struct crypto *crypto, struct receipt *receipt, const char **ret_reason);
@@ -28,7 +27,7 @@ int receipt_judge(const struct crypto *crypto, struct receipt *receipt, const ch
 int receipt_check_statement(const struct crypto *crypto, const struct receipt *receipt,
                             uint32_t node, uint32_t shard, enum erasure_kind kind,
                             const uint8_t bytes[ERASURE_STATEMENT_SIZE], const char **ret_reason);
-/* Returns true if the slot has no boundary, or one that its progress shows to be outdated. */
+/* Returns true if the slot has no BOUNDARY statement, or its PROGRESS shows it to be outdated. */
 bool receipt_needs_boundary(const struct receipt_slot *slot);
 /* Returns 0 if the node with this incarnation is drained, -EBUSY if it is still a replica of some
  * partition, or -ENOENT if the map lacks it. */
