@@ -17,7 +17,7 @@
 #define CHANGES_RETRY_NS (50 * CLIENT_MS_NS)
 
 enum {
-    CHANGES_BUFFERED_MAX = 1 << 17, /* entries in all sources together, which take 6 MiB */
+    CHANGES_BUFFERED_MAX = 1 << 17, /* total over all shards; this is 6 MiB of entries */
     CHANGES_LIMIT_MIN = 64,
     /* If a quorum's fence is this far behind the requested one, a node's clock is wrong. */
     CHANGES_FENCE_SLACK_MS = 1000
@@ -39,7 +39,7 @@ struct changes_source {
     uint32_t node, shard;
     enum source_state state;
     int status;      /* why the request failed */
-    uint64_t due_ns; /* REQUESTED: when CHANGES_GRACE_NS has passed; FAILED: when to retry */
+    uint64_t due_ns; /* REQUESTED: when a quorum stops waiting for it; FAILED: when to retry */
 
     /* The response, which has every change from the requested position up to `end`. */
     struct wire_list_entry *entries; /* allocated with the first entry */
@@ -192,7 +192,7 @@ static void source_request(struct client *client, struct changes *changes,
         source_fail(source, -ENOMEM, now);
 }
 
-/* Returns the source's first entry in the partition at or after the position, or NULL. An entry
+/* Returns the source's first entry at or after `position` in the same partition, or NULL. An entry
  * that reports damage applies to the rest of its partition, so it is never skipped. */
 static const struct wire_list_entry *source_peek(struct changes_source *source,
                                                  struct position position)
@@ -224,7 +224,7 @@ static int source_final_error(struct client *client, const struct changes_source
 
 /* --- The quorum of a partition ---------------------------------------------------------------- */
 
-/* Finds the sources at the listing's position, and requests the pages that they lack. */
+/* Fills `replicas` for the partition being listed, and requests their next pages if needed. */
 static void replicas_gather(struct client *client, struct changes *changes,
                             struct replicas *replicas, struct kho_now now)
 {
@@ -276,7 +276,7 @@ static uint64_t replicas_fence(const struct replicas *replicas)
     return best;
 }
 
-/* Returns true if a quorum with this fence should still wait for the other replicas. */
+/* A quorum has responded and reached `fence`. Returns true to wait for the other replicas too. */
 static bool replicas_await_others(struct changes *changes, const struct replicas *replicas,
                                   uint64_t fence, struct kho_now now)
 {
@@ -322,8 +322,8 @@ static bool batch_full(const struct changes_batch *batch)
     return batch->count == batch->count_max || batch->bytes >= batch->bytes_max;
 }
 
-/* Adds the key of `highest` to the batch, by merging the replicas' entries for that key. `heads`
- * has each replica's next entry, or NULL. */
+/* Adds one key to the batch. `highest` is the entry with that key's highest version. `heads` has
+ * each replica's next entry, or NULL; those with the same key are merged into the result. */
 static void merge_key(const struct client *client, const struct replicas *replicas,
                       const struct wire_list_entry *const *heads,
                       const struct wire_list_entry *highest, struct changes_batch *batch)
@@ -343,10 +343,10 @@ static void merge_key(const struct client *client, const struct replicas *replic
     }
     change.chosen = placements_have_quorum(replicas->placements, have, replicas->quorum) ||
                     KHO_MUTATION(feed_settles);
-    /* Skip a tombstone at or below the purge watermark, which only a feed's first round lists.
-     * Settling it would undo its purge, and the consumer has no record to delete. But keep it if it
-     * may hide a value: a replica has listed an older version, or the tombstone is not chosen and
-     * some replica has not responded. */
+    /* Skip a tombstone that is old enough to be purged; only a feed's first round lists those.
+     * Writing it to all replicas would undo its purge, and the consumer has nothing to delete. But
+     * keep it if it may hide a value: if a replica has listed an older version, or if no quorum has
+     * the tombstone and some replica has not responded. */
     bool all_listed = replicas->listed == placements_all(replicas->placements);
     if (highest->state == WIRE_TOMBSTONE && highest->version.counter <= client->map.watermark &&
         !older && (change.chosen || all_listed))
@@ -355,8 +355,7 @@ static void merge_key(const struct client *client, const struct replicas *replic
     batch->bytes += change.size;
 }
 
-/* Returns true if the entry has a lower fingerprint than `other`, or the same and a higher version.
- */
+/* Orders entries by ascending fingerprint, and then by descending version. */
 static bool entry_precedes(const struct wire_list_entry *entry, const struct wire_list_entry *other)
 {
     int order = key_fingerprint_compare(entry->fingerprint, other->fingerprint);
@@ -402,7 +401,7 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
         if (changes->sources[i].state == SOURCE_IDLE)
             source_request(client, changes, &changes->sources[i], now);
     while (!changes_finished(changes)) {
-        /* Request pages before checking for a full batch, so they arrive while it is being read. */
+        /* Request first, even if the batch is full, so that responses arrive while it is used. */
         replicas_gather(client, changes, &replicas, now);
         if (batch_full(batch))
             break;

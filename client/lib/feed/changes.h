@@ -1,5 +1,5 @@
-/* changes.h: raises the fence on all shards, and merges their lists of changed keys into one, in
- * the order of partition and fingerprint (R9).
+/* changes.h: lists the changed keys of all shards, merged in the order of partition and
+ * fingerprint. Each shard also raises its fence, below which it refuses new writes (R9).
  *
  * A listing belongs to one map. It runs in no callback of its own: the owner pulls from it, and is
  * woken when a response has arrived. */
@@ -14,7 +14,7 @@ struct change {
     struct version version; /* the key's highest version that any replica has listed */
     uint32_t size;          /* an upper bound on the record's header and value */
     replica_mask_t holders; /* the replicas that have this version and its value */
-    bool chosen;            /* a get could return this version (R8) */
+    bool chosen;            /* a quorum has this version, so a get could return it (R8) */
 };
 
 /* What a listing asks for. */
@@ -29,12 +29,13 @@ struct changes_query {
 struct changes_source;
 
 struct changes {
-    /* Runs on a response, and must only schedule a pull. The owner sets it in a zeroed struct. */
+    /* Called when a response arrives. It must only schedule a call of changes_pull(). The owner
+     * zeroes the struct and sets this member. */
     void (*wake)(struct client *client, struct changes *changes, struct kho_now now);
 
     struct changes_query query;
     struct position position; /* all changes before it have been pulled */
-    uint64_t fence;           /* a quorum has this fence, for every key before `position` */
+    uint64_t fence;           /* for all keys before `position`, a quorum has reached this fence */
     uint64_t due_ns;          /* if changes_pull() must wait: the latest time to call it again */
 
     /* Private state. */
@@ -65,7 +66,7 @@ struct changes_batch {
 
 /* Appends changes to the batch until it is full, the listing is finished, or a response is needed.
  * Returns 0, or the reason why the next partition has no quorum: KHO_EUNAVAILABLE, KHO_EUNKNOWN
- * (damage markers), a node's permanent refusal, or -ENOMEM. The batch is valid in either case. */
+ * (replicas are damaged), a node's permanent error, or -ENOMEM. The batch is always valid. */
 int changes_pull(struct client *client, struct changes *changes, struct changes_batch *batch,
                  struct kho_now now);
 

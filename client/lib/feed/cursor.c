@@ -91,8 +91,8 @@ int cursor_check(const struct cursor *cursor, const struct map *map,
     if (cursor->cluster_tag != cluster_tag(map) || cursor->collection != collection->id ||
         cursor->epoch < collection->loss_epoch || cursor->position.partition >= map->partitions)
         return KHO_ECURSOR;
-    /* The consumer needs every tombstone above `oldest`. In the first round it has no older
-     * records, so it needs only those of the keys that this round has delivered. */
+    /* The consumer needs every tombstone above `oldest`, so none of them may have been purged. In
+     * the first round, it needs only the deletes of the keys that this round has delivered. */
     uint64_t oldest = cursor->after != 0 ? cursor->after : cursor->fence;
     return oldest >= map->watermark || KHO_MUTATION(feed_expires) ? 0 : KHO_ECURSOR;
 }

@@ -11,13 +11,13 @@
 struct cursor {
     /* Every version whose counter is at or below `after` has been delivered. This is T in R9. */
     uint64_t after;
-    /* During a round, the keys before `position` have been delivered up to the counter `fence`.
-     * Between rounds, both are zero. */
+    /* A round is one pass over all keys. During a round, the changes of the keys before `position`
+     * have been delivered up to the version counter `fence`. Between rounds, both are zero. */
     struct position position;
     uint64_t fence;
-    bool from_now; /* the first round only raises the fence */
+    bool from_now; /* the first round delivers nothing, so that only later changes follow */
     uint16_t part, parts;
-    /* These are zero until the first page binds the cursor to a collection. */
+    /* These are zero until the first page of changes has been delivered. */
     uint32_t collection;
     uint32_t cluster_tag;
     uint32_t epoch; /* the map's epoch when the latest page was delivered */
@@ -45,8 +45,8 @@ int cursor_check(const struct cursor *cursor, const struct map *map,
  * the partition *ret_partition_to. */
 void cursor_range(const struct cursor *cursor, uint32_t partitions, struct position *ret_from,
                   uint32_t *ret_partition_to);
-/* Records that all keys before `position` have been delivered up to `fence`, under `map`. Returns
- * true if that ends the round. */
+/* Records that the changes of all keys before `position` have been delivered, up to the version
+ * counter `fence`. Returns true if `position` is past the last key, which ends the round. */
 bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,
                     struct position position, uint64_t fence);
 

@@ -1,5 +1,5 @@
-/* delivered.h: the versions above the fence that a feed has delivered. The next round lists them
- * again, and skips those that it finds here.
+/* delivered.h: remembers the versions that a feed has delivered but that its cursor has not yet
+ * passed. The next round (pass over the keys) lists them again, and skips those found here.
  *
  * A round passes the keys in order, so two sorted arrays are enough: the previous round's is
  * searched, and the current round's is appended to. If an array is full or cannot grow, a version
@@ -10,7 +10,7 @@
 #include "client/lib/reconcile/list_merge.h"
 
 /* The most versions that are remembered per round (5 MiB). At half a million writes per second,
- * that is enough for the writes during KHO_FEED_LAG_MS and one round. */
+ * that covers the duration of one round plus KHO_FEED_LAG_MS. */
 #define DELIVERED_MAX (1u << 17)
 
 struct delivered_version {

@@ -16,7 +16,7 @@
 #include "client/lib/rpc/clock_skew.h"
 
 #define FEED_ROUND_NS   (50 * CLIENT_MS_NS)    /* interval between the starts of two rounds */
-#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often a call checks if a map refresh ended */
+#define FEED_REFRESH_NS (10 * CLIENT_MS_NS)    /* how often to check for a refreshed map */
 #define FEED_RELAY_NS   (10000 * CLIENT_MS_NS) /* how often the logical clocks are relayed (R15) */
 
 enum feed_phase { FEED_IDLE, FEED_CLOCKS, FEED_LISTING, FEED_READING };
@@ -67,15 +67,15 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     return 0;
 }
 
-/* Returns the time for a fence, or 0 if too few node clocks are known. One fast clock must not set
- * the time: its node would accept the fence, and writers would then need ballots above it. */
+/* Returns the nodes' time, from which a feed derives its fence, or 0 if too few clocks are known.
+ * One fast clock must not decide it: writers would then need versions above that future time. */
 static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
 {
     return skew_confirmed_time(client, skew_cautious_time(client, quorum_of(replicas), now), now);
 }
 
-/* Relays the logical clocks periodically. Without that, the fence would stay below all new versions
- * after a clock fault, and each round would list them again. Returns 0 or -ENOMEM. */
+/* Periodically passes the shards' logical clocks on to each other. Otherwise, after a clock fault,
+ * the cursor would stay behind, and each round would list the same keys. Returns 0 or -ENOMEM. */
 static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint64_t wall_ms,
                              struct kho_now now)
 {
@@ -147,7 +147,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
         return STEP_PAGE;
     feed->clocks_known = true;
     feed->phase = FEED_IDLE;
-    /* The responses normally supply the node clocks. If they have, list again without a pause. */
+    /* The responses normally report the nodes' clocks. If so, start the real listing at once. */
     if (feed_node_time(client, feed->changes.query.replicas, now) != 0)
         feed->start_ns = now.mono_ns;
     return STEP_CONTINUE;
@@ -174,7 +174,7 @@ static int feed_read(struct client *client, struct kho_feed *feed, struct kho_no
     return STEP_CONTINUE;
 }
 
-/* Does the work of the current phase. After STEP_WAIT, it must run again at *ret_due_ns. */
+/* Runs the current phase. If it returns STEP_WAIT, call it again by *ret_due_ns. */
 static int feed_step(struct client *client, struct kho_feed *feed, struct kho_now now,
                      uint64_t *ret_due_ns)
 {
@@ -194,7 +194,7 @@ static int feed_step(struct client *client, struct kho_feed *feed, struct kho_no
 
 /* --- Ending a page ---------------------------------------------------------------------------- */
 
-/* Returns the complete changes of the page, and moves the cursor past them. */
+/* Ends the call with the changes that have been read, and moves the cursor past them. */
 static void feed_deliver(struct client *client, struct kho_feed *feed, struct kho_now now)
 {
     struct feed_call *call = feed->call;
@@ -357,7 +357,7 @@ static void feed_free(struct client *client, struct kho_feed *feed)
 void client_feed_close(struct client *client, struct kho_feed *feed, struct kho_now now)
 {
     call_cancel(client, feed->last_call, now);
-    /* A page that has ended but is not yet delivered is cancelled too. If it succeeded, its
+    /* Also cancel a call that has ended but whose callback has not run yet. After a success, that
      * callback would request the next page of the closed feed. */
     struct client_done *done = call_undelivered(client, feed->last_call);
     if (done != NULL) {

@@ -17,10 +17,10 @@
 #define PAGE_STALL_MAX_NS (30000 * CLIENT_MS_NS)
 
 enum {
-    PAGE_RECENT_MS = 10 * 60 * 1000, /* younger records are assumed to be in write order */
+    PAGE_RECENT_MS = 10 * 60 * 1000, /* younger records are assumed to be stored in time order */
     PAGE_PERIOD_MS = 32,   /* recent records written in one such period are read from one node */
     PAGE_FETCHES_MAX = 32, /* READ requests in flight */
-    PAGE_SETTLE_MAX = 256, /* keys that are settled together */
+    PAGE_SETTLE_MAX = 256, /* keys per batch of quorum reads */
     PAGE_CHUNK_BYTES = 64 << 10
 };
 
@@ -28,7 +28,7 @@ enum entry_state {
     ENTRY_UNREAD,
     ENTRY_QUEUED, /* a replica is selected, but the read is not sent yet */
     ENTRY_FETCHING,
-    ENTRY_UNSETTLED, /* the result has only the key */
+    ENTRY_UNSETTLED, /* only the key is known; a quorum read must follow */
     ENTRY_READ,
     ENTRY_SKIPPED, /* complete, without a result */
     ENTRY_FAILED
@@ -73,7 +73,7 @@ static void entry_fail(struct page_entry *entry, int error)
     entry->error = error;
 }
 
-/* Stores only the key of a record that may not be the final result, so that it can be settled. */
+/* Stores only the record's key, for a later quorum read, because the record may be outdated. */
 static void page_store_key(struct client *client, struct page *page, uint32_t index,
                            const struct record *record)
 {
@@ -88,7 +88,7 @@ static void page_store_key(struct client *client, struct page *page, uint32_t in
     page->entries[index].state = ENTRY_UNSETTLED;
 }
 
-/* Makes a chosen record the result of a change. */
+/* Stores `record`, whose version a quorum has, as the result of the change at `index`. */
 static void page_store_record(struct client *client, struct page *page, uint32_t index,
                               const struct record *record)
 {
@@ -96,7 +96,7 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
     struct version origin = record_origin(record);
     bool deleted = record_is_tombstone(record);
     page->changes[index].version = record->version;
-    /* A tombstone without an origin only states that the key had no record (R8). */
+    /* A zero origin marks a tombstone that was written for an absent key, not by a delete (R8). */
     if (version_is_zero(origin)) {
         entry->state = ENTRY_SKIPPED;
         return;
@@ -144,11 +144,11 @@ const struct kho_result *page_results(struct page *page, uint32_t complete, size
 
 /* --- Reading by fingerprint ------------------------------------------------------------------- */
 
-/* Returns the index in `nodes` of the replica that is preferred among equals. It spreads the load,
- * but reads the records of one block from one node, so that the other nodes need not load and cache
- * that block too. A block holds records that were written at the same time, until compaction
- * reclusters them by partition. For a recent record, the time therefore selects the node, by
- * rendezvous hashing, because each partition has its own list of nodes. */
+/* Returns the index in `nodes` of the replica to read from if several are equally good. The choice
+ * spreads the load, but sends all reads of one disk block to one node, so only that node loads it.
+ * A block holds records written at the same time, until compaction sorts them by partition. The
+ * partition therefore selects the node for an old record, and the write time for a recent one. The
+ * latter uses rendezvous hashing, because each partition has its own list of nodes. */
 static uint32_t preferred_replica(const struct change *change, const uint16_t *nodes,
                                   uint32_t count, struct kho_now now)
 {
@@ -165,9 +165,9 @@ static uint32_t preferred_replica(const struct change *change, const uint16_t *n
     return best;
 }
 
-/* Chooses the replica that a change is read from next, or fails the change if none is left. The
- * holders come first, and among them those in the client's zone. Any other replica can still supply
- * the key. */
+/* Chooses the next replica to read a change from, or fails the change if none is left. Replicas
+ * that have the listed version come first, preferably in the client's zone. The others can still
+ * supply the key. */
 static void entry_choose(const struct client *client, const struct page *page, uint32_t index,
                          struct kho_now now)
 {
@@ -237,7 +237,7 @@ static void page_fetch_ended(struct client *client, struct fetch *fetch, int sta
     page->wake(client, page, now);
 }
 
-/* Requests the queued entries that have the same shard as entry `first`, from that one on. */
+/* Sends one read for entry `first` and for the later queued entries that go to the same shard. */
 static void page_fetch(struct client *client, struct page *page, struct fetch *fetch,
                        uint32_t first, struct kho_now now)
 {
@@ -302,8 +302,8 @@ static void page_settled(struct client *client, struct settle *settle, struct kh
     page->wake(client, page, now);
 }
 
-/* Starts to settle the next keys. Does nothing if an earlier change has failed, or if the page is
- * already full because values have grown since they were listed. */
+/* Starts quorum reads for the next keys that need them. Does nothing if an earlier change has
+ * failed, or if the page is already full because values have grown since they were listed. */
 static void page_settle(struct client *client, struct page *page, struct kho_now now)
 {
     int error = 0;

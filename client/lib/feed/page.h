@@ -1,5 +1,5 @@
-/* page.h: reads the records of listed changes, until each is chosen and at least as new as the
- * version that was listed (R9). */
+/* page.h: reads the records for one page of a feed's changes. Each result is a version that a
+ * quorum has, and is at least as new as the version that was listed (R9). */
 #ifndef KHO_CLIENT_LIB_FEED_PAGE_H
 #define KHO_CLIENT_LIB_FEED_PAGE_H
 
@@ -33,20 +33,20 @@ struct page {
     uint32_t fetch_count;
     struct settle settle;
     bool settling;
-    uint32_t settle_first; /* index of the first entry that is being settled */
+    uint32_t settle_first; /* index of the first entry whose key is in `settle` */
 };
 
-/* Begins a page for at least one change of `query`, except those found in `delivered`. `changes` is
- * borrowed until page_stop(), and the version of each is raised to the one that is read. Returns 0
- * or -ENOMEM. */
+/* Starts to read the records of `count` changes (at least one), skipping those in `delivered`.
+ * `changes` is borrowed until page_stop(), and each one's version is updated to the version that is
+ * read. Returns 0 or -ENOMEM. */
 int page_start(struct client *client, struct page *page, const struct changes_query *query,
                struct change *changes, uint32_t count, const struct delivered *delivered);
-/* Sends the reads that are due, under the map of the listing. Returns true when nothing is left to
- * wait for. */
+/* Sends the reads that are due. The map must not have changed since the changes were listed.
+ * Returns true when nothing is left to wait for. */
 bool page_run(struct client *client, struct page *page, struct kho_now now);
-/* Returns how many of the first changes are complete. If that is not all, *ret_error says why the
- * next one is not: an error of a get, -EAGAIN if it should be listed again, or KHO_EDEADLINE if it
- * is still being read. */
+/* Returns the number of changes at the start of the page that have been read. If others remain,
+ * *ret_error describes the next one: an error of a get, -EAGAIN if it should be listed again, or
+ * KHO_EDEADLINE if it is still being read. */
 uint32_t page_complete(const struct page *page, int *ret_error);
 /* Returns the results of the first `complete` changes, which live until page_fini(). Call it once,
  * after page_stop(). */
