@@ -29,9 +29,9 @@ struct digest_set_node {
     uint8_t *damaged; /* bitmap of the partitions that have a damage marker */
 };
 
-/* Called once when all requests have ended, unless the digest set was stopped. `status` is 0 (each
- * node then has its own status), KHO_EEPOCHOLD, -ENOMEM, or KHO_EDENIED if no node has served it.
- */
+/* Called once when all requests have ended, unless the digest set was stopped. `status` is 0 (see
+ * each node's own status), KHO_EEPOCHOLD, -ENOMEM, or KHO_EDENIED if access was denied and no node
+ * sent digests. */
 typedef void (*digest_set_end_fn)(struct client *client, struct digest_set *digest_set, int status,
                                   struct kho_now now);
 
@@ -63,7 +63,7 @@ void digest_set_stop(struct client *client, struct digest_set *digest_set);
 /* Returns the digest of a table on a node, or NULL if the node has no records in it. */
 const struct wire_digest_entry *digest_set_find(const struct digest_set *digest_set, uint32_t node,
                                                 uint32_t collection, uint32_t partition);
-/* Returns true if two digests stand for the same keys and versions. */
+/* Returns true if two digests summarise the same keys and versions. */
 static inline bool digests_equal(const struct wire_digest_entry *a,
                                  const struct wire_digest_entry *b)
 {

@@ -14,7 +14,7 @@ struct fence_shard {
     bool wanted;       /* the shard gets a request in the current round */
     bool responded;    /* the response to that request was valid */
     uint64_t reported; /* the shard's highest promise */
-    uint64_t counter;  /* the counter that the shard is asked to promise; 0 in the first round */
+    uint64_t counter;  /* the version counter for it to promise; 0 in the first round */
     uint8_t body[WIRE_FENCE_BODY];
 };
 
@@ -62,7 +62,7 @@ static void fence_request_ended(struct client *client, struct request *request, 
     fence->end(client, fence, rc, now);
 }
 
-/* Marks the shards that get a request in the current round because of this partition. */
+/* Selects which of this partition's shards get a request in the current round. */
 static void fence_plan_partition(const struct client *client, struct fence *fence,
                                  uint32_t partition)
 {

@@ -1,5 +1,6 @@
-/* fence.h: passes the promises of a partition's replicas on to some of them, the targets (R8). A
- * replica that is new, or has lost its data, must refuse every ballot that the others refuse. */
+/* fence.h: copies promises between the replicas of a partition (R8). A promise makes a replica
+ * refuse writes below some version. A target, which is a replica that is new or has lost its data,
+ * must refuse every write that the others refuse. */
 #ifndef KHO_CLIENT_LIB_RECONCILE_FENCE_H
 #define KHO_CLIENT_LIB_RECONCILE_FENCE_H
 
@@ -9,7 +10,7 @@
 struct fence;
 struct fence_shard;
 
-/* Returns the targets among a partition's replicas, which are `nodes` in `placements`. */
+/* Returns a mask of the replicas in `nodes` that must receive the promises of the others. */
 typedef replica_mask_t (*fence_targets_fn)(const struct fence *fence, uint32_t partition,
                                            const uint16_t *nodes, struct placements placements);
 /* Called once when all requests have ended, unless the fence was stopped. `status` is 0 (each node
@@ -20,9 +21,9 @@ typedef void (*fence_end_fn)(struct client *client, struct fence *fence, int sta
 struct fence {
     /* The owner zeroes the struct and sets these fields. */
     fence_targets_fn targets;
-    /* Per node, in map order, and borrowed. A node whose status is not 0 gets no request, and a
-     * node that fails gets the error as its status. The targets of a partition have the promises of
-     * all its replicas whose status is still 0 at the end. */
+    /* One status per node, in map order; borrowed. A node whose status is not 0 gets no request,
+     * and a node that fails gets its error here. At the end, each target has received the promises
+     * of all other replicas whose status is still 0. */
     int *statuses;
     uint64_t timeout_ns; /* timeout of each request */
     fence_end_fn end;
@@ -34,8 +35,8 @@ struct fence {
     bool raising;
 };
 
-/* Starts the requests. Returns 1, 0 if there is nothing to do, or -ENOMEM. Only after 1 is `end`
- * called. */
+/* Starts the requests. Returns 1 if `end` will be called later, 0 if there is nothing to do, or
+ * -ENOMEM. */
 int fence_start(struct client *client, struct fence *fence, struct kho_now now);
 /* Cancels the requests in flight and frees their memory. A zeroed struct is allowed. */
 void fence_stop(struct client *client, struct fence *fence);

@@ -412,7 +412,7 @@ static void merge_frame(struct client *client, struct request *request,
         merge_fail(client, replica, rc, now);
 }
 
-/* Returns true if the response's `next` position is after both its start and its last entry. */
+/* Returns true if the replica's `next` position is after merge->from and after its last entry. */
 static bool merge_progressed(const struct merge *merge, const struct merge_replica *replica)
 {
     if (position_compare(replica->next, merge->from) <= 0 ||

@@ -76,10 +76,10 @@ struct merge {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not queried */
-    /* The number of votes (R3) needed in each placement: Q for a listing, and 0 for a repair. The
-     * merge first queries this many replicas, or all of them during a rebalance, and queries
-     * another when one fails. If it is 0, the merge queries all replicas, waits for all, and fails
-     * only if memory runs out. */
+    /* The number of valid responses (votes, R3) needed in each placement. A listing sets it to the
+     * quorum. The merge then queries this many replicas (all during a rebalance), and another one
+     * whenever one fails. A repair sets it to 0. The merge then queries all replicas, waits for
+     * all, and fails only if memory runs out. */
     uint8_t votes_needed;
     /* If set, one replica sends its records along with its index entries. That is the first replica
      * queried, or replica `source` if `votes_needed` is 0. */
@@ -99,7 +99,7 @@ struct merge {
     /* Where the next page begins; its partition is partition_to if nothing is left. */
     struct position next;
     replica_mask_t responded; /* replicas whose responses were merged */
-    /* Merged replicas that are suspect: the end of their log is doubtful (R3). */
+    /* The merged replicas that may have lost the end of their log (R3). */
     replica_mask_t suspects;
     replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
 

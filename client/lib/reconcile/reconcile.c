@@ -33,7 +33,7 @@
 
 /* For each phase, a bit mask of the phases that may follow it. */
 static const uint8_t reconcile_transitions[] = {
-    /* IDLE follows IDLE if a window needs no work. */
+    /* The phase stays IDLE if a batch of keys needs no work. */
     [RECONCILE_IDLE] = 1u << RECONCILE_PROBE | 1u << RECONCILE_READ | 1u << RECONCILE_IDLE,
     [RECONCILE_PROBE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
     [RECONCILE_READ] = 1u << RECONCILE_SETTLE | 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
@@ -121,8 +121,7 @@ void reconcile_finish(struct client *client, struct reconcile *reconcile,
 }
 
 /* Returns the status of a key whose value no responding replica can supply. The value counts as
- * lost (KHO_EDAMAGED) only if all replicas have responded. Otherwise a missing one may still have
- * it. */
+ * lost (KHO_EDAMAGED) only if all replicas have responded, since an absent one may have it. */
 static int reconcile_no_source_status(const struct reconcile *reconcile,
                                       const struct reconcile_slot *slot)
 {
@@ -164,8 +163,8 @@ static void reconcile_classify(const struct reconcile *reconcile, struct reconci
             entry->have |= replica_bit(k);
             slot->sources |= replica_bit(k);
         } else if (same && reconcile->votes_needed > 0) {
-            /* The replica has the version but has lost the value. It still votes with that version
-             * (R2), so it counts towards a listing's quorum. A later repair restores the value. */
+            /* The replica has the version but has lost the value. It still counts towards a
+             * listing's quorum for that version (R2). A later repair restores the value. */
             entry->have |= replica_bit(k);
         } else {
             slot->targets |= replica_bit(k);
@@ -186,8 +185,8 @@ void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_s
     }
 }
 
-/* A damaged replica answers a probe with "unknown", but still lists the versions that it has. It
- * may hold the only copy, so a repair uses the listed version instead. */
+/* A damaged replica reports "unknown" when it is asked about one key, but still lists the versions
+ * that it has. It may hold the only copy, so a repair uses the listed version instead. */
 static void reconcile_use_listed(const struct reconcile *reconcile, struct reconcile_slot *slot)
 {
     for (uint32_t k = 0; reconcile->votes_needed == 0 && k < reconcile->replicas; k++)
@@ -417,9 +416,9 @@ static int reconcile_probe(struct client *client, struct reconcile *reconcile, s
 
 /* --- Windows ---------------------------------------------------------------------------------- */
 
-/* Handles a key whose value no source could supply. A listing may not have waited for every
- * replica's probe, and another replica may have the value. In that case the key is probed again, on
- * all replicas. Otherwise it fails. */
+/* Handles a key whose value could not be read from any replica known to have it. If some replica's
+ * version was not awaited, that replica may have the value, so all replicas are asked again.
+ * Otherwise the key fails. */
 static void reconcile_sources_exhausted(struct client *client, struct reconcile *reconcile,
                                         struct reconcile_slot *slot)
 {
@@ -432,8 +431,8 @@ static void reconcile_sources_exhausted(struct client *client, struct reconcile 
     reconcile_finish(client, reconcile, slot, reconcile_no_source_status(reconcile, slot));
 }
 
-/* Finishes the keys that cannot make progress. Returns true if the window has unfinished keys, and
- * sets *ret_probe if some need a probe. */
+/* Gives an error to the keys that cannot make progress. Returns true if the current batch still has
+ * unfinished keys, and sets *ret_probe if their versions must be queried. */
 static bool reconcile_finish_stuck_keys(struct client *client, struct reconcile *reconcile,
                                         bool *ret_probe)
 {
@@ -453,9 +452,9 @@ static bool reconcile_finish_stuck_keys(struct client *client, struct reconcile 
     return unfinished;
 }
 
-/* Fills in the key's probe results from what the owner has already listed, so that no PROBE is
- * needed. If that listing included a valid record, no READ is needed either. Returns false if the
- * key must be probed after all, for example because it is a tombstone or a purge generation is
+/* Fills in the replicas' versions of a key from the caller's earlier listing, so that no PROBE is
+ * needed. If that listing included a valid record, no READ is needed either. Returns false if a
+ * PROBE is still needed, for example for a tombstone, or if a replica's purge generation is
  * unknown. */
 static bool reconcile_from_listing(struct client *client, struct reconcile *reconcile,
                                    struct reconcile_slot *slot)
@@ -555,8 +554,8 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
     reconcile->settle_error = 0;
     reconcile->copied = reconcile->copied_bytes = 0;
     reconcile->first = reconcile->window_size = 0;
-    /* The first run starts with 16 keys per read. Later runs keep the number that the previous run
-     * derived from the record sizes. */
+    /* Start with 16 keys per read. If the struct is reused, keep the number that was derived from
+     * the earlier record sizes. */
     if (reconcile->keys_per_read == 0)
         reconcile->keys_per_read = 16;
     reconcile->buffered_bytes = 0;

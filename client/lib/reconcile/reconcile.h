@@ -21,8 +21,7 @@
  * frame size. They are small, so that other requests are not delayed for long. */
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
 #define RECONCILE_THROTTLED_FRAME (32u << 10)
-/* Maximum number of times that a key is probed if its purge generation or version keeps changing.
- */
+/* How often a key's version is queried at most, if it changes or a purge runs in between. */
 #define RECONCILE_PROBES_MAX 4u
 
 struct reconcile;
@@ -88,12 +87,12 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* For a listing, this is Q: in each placement, Q replicas must vote and Q must have the
-     * version. It is 0 for a repair, which updates all responding replicas. */
+    /* For a listing, this is the quorum: in each placement, that many replicas must respond and
+     * have the version. It is 0 for a repair, which updates all responding replicas. */
     uint8_t votes_needed;
     bool headers_only; /* the owner does not need the values; only for a listing */
-    /* An admin has accepted a loss of data, so the newest version is copied even if it is not
-     * chosen; only for a repair. */
+    /* Only for a repair: an admin has accepted a loss of data, so the newest version is copied even
+     * if no quorum has it. */
     bool loss_accepted;
     /* NULL, or the replicas' purge watermarks and purge generations, which the owner queried before
      * it listed the entries. They allow the PROBE phase to be skipped. */
@@ -115,20 +114,20 @@ struct reconcile {
     replica_mask_t failed; /* replicas whose requests failed; each has its own `status` */
     uint64_t copied;
     uint64_t copied_bytes;
-    int settle_error; /* the first error with which settling a key failed, or 0 */
+    int settle_error; /* the first error of a quorum read (settle.h), or 0 */
 
     /* Private state. */
     enum reconcile_phase phase;
-    /* The number of old replicas that must have a version before it is delivered or copied. It is
-     * Q, or 0 if a loss is accepted. */
+    /* How many replicas must have a version before it is delivered or copied: a quorum, or 0 if a
+     * loss is accepted. During a rebalance, only the old replicas count. */
     uint8_t chosen_quorum;
-    bool restricted; /* a key that needs a copy is settled instead */
+    bool restricted; /* the client may not copy records, so it uses settle.h instead (R11) */
     struct settle settle;
-    uint64_t settle_epoch; /* the epoch in which the settle began */
+    uint64_t settle_epoch; /* the epoch in which `settle` was started */
     struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];
-    struct reconcile_slot *slots; /* one per entry of the window */
+    struct reconcile_slot *slots; /* one per entry of the batch in progress */
     uint32_t first,
-        window_size;        /* the current window covers `window_size` entries from index `first` */
+        window_size;        /* that batch (the window) has this many entries, from `first` on */
     uint32_t keys_per_read; /* maximum number of keys per read */
     bool await_all_probes;  /* probes wait for all replicas, not just for a quorum */
     /* Paused by the throttle; nothing is in flight until reconcile_resume(). */

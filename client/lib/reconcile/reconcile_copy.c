@@ -96,8 +96,7 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
     struct reconcile_slot *slot = &reconcile->slots[tag];
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     if (status != 0 || record == NULL || version_compare(record->version, entry->version) < 0) {
-        /* This source returned an error, no record or an older version, so the next source is
-         * tried. */
+        /* This replica returned an error, no record or an older version, so try the next one. */
         slot->sources &= (replica_mask_t)~replica_bit(k);
         return;
     }
@@ -125,8 +124,8 @@ static void reconcile_fetch_ended(struct client *client, struct fetch *fetch, in
     reconcile_end_read_if_done(client, reconcile, now);
 }
 
-/* Fills `keys` with the keys to read from replica `k`: those for which it is the remaining source
- * with the lowest index. Returns their number. */
+/* Fills `keys` with the keys to read from replica `k`, and returns their number. Each key is read
+ * from the first replica that has its newest value and has not failed. */
 static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t k,
                                     struct fetch_key *keys)
 {
@@ -183,8 +182,7 @@ void reconcile_read(struct client *client, struct reconcile *reconcile, struct k
             return;
         }
     }
-    /* If no read was started, because the listing included all records, this begins WRITE at
-     * once. */
+    /* If the listing included all records, no read was started, and WRITE begins at once. */
     reconcile_end_read_if_done(client, reconcile, now);
 }
 

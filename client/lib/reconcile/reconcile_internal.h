@@ -5,7 +5,7 @@
 
 #include "client/lib/reconcile/reconcile.h"
 
-/* The state of one key of the current window. */
+/* The state of one key in the batch that is being reconciled. */
 struct reconcile_slot {
     bool finished;
     bool needs_probe;      /* the key needs a probe, or another one */
@@ -15,15 +15,15 @@ struct reconcile_slot {
     replica_mask_t sources;
     replica_mask_t targets; /* replicas that need a copy */
     const uint8_t *bytes;   /* the encoded record, while it waits to be copied */
-    uint32_t len;           /* the size of that record, or of the one that is being settled */
+    uint32_t len;           /* its size, or the size of the record that `settle` reads */
     /* Equals `bytes` if the slot must free the record; NULL if the record is borrowed. */
     uint8_t *owned_bytes;
-    /* The version may be neither delivered nor copied. The record is read only for its key, with
-     * which the key is then settled. */
+    /* The version may be neither delivered nor copied. The record is read only to learn its key,
+     * which is then read from a quorum (settle.h). */
     bool must_settle;
     /* In a repair, the version that a replica must reach to be complete. */
     struct version at_least;
-    uint8_t *key; /* owned; NULL unless the key waits to be settled */
+    uint8_t *key; /* owned; NULL unless the key waits for that quorum read */
     uint16_t key_len;
     int refusal; /* the first error with which a copy was refused */
     /* The entry's `have`, `version` and `state` as the owner listed them, before any probe. */
@@ -48,14 +48,14 @@ static inline struct reconcile_entry *reconcile_entry_of(const struct reconcile 
     return &reconcile->entries[reconcile->first + (uint32_t)(slot - reconcile->slots)];
 }
 
-/* Returns true if a version that these replicas have may be copied (R8). */
+/* Returns true if `holders` is a quorum, so that a version which they have may be copied (R8). */
 static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replica_mask_t holders)
 {
     return replica_mask_has_at_least(holders & reconcile->placements.previous,
                                      reconcile->chosen_quorum) ||
            KHO_MUTATION(repair_copies_unchosen);
 }
-/* Marks the key to be settled if it needs a copy that the client may not send (R11). */
+/* If the key needs a copy that this client may not send, selects a quorum read instead (R11). */
 static inline void reconcile_restrict(const struct reconcile *reconcile,
                                       struct reconcile_slot *slot)
 {
@@ -82,8 +82,8 @@ bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile
  * version or its absence (R3). Otherwise returns KHO_EUNKNOWN or KHO_EUNAVAILABLE. */
 int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot,
                           uint32_t quorum);
-/* Delivers a record to the owner. Then buffers it if it has targets, and otherwise finishes the
- * key. Returns false if memory runs out. */
+/* Delivers a record to the owner. Then buffers it if some replica needs a copy, and otherwise
+ * finishes the key. Returns false if memory runs out. */
 bool reconcile_use_record(struct client *client, struct reconcile *reconcile,
                           struct reconcile_slot *slot, const struct record *record,
                           struct kho_now now);
@@ -99,7 +99,7 @@ void reconcile_finish(struct client *client, struct reconcile *reconcile,
 void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_slot *slot);
 /* Sets the deadline for a new round of requests, if each request has its own timeout. */
 void reconcile_renew_deadline(struct reconcile *reconcile, struct kho_now now);
-/* Starts the next phase or window after a phase has ended, or ends the reconciliation. */
+/* After a phase has ended, starts the next phase or batch of keys, or ends the reconciliation. */
 void reconcile_next(struct client *client, struct reconcile *reconcile, struct kho_now now);
 
 #endif

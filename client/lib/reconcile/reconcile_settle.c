@@ -12,15 +12,15 @@
  *
  * The listing of a restricted client uses the same steps for a key that needs a copy (R11).
  *
- * A key fails if too few replicas can vote, or with the error of its settle. If the map changes
- * during a settle, the reconciliation ends with KHO_EEPOCHOLD. */
+ * A key fails if too few replicas can vote, or if settling it fails. If the map changes while keys
+ * are being settled, the reconciliation ends with KHO_EEPOCHOLD. */
 #include "client/lib/reconcile/reconcile_settle.h"
 
 #include "client/lib/reconcile/reconcile_internal.h"
 
 /* --- Deciding --------------------------------------------------------------------------------- */
 
-/* The replicas that responded to the probe, grouped by comparing their version with a given one. */
+/* The replicas that have responded, grouped by how their version compares with a given version. */
 struct holders {
     replica_mask_t same, newer;
     replica_mask_t purged;     /* they lack the key, and may have purged the given version */
@@ -57,13 +57,13 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     bool repairing = reconcile->votes_needed == 0;
-    /* Require the listed version, unless no replica had its value: it may be discarded by now. */
+    /* Require the version seen in the listing, unless its value was lost: it may be discarded. */
     if (repairing)
         slot->at_least = slot->listed != 0 ? slot->listed_version : entry->version;
     struct holders newest = holders_of(reconcile, slot, entry->version);
     struct holders listed = holders_of(reconcile, slot, slot->at_least);
     if (version_is_zero(entry->version)) {
-        /* Only a record contains the key's bytes, so without one the key cannot be settled. */
+        /* The key itself is stored only in a record, so without a record no get is possible. */
         bool absent =
             version_is_zero(slot->at_least) || reconcile_is_chosen(reconcile, listed.purged);
         entry->have = 0;
@@ -84,7 +84,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
     else if (votes_status != 0 && slot->sources != 0)
         reconcile_finish(client, reconcile, slot, votes_status);
     else
-        slot->must_settle = true; /* there is no source, so the read will fail */
+        slot->must_settle = true; /* if `sources` is empty, the read will fail */
     return true;
 }
 
@@ -98,7 +98,7 @@ bool reconcile_cas_buffer_key(struct client *client, struct reconcile *reconcile
         return false;
     memcpy(slot->key, record->key, record->key_len);
     slot->key_len = record->key_len;
-    /* The settle reads the value, so the whole record counts towards the memory limit. */
+    /* The quorum read fetches the value, so the whole record counts towards the memory limit. */
     slot->len = (uint32_t)record_size(record);
     reconcile->buffered_bytes += slot->len;
     reconcile->read_bytes += slot->len;
@@ -112,8 +112,8 @@ void reconcile_cas_stop(struct client *client, struct reconcile *reconcile)
     reconcile->settle.keys = NULL;
 }
 
-/* Finishes a settled key, or buffers its chosen record for a repair's copies. Returns false if
- * memory runs out. */
+/* Handles the result of one key's quorum read. Finishes the key, or buffers the record if a repair
+ * must copy it. Returns false if memory runs out. */
 static bool settled_key_use(struct client *client, struct reconcile *reconcile,
                             struct reconcile_slot *slot, const struct settle_key *settled,
                             struct kho_now now)

@@ -1,5 +1,5 @@
-/* settle.c: a settle (settle.h), which is an internal call of kv/ that reads each key with its
- * value as it is stored. The errors are those of a get. */
+/* settle.c: implements settle.h as an internal key-value call that reads each key's record without
+ * decompressing its value. The errors are those of a get. */
 #include "client/lib/reconcile/settle.h"
 
 #include "client/lib/kv/kv_call.h"

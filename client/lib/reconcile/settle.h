@@ -18,36 +18,36 @@ struct settle_key {
     /* The owner sets these members. The key is copied. */
     const uint8_t *key;
     uint16_t key_len;
-    struct version at_least; /* the result's ballot must not be lower */
+    struct version at_least; /* the lowest version that is acceptable as the result */
 
     /* The result: 0, or an error of a get other than KHO_ENOTFOUND. */
     int status;
-    /* The chosen record, which may be a tombstone, with its value as it is stored. The version is
-     * zero if the key has no record. It is borrowed for the duration of the `end` callback. */
+    /* The record that a quorum has, possibly a tombstone, with its value still compressed. Its
+     * version is zero if the key has no record. It is valid only during the `end` callback. */
     struct record record;
 };
 
 struct settle;
-/* Called once, inside a step but never within settle_start(), unless the settle was stopped. */
+/* Called once when all keys have a result, unless stopped. settle_start() itself never calls it. */
 typedef void (*settle_end_fn)(struct client *client, struct settle *settle, struct kho_now now);
 
 struct settle {
     /* The owner zeroes the struct and sets these members. */
     uint32_t collection;     /* the id of a collection in the current map */
-    struct settle_key *keys; /* keys of any partitions; borrowed until the settle ends */
+    struct settle_key *keys; /* keys of any partitions; borrowed until `end` runs */
     uint32_t count;
     uint64_t deadline_ns;
     settle_end_fn end;
     void *owner;
 
-    struct call *call; /* private; NULL unless the settle is running */
+    struct call *call; /* private; NULL unless the reads are in flight */
 };
 
-/* Starts to settle the keys. It continues if the map changes, works while the client is closing,
- * and counts neither towards inflight_bytes_max nor in the counters of gets. Returns 0, or -ENOMEM
- * with nothing in flight. */
+/* Starts to read the keys from a quorum. The reads continue if the map changes or the client is
+ * closing. They count neither towards inflight_bytes_max nor in the statistics of gets. Returns 0,
+ * or -ENOMEM with nothing in flight. */
 int settle_start(struct client *client, struct settle *settle, struct kho_now now);
-/* Abandons a settle without calling `end`. A zeroed or ended struct is allowed. */
+/* Abandons the reads without calling `end`. A zeroed or finished struct is allowed. */
 void settle_stop(struct client *client, struct settle *settle);
 
 #endif

@@ -19,7 +19,7 @@
 #define THROTTLE_NEAR_OVERLOAD_DIVISOR 16.0
 /* The rate never falls below this many bytes per second, unless `max_rate` is lower. */
 #define THROTTLE_RATE_MIN 1048576.0
-#define THROTTLE_BURST_NS 20000000ull /* the balance is at most the rate times this */
+#define THROTTLE_BURST_NS 20000000ull /* the longest idle time that earns credit */
 /* After this long without application traffic, the cluster counts as idle. */
 #define THROTTLE_QUIET_NS 1000000000ull
 
