@@ -172,8 +172,7 @@ static void unit_send_purge(struct client *client, struct purge_unit *unit, uint
 /* --- One partition ---------------------------------------------------------------------------- */
 
 /* Requests the tombstone counts of the next batch of collections. The SURVEY phase skips
- * collections whose digests show no records in this partition, but the PURGE phase checks them too.
- */
+ * collections that had no records in this partition, but the PURGE phase checks them too. */
 static void unit_request_counts(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     const struct repair *repair = unit->repair;
@@ -201,10 +200,10 @@ static void unit_request_counts(struct client *client, struct purge_unit *unit, 
     }
 }
 
-/* Runs when all replicas have reported their purge watermark and the counter up to which they could
- * purge. Chooses the lowest such counter for this purge, if it is above all watermarks. A replica
- * whose watermark is below another's has missed an earlier purge, so it is told now to purge up to
- * the highest watermark. */
+/* Runs when each replica has reported how far it has purged (its watermark), and how far it could.
+ * The lowest of the latter becomes the limit of this purge, if it is above all watermarks. A
+ * replica with a lower watermark than another has missed an earlier purge, so it is told now to
+ * purge up to the highest watermark. */
 static void unit_choose_counter(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->waiting == 0);
@@ -319,7 +318,7 @@ static int watermark_edit(struct client *client, struct map_update *change,
 {
     const struct repair *repair = change->owner;
     if (client->map.epoch != repair->purge_epoch)
-        return KHO_EEPOCHOLD; /* another admin may have raised a keep_deletes_s */
+        return KHO_EEPOCHOLD; /* another admin may have raised keep_deletes_s */
     parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
     return 0;
 }
@@ -364,7 +363,7 @@ static void purge_phase_done(struct client *client, struct repair *repair, struc
     repair_update_map(client, repair, watermark_edit, watermark_raised, now);
 }
 
-/* Assigns the next partitions to idle units. */
+/* Starts work on the next partitions, up to PURGE_UNITS at a time. */
 static void purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
 {
     struct repair_purge *purge = repair->purge;

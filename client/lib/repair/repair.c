@@ -251,8 +251,8 @@ bool repair_handle_interruption(struct client *client, struct repair *repair, in
     return true;
 }
 
-/* Returns a hash of the nodes and both placements. A proof that a partition's new replicas have all
- * its records (repair->moved) is valid only while this hash is unchanged. */
+/* Returns a hash of the nodes and of the old and new replicas of all partitions. The partitions in
+ * repair->moved are known to be fully copied only while this hash is unchanged. */
 static uint64_t repair_placement_hash(const struct client *client)
 {
     const struct map *map = &client->map;
@@ -348,7 +348,7 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
              repair->partitions != client->map.partitions)
         repair_restart(client, repair, now); /* another admin has also changed the map */
     else if (status != 0)
-        /* The epoch was not raised, so no marker can be cleared. Records can still be copied. */
+        /* Without a new epoch, no damage marker can be cleared. Records can still be copied. */
         repair_begin_work(client, repair, now);
     else {
         repair->epoch_raised = true;
@@ -395,7 +395,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
                    repair_discarded_count(repair) > repair->discarded_before ||
                    repair->result.markers_cleared > repair->cleared_before;
     bool work = repair->work_count > 0 || repair->damaged_partitions > 0 || repair->map_conflict;
-    /* With accept_loss, one extra pass finds the losses that the map must record first. */
+    /* With accept_loss, one extra pass is needed to find the losses and record them in the map. */
     uint32_t extra_passes = repair->backfill_count + repair->accept_loss;
     if (!work || !changed || repair->pass >= REPAIR_PASSES_MAX + extra_passes) {
         repair_conclude(client, repair, now);
@@ -430,7 +430,7 @@ static int repair_finish_edit(struct client *client, struct map_update *change,
 {
     struct repair *repair = change->owner;
     if (repair_placement_hash(client) != repair->placement_hash)
-        /* Another admin has changed the placement, so the proofs do not apply. */
+        /* Another admin has changed the placement, so the new replicas may lack records. */
         return KHO_EEPOCHOLD;
     parts->parts.previous = NULL;
     parts->parts.previous_count = 0;

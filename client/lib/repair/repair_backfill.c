@@ -54,8 +54,7 @@
 /* Reading pauses while more bytes than this are in flight to the target. */
 #define BACKFILL_IN_FLIGHT_BYTES (2u << 20)
 /* When throttled, pages and frames are smaller, so that other requests are not delayed for long.
- * The throttle is charged the bytes that the source scans, divided by
- * BACKFILL_SCAN_COST_DIVISOR. */
+ * The bytes that the source scans count towards the rate limit, divided by the constant below. */
 #define BACKFILL_THROTTLED_PAGE    (64u << 10)
 #define BACKFILL_THROTTLED_FRAME   (32u << 10)
 #define BACKFILL_SCAN_COST_DIVISOR 4u
@@ -76,7 +75,7 @@ struct backfill_stream {
     /* Body of the STREAM request: the fixed part, then one byte per partition. The byte is the
      * target's replica index, or KHO_STREAM_NOTHING if the partition is not wanted. */
     uint8_t *request_body;
-    struct wire_stream_header last_page; /* where the last page ended */
+    struct wire_stream_header last_page; /* where the previous response ended */
     /* The stream ends if the connection to the source was made after this time. */
     uint64_t connected_by_ns;
     struct request read;
@@ -137,7 +136,7 @@ struct backfill_view {
     uint64_t max_records, bytes;
 };
 
-/* Returns true if the digests show that the node has only chosen versions in this table. */
+/* Returns true if a quorum has the same digest as the node, for this collection and partition. */
 static bool table_is_chosen(const struct client *client, const struct repair *repair, uint32_t node,
                             const struct map_collection *collection, uint32_t partition)
 {
@@ -159,7 +158,7 @@ static bool table_is_chosen(const struct client *client, const struct repair *re
     return replica_mask_has_at_least(equal & placements.previous, quorum_of(collection->replicas));
 }
 
-/* Returns true if everything that the node had in the partition may be copied. */
+/* Returns true if a quorum had all of the node's records in the partition, so all may be copied. */
 static bool partition_is_chosen(const struct client *client, const struct repair *repair,
                                 uint32_t node, uint32_t partition)
 {
@@ -230,7 +229,7 @@ static uint32_t view_choose_source(const struct repair_backfill *backfill,
     return source;
 }
 
-/* Limits a new stream to what its source had before it reported its digests. */
+/* Limits a new stream to the records that its source node had before it reported its digests. */
 static void stream_limit_to_digests(const struct repair *repair, struct backfill_stream *stream)
 {
     const struct repair_marker_query *query = repair->marker_queries;
@@ -337,9 +336,8 @@ static uint32_t stream_target_count(const struct repair_backfill *backfill,
     return targets;
 }
 
-/* Returns true if the target needs enough bytes to justify
- * reading the source's whole log. `targets` is the number of streams from this source shard. The
- * shard reads its log once for each of them. */
+/* Returns true if the target needs enough bytes to justify reading the source's whole log.
+ * `targets` is the number of streams from this source shard, which reads its log once for each. */
 static bool stream_is_worthwhile(struct client *client, const struct backfill_stream *stream,
                                  uint32_t targets)
 {
@@ -416,8 +414,7 @@ void repair_backfill_plan(struct client *client, struct repair *repair)
             if (copies[p] == BACKFILL_NONE)
                 continue;
             copy_counts_seen |= 1u << copies[p];
-            repair->copies[p] =
-                copies[p]; /* if it is not backfilled, this sets its priority in the WORK phase */
+            repair->copies[p] = copies[p]; /* its priority if it gets a normal repair instead */
         }
         uint32_t n = 0;
         while (n <= REPLICA_INDEXES_MAX &&
@@ -488,7 +485,7 @@ static bool node_holds_record(const struct map *map, uint32_t node, const struct
     return map_is_replica_in_any_placement(map, partition, collection.replicas, node);
 }
 
-/* Returns true if the block at `stored` consists only of records of which `node` is a replica. */
+/* Returns true if `node` is a replica of every record in the compressed block at `stored`. */
 static bool node_holds_block(const struct client *client, uint32_t node,
                              const struct wire_block_header *header, const uint8_t *stored)
 {

@@ -1,5 +1,5 @@
-/* repair_clear.c: acts on the proofs of a pass. It passes on the promises, and then clears damage
- * markers.
+/* repair_clear.c: handles the replicas that a pass has proved to have all records. It gives them
+ * the promises of the other replicas, and then clears their damage markers.
  *
  * A replica with all records is not complete yet. It must also refuse the ballots that the other
  * replicas have promised to refuse (R8). That holds even for an empty partition, and whether a
@@ -95,7 +95,7 @@ static uint32_t clear_encode(const struct client *client, const struct repair *r
          node->clear_marker++, node->clear_partition = 0) {
         const struct repair_marker *marker = &node->markers[node->clear_marker];
         if (count > 0)
-            return count; /* one marker per request, because the next may belong to another shard */
+            return count; /* one marker per request; the next may be on another shard */
         *ret_shard = marker->shard;
         while (node->clear_partition < repair->partitions && count < CLEAR_PARTITIONS_MAX) {
             uint32_t partition = node->clear_partition++;
@@ -161,7 +161,7 @@ static void clear_markers(struct client *client, struct repair *repair, struct k
     clear_end_if_done(client, repair, now);
 }
 
-/* --- Passing on the promises ------------------------------------------------------------------ */
+/* --- Copying promises to repaired replicas ---------------------------------------------------- */
 
 /* Returns true if the node returned its digests in this pass, but has failed since. */
 static bool node_failed_in_pass(const struct repair *repair, uint32_t node)
@@ -169,7 +169,7 @@ static bool node_failed_in_pass(const struct repair *repair, uint32_t node)
     return repair->digest_set.nodes[node].status == 0 && repair->skip_reasons[node] != 0;
 }
 
-/* Confirms the partition's proofs after the fence, or withdraws them if a replica has failed. */
+/* After the promises were copied, confirms the partition's repair, unless a replica has failed. */
 static void partition_fenced(const struct client *client, struct repair *repair, uint32_t partition)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
@@ -201,8 +201,8 @@ static void fence_ended(struct client *client, struct fence *fence, int status, 
     clear_markers(client, repair, now);
 }
 
-/* Returns the replicas that must receive the promises: those whose marker is about to be cleared,
- * and the whole new placement if the partition has moved. */
+/* Returns the replicas that must receive the other replicas' promises: those whose damage marker is
+ * about to be cleared, and all new replicas of a partition that has been moved. */
 static replica_mask_t fence_targets(const struct fence *fence, uint32_t partition,
                                     const uint16_t *nodes, struct placements placements)
 {

@@ -40,9 +40,9 @@ void repair_discard_stop(struct client *client, struct repair_unit *unit)
     unit->discards_waiting = 0;
 }
 
-/* Returns true if the listing proves that the version was never acknowledged: at least R - Q + 1
- * replicas lack it, and none of those that lack it is damaged or suspect, so none can have lost
- * it. */
+/* Returns true if the listing proves that the version was never acknowledged. So many replicas must
+ * lack it that the others are no quorum. None of them may be damaged or suspect, because such a
+ * replica could have lost it. */
 static bool version_never_acknowledged(const struct repair_unit *unit,
                                        const struct merge_entry *entry)
 {
@@ -152,9 +152,9 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
 bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->discards_waiting == 0);
-    /* A replica that still has a version without its value after the discards is marked as
-     * incomplete (`incomplete`). That version may be lower than the discarded one, and may now
-     * become the newest. The next pass handles it, and needs the damage marker to remain set. */
+    /* Add to `incomplete` each replica that keeps a version without its value after the discards.
+     * That version may be lower than the discarded one, and may now become the newest. The next
+     * pass handles it, and needs the damage marker to remain set. */
     for (uint32_t i = 0; i < unit->merge.count; i++) {
         const struct merge_entry *entry = &unit->merge.entries[i];
         replica_mask_t discards = discard_allowed(unit, entry) ? entry->have : 0;

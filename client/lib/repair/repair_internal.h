@@ -51,7 +51,7 @@ struct repair_node {
     /* Bitmap of the partitions in which the node is proved to have every acknowledged record, so
      * that its markers there may be cleared. */
     uint8_t *proved;
-    /* Bitmap of the proved partitions whose proof relies on an admin accepting data loss. */
+    /* Bitmap of the partitions that are in `proved` only because an admin accepted data loss. */
     uint8_t *loss_accepted;
     /* The request that clears damage markers, and the position at which the next one begins. */
     struct request request;
@@ -81,9 +81,9 @@ struct repair_unit {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t replica_count;
     replica_mask_t marked; /* replicas that have a damage marker in the partition */
-    /* Marked replicas that are proved complete in all collections so far. */
+    /* The replicas in `marked` that have all records of the collections checked so far. */
     replica_mask_t proved;
-    /* Marked replicas whose proof relies on an admin accepting data loss. */
+    /* The replicas that are in `proved` only because an admin accepted data loss. */
     replica_mask_t loss_accepted;
     bool rebalancing; /* the partition is being rebalanced */
     /* The listings and digests so far show that the new placement has all records. */
@@ -92,7 +92,7 @@ struct repair_unit {
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
     uint8_t quorum;
-    /* The collection's loss_epoch is later than all damage markers (repair_loss.c). */
+    /* The map already records a data loss in this collection, after the damage (repair_loss.c). */
     bool loss_recorded;
     replica_mask_t listed;  /* replicas that have returned every page of the listing so far */
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
@@ -120,7 +120,7 @@ struct repair_marker_query { /* the query for the damage markers of one shard */
     struct request request;
     uint32_t node, shard;
     bool requested;
-    /* When the shard responded, and its durable sequence at that time. Both precede the digests. */
+    /* When the shard responded, and its last durable commit then. Its digests are queried later. */
     uint64_t responded_ns, durable;
 };
 
@@ -146,8 +146,8 @@ struct repair {
     bool accept_loss;        /* the admin accepts data loss */
     struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;
-    /* The ids of the collections in which the repair accepts a loss. Whenever the repair raises the
-     * epoch, it sets their loss_epoch. */
+    /* The ids of the collections in which the repair accepts data loss. The repair's next map
+     * update records that in their loss_epoch. */
     uint32_t lossy_collections[KHO_MAP_COLLECTIONS_MAX];
     uint32_t lossy_count;
     bool loss_unrecorded; /* this pass found a loss that the map must record first */
@@ -175,8 +175,8 @@ struct repair {
      * in all of them. */
     uint32_t diff_count;
     uint8_t *moved; /* bitmap of the partitions whose new placement has all records (R5) */
-    /* Bitmap of the partitions that enter `moved` once their new replicas have the promises (R8).
-     */
+    /* Bitmap of the partitions that have been copied to their new replicas. They are added to
+     * `moved` once those replicas also have the old replicas' promises (R8). */
     uint8_t *unfenced;
     uint32_t *lost; /* per partition, the number of lost records */
     /* Per partition that needs work, the number of complete, reachable replicas. */
@@ -203,7 +203,7 @@ struct repair {
     bool was_working;     /* work was in flight at the last check */
     uint64_t probe_ns;
     uint32_t busy_count;  /* how often a node was too busy storing another map to accept ours */
-    uint32_t probe_shard; /* the last probed shard, as an index over all reachable shards */
+    uint32_t probe_shard; /* the shard last probed, counted over all reachable shards */
     uint32_t probe_node;  /* the node of that shard */
     bool probing;
     struct repair_unit *units;
@@ -239,10 +239,10 @@ void repair_end(struct client *client, struct repair *repair, int status);
 void repair_restart(struct client *client, struct repair *repair, struct kho_now now);
 /* Skips the node for the rest of the pass. `status` is the error with which it failed. */
 void repair_exclude_node(struct repair *repair, uint32_t node, int status);
-/* Records why a rewrite or a fence has failed, in case the repair ends with work left. */
+/* Records the error of a failed request, to report it if the repair ends with work left. */
 void repair_note_error(struct repair *repair, int status);
-/* Ends the repair if `status` is -ENOMEM, and restarts the pass if it is KHO_EEPOCHOLD. Returns
- * true in both cases. */
+/* Ends the repair if `status` is -ENOMEM or KHO_EDENIED, and restarts the pass if it is
+ * KHO_EEPOCHOLD. Returns true in these cases. */
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
                                 struct kho_now now);
 /* Starts a map update. `end` is called even if the update cannot start. */

@@ -8,12 +8,12 @@
  * `too_many_damaged` means that too few replicas of the partition are undamaged to rule out a loss.
  * If memory runs out, it ends the repair and returns false. */
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged);
-/* Returns true if the map already records a loss in the collection after all damage markers. */
+/* Returns true if the map records a loss in the collection that is newer than all damage. */
 bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection);
 /* Returns true if the unit may give up data of its current collection. If the admin accepts the
  * loss but the map does not record it yet, it returns false, and the next pass updates the map. */
 bool repair_accepts_loss(const struct repair_unit *unit);
-/* Edits the map for a raise of the epoch: sets loss_epoch in each of the `lossy_collections`. */
+/* A map edit that sets loss_epoch to the new epoch in each of repair->lossy_collections. */
 int repair_record_losses(struct client *client, struct map_update *update,
                          struct map_update_parts *parts);
 

@@ -48,8 +48,8 @@
 #include "client/lib/repair/repair_discard.h"
 #include "client/lib/repair/repair_loss.h"
 
-/* The throttle is charged this many bytes per replica for each listed page. If many partitions each
- * lack a few records, the listings affect applications more than the copies do. */
+/* Each listed page counts as this many bytes per replica towards the rate limit. If many partitions
+ * each lack a few records, the listings affect applications more than the copies do. */
 enum { LISTING_COST_BYTES = 4096 };
 
 static void unit_next_collection(struct client *client, struct repair_unit *unit,
@@ -102,9 +102,9 @@ static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t pl
            (replica_mask_count(others) >= needed && others == eligible);
 }
 
-/* Checks the two conditions at the top of this file for each damaged replica, after a collection
- * has been listed. Removes the replicas that fail them from unit->proved, and records any possible
- * loss. Returns false if memory ran out, which ends the repair. */
+/* Runs after a collection has been listed, and removes from unit->proved each damaged replica that
+ * may still lack an acknowledged record (see the top of this file). Records any possible loss.
+ * Returns false if memory ran out, which ends the repair. */
 static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
 {
     bool too_many_damaged = false;
@@ -119,7 +119,7 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
         bool complete = (unit->listed & bit) != 0 && (unit->incomplete & bit) == 0;
         if (enough && complete)
             continue;
-        /* The proof is impossible if all replicas responded, but too many are damaged. */
+        /* A loss cannot be ruled out if all replicas responded, but too many are damaged. */
         bool unprovable = !enough && unit->listed == all;
         if (unprovable && complete && repair_accepts_loss(unit)) {
             unit->loss_accepted |= unit_replica_bit(unit, k);
@@ -218,7 +218,7 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
     unit_next_page(client, unit, now);
 }
 
-/* Returns true if all replicas were listed, and too few can vote to rewrite a key (R8). */
+/* Returns true if all replicas were listed, but too few are intact to form a write quorum (R8). */
 static bool unit_lacks_votes(const struct repair_unit *unit)
 {
     const struct merge *merge = &unit->merge;
@@ -346,12 +346,11 @@ static void unit_query_watermarks(struct client *client, struct repair_unit *uni
         repair_end(client, unit->repair, -ENOMEM);
 }
 
-/* Returns true if a listing would be useless: no reachable replica has records of the collection,
- * and too few are reachable for a proof. `reachable` is the mask of reachable replicas. A proof
- * needs R - Q + 1 replicas, plus the damaged replica itself unless the partition is being
- * rebalanced. Damage markers are ignored here, because only the responses to a listing show which
- * replicas are damaged. If all replicas are reachable, the listing is still needed to report a
- * loss. */
+/* Returns true if a listing would be useless: no replica in `reachable` has records of the
+ * collection, and they are too few to show that nothing was lost. That takes replicas - quorum + 1
+ * of them, plus the damaged replica itself unless the partition is being rebalanced. Damage markers
+ * are ignored here, because only a listing shows which replicas are damaged. If all replicas are
+ * reachable, the listing is still needed to report a loss. */
 static bool unit_listing_is_useless(const struct client *client, const struct repair_unit *unit,
                                     replica_mask_t reachable)
 {
@@ -491,9 +490,10 @@ static void unit_done(struct client *client, struct repair_unit *unit)
     unit_stop(client, unit);
 }
 
-/* Returns true if no reachable replica has records of the collection in this partition, and at
- * least R - Q + 1 of them are undamaged. The damaged replicas then lack nothing. Equal digests that
- * are not empty would not prove this, because a digest also counts versions whose value is lost. */
+/* Returns true if no reachable replica has records of the collection in this partition, and every
+ * quorum includes one of the undamaged ones. The damaged replicas then lack nothing. Equal digests
+ * that are not empty would not prove this, since a digest also counts versions with a lost
+ * value. */
 static bool unit_proved_empty(const struct client *client, const struct repair_unit *unit,
                               uint32_t collection)
 {
@@ -613,7 +613,7 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
     if (repair->phase != REPAIR_WORK)
         return;
     if (repair->scheduling)
-        return; /* called by a unit that had nothing to do; the outer call continues its loop */
+        return; /* a recursive call; the outer call continues its loop */
     repair->scheduling = true;
     bool busy = false;
     uint32_t units = repair->throttle.max_rate != 0 ? REPAIR_UNITS_THROTTLED

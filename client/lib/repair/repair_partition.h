@@ -4,7 +4,7 @@
 
 #include "client/lib/repair/repair_internal.h"
 
-/* Assigns partitions to idle units. Calls repair_work_done() when all partitions are done. */
+/* Starts to repair further partitions. Calls repair_work_done() when all partitions are done. */
 void repair_work(struct client *client, struct repair *repair, struct kho_now now);
 /* Gets the next partition that needs work, starting with those that have the fewest copies. Returns
  * false if none is left, or if a backfill has priority over the remaining ones. The next pass then

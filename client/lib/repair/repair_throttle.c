@@ -16,8 +16,7 @@ void repair_throttle_stop(struct client *client, struct repair *repair)
     repair->probing = false;
 }
 
-/* Tells the throttle that the repair is working, if it is listing or copying now or was at the last
- * check. */
+/* Tells the throttle if the repair is listing or copying now, or was at the last check. */
 static void report_work(struct repair *repair, struct kho_now now)
 {
     bool working = repair_backfill_in_flight(repair);
