@@ -76,7 +76,7 @@ struct list {
     uint32_t limit;
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
     uint32_t timeouts;
-    struct list_part *part; /* the partitions that a scan wants, or NULL for the whole collection */
+    struct list_part *part; /* the partitions that a scan wants, or NULL for all */
     struct list_group group;
 
     struct position from; /* where the page began */
@@ -89,7 +89,7 @@ struct list {
     uint32_t skipped; /* number of entries that produced no result */
     struct list_chunk *chunks;
     uint64_t bytes, complete_bytes; /* bytes used in the chunks, in total and by complete results */
-    int refusal;                    /* why the write-back of the last attempt was refused, or 0 */
+    int refusal;                    /* why the last attempt's read repair was refused, or 0 */
 
     /* The current range. */
     uint32_t collection;
@@ -545,7 +545,7 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list_retry(client, list, status, now);
         return;
     }
-    /* The listing is bound to this collection only now that a quorum has responded. Until then, the
+    /* Remember which collection is listed only now that a quorum has responded. Until then, the
      * name may have been looked up in an outdated map, in which it meant another collection. */
     list->collection_tag = list_collection_tag(list->collection);
     if (list->part != NULL) {
@@ -622,8 +622,8 @@ static void list_choose_range(struct list *list, const struct map *map)
         merge->partition_to++;
 }
 
-/* Moves the cursor into the group's range. Until the listing is bound to a collection, the cursor
- * may stem from another collection of the same name in an outdated map. */
+/* Moves the cursor to the group's first position if it is before that, or if no range has been
+ * listed yet. In the second case, it may come from another collection of the same name. */
 static void list_enter_group(struct list *list, const struct map *map, uint32_t collection)
 {
     struct key_scheme scheme = map_key_scheme(map, collection);

@@ -1,4 +1,5 @@
-/* list_group.h: restricts a listing to one group, which is the keys with one placement key (key.h).
+/* list_group.h: restricts a listing to one group: the keys that are equal up to a separator
+ * (key.h).
  *
  * A group lies in one range of listing order. The range may hold other keys too, so the listing
  * also compares each key. */

@@ -21,7 +21,7 @@ struct list_part {
     struct position cursor; /* where the next page begins; it advances when a page succeeds */
     /* An enum list_mode per partition. INDEX changes to RECORDS if the values prove large. */
     uint8_t *modes;
-    /* Returns true if the entry must not produce a result. `settled` means that Q replicas have its
+    /* Returns true if the entry must not produce a result. `settled` means that a quorum has its
      * version, and that it is not a tombstone. After a failed attempt, the callback runs again for
      * the same key, whose entry may have changed. */
     bool (*should_skip)(struct client *client, struct list_part *part,

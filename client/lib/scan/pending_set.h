@@ -31,8 +31,8 @@ struct pending_set {
 /* Returns the memory needed for this many records, at 30 bytes each. `records` must not exceed
  * PENDING_SET_RECORDS_MAX. */
 size_t pending_set_bytes(uint32_t records);
-/* Allocates a set for this many records. With `grouped`, the hash skips the bits that the keys of
- * a group share (key.h), or else they would all compete for one slot. Returns 0 or -ENOMEM. */
+/* Allocates a set for this many records. Set `grouped` if keys with a common prefix share some
+ * fingerprint bits (key.h). The hash then skips those bits. Returns 0 or -ENOMEM. */
 int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records,
                      bool grouped);
 void pending_set_fini(struct client *client, struct pending_set *pending_set);

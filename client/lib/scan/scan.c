@@ -58,8 +58,8 @@ static bool scan_should_skip(struct client *client, struct list_part *part,
     if (scan->phase == SCAN_REMAINDER)
         return !pending_set_contains(pending_set, entry->position.fingerprint);
     if (!settled)
-        /* The listing reconciles and returns an unsettled entry itself. It must skip the entry if
-         * an earlier attempt has made the key pending, or the key would be returned twice. */
+        /* No quorum has a value for this entry, so the listing reconciles and returns it. If an
+         * earlier attempt has added the key to the set, skip it, or it would be returned twice. */
         return pending_set_contains(pending_set, entry->position.fingerprint);
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
@@ -166,8 +166,8 @@ static void page_end(struct client *client, struct scan_page *page, int status)
     call_end(client, &page->call, status);
 }
 
-/* Advances the scan. Returns 1 if the page can be delivered, even if it is empty, 0 if it is
- * waiting for the source, or an error. */
+/* Advances the scan. Returns 1 if the page can be delivered (even if it is empty), 0 while it waits
+ * for a node's response, or an error. */
 static int page_fill(struct client *client, struct scan_page *page, struct kho_now now)
 {
     struct kho_scan *scan = page->scan;
@@ -192,8 +192,8 @@ static void page_timer(struct client *client, struct call *call, struct kho_now 
         return;
     }
     int rc = page_fill(client, page, now);
-    /* If the source misses the page's deadline, the page is empty but succeeds. The request to the
-     * source has its own timeout. */
+    /* If the node misses the page's deadline, the page is empty but succeeds. The request to the
+     * node has its own timeout. */
     if (rc != 0 || now.mono_ns >= call->deadline_ns)
         page_end(client, page, rc < 0 ? rc : 0);
     else

@@ -14,8 +14,8 @@ struct scan_partition {
     bool planned;     /* the partition belongs to this pass or an earlier one */
 };
 
-/* The shard that a pass reads. Its node is identified by incarnation, because node indices can
- * change with the map. */
+/* The shard whose log the scan currently reads. Its node is identified by incarnation, because node
+ * indices can change with the map. */
 struct scan_source {
     struct kho_id incarnation;
     uint32_t shard;
@@ -44,11 +44,10 @@ struct kho_scan {
     uint8_t replicas;
     uint32_t partition_count; /* 0 until the collection has been looked up */
     struct scan_partition *partitions;
-    /* Per node: it failed as a source, and is not chosen again for now. */
+    /* Per node: true if it failed or reported no records, so that its log is not read for now. */
     bool excluded[KHO_MAP_NODES_MAX];
-    /* Set once the scan has excluded a source that reported no records and may have lost its disk.
-     * The scan excludes at most one source for that reason, because the collection may really be
-     * empty. */
+    /* Set once the scan has skipped a node that reported no records and may have lost its disk. The
+     * scan skips at most one node for that reason, because the collection may really be empty. */
     bool empty_source_excluded;
 
     /* The current pass. */

@@ -4,8 +4,8 @@
 
 #include "client/lib/scan/scan_internal.h"
 
-/* Either advances the scan to SCAN_INDEX or SCAN_DONE, or queries a possible source. If the scan is
- * still in SCAN_PLAN after that response, call this function again. Returns 0 or -ENOMEM. */
+/* Either advances the scan to SCAN_INDEX or SCAN_DONE, or queries a shard whose log it could read.
+ * If the scan is still in SCAN_PLAN after the response, call it again. Returns 0 or -ENOMEM. */
 int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now);
 
 #endif
