@@ -170,14 +170,14 @@ static void denial_add_rights(char text[CLIENT_DENIAL_SIZE], uint32_t rights)
             denial_add(text, "%s%s", added++ > 0 ? "," : "", names[i].name);
 }
 
-/* `right` is the right to suggest for a call. Any one right in `sufficient` allows the call. */
+/* The rights that a call needs. Any right in `sufficient` allows it; errors suggest `right`. */
 struct need {
     uint32_t right, sufficient;
 };
 
-/* Appends to a denial whether a sufficient grant has expired or has another purpose, and the
- * command that adds a grant. That command replaces the grant with the same purpose, so it repeats
- * that grant's rights. */
+/* Appends a hint to the error `text`: whether a suitable grant has expired or has another purpose,
+ * and the command that adds a grant. That command replaces any grant with the same purpose, so it
+ * also lists the rights of that grant. */
 static void denial_add_grant(const struct client *client, const struct map_collection *collection,
                              struct need need, char text[CLIENT_DENIAL_SIZE])
 {

@@ -17,20 +17,20 @@ bool endpoint_connected(const struct endpoint *endpoint);
 /* Returns a static description of an error at one peer. Any remedy follows a semicolon. */
 const char *cause_sentence(int cause);
 
-/* Returns true if a node has refused this client's certificate with this error. */
+/* Returns true if `cause` means that a node has refused this client's certificate. */
 bool cause_is_own_certificate(int cause);
 /* Returns true for a refusal: an error about a certificate, a missing certificate or the map's
  * signature. Only an admin can fix it, so the first such error makes the node unusable. */
 bool cause_is_refusal(int cause);
-/* Returns the refusal that has made the session unusable, or 0. */
+/* Returns the certificate or signature error that has made the session unusable, or 0. */
 int session_refusal(const struct session *session);
 /* If no seed is usable, returns the certificate or signature error of one seed. Else returns 0. */
 int seeds_refusal(const struct client *client);
 /* Returns a node's certificate or signature error if such errors can prevent a quorum, else 0. */
 int nodes_refusal(const struct client *client);
 
-/* Returns true if such a call needs a request that every node denies to this client's role. The
- * call then fails as a whole, because it would otherwise report the nodes as unreachable. */
+/* Returns true if every node would deny a call of type `verb` to this client's role. The call must
+ * then fail at once, because it would otherwise report the nodes as unreachable. */
 bool denial_certain(const struct client *client, enum client_verb verb);
 /* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The remedy
  * follows a semicolon. The collection is ignored for admin calls. */

@@ -29,12 +29,12 @@ static void relay_frame(struct client *client, struct request *request,
             return;
         is_new |= ms > logical_clock_read(&clocks->latest[kind], now.mono_ns);
     }
-    /* Ignore a statement that the shards would reject. They would not adopt its time, and so would
-     * refuse the ballots drawn from that time. */
+    /* Ignore clocks that are not newer. Also ignore badly signed ones: the other shards would
+     * reject them, and would then refuse versions that are based on their time. */
     if (!is_new || (map_is_signed(&client->map) &&
                     clock_statement_verify(client->crypto, &client->map, body) != 0))
         return;
-    /* The first statement of a relay replaces the old ones, whose node or epoch may be gone. */
+    /* The first response of a round replaces the old clocks, whose node or epoch may be gone. */
     if (!clocks->answered)
         memset(clocks->latest, 0, sizeof clocks->latest);
     for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
@@ -50,7 +50,7 @@ static void relay_frame(struct client *client, struct request *request,
 static void relay_ended(struct client *client, struct request *request, int status,
                         struct kho_now now);
 
-/* Sends the latest statements if `tell` is set, and otherwise asks for the shard's own. */
+/* If `tell` is set, sends the latest known clocks to the shard. Otherwise asks for its clocks. */
 static void relay_send(struct client *client, struct session *session, bool tell,
                        struct kho_now now)
 {
@@ -92,7 +92,7 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
         return;
     client->clocks.next_relay_ns = now.mono_ns + RELAY_INTERVAL_NS;
     client->clocks.wall_ms = wall_ms;
-    /* Keep the old statements if a CLOCK request is in flight, as its shard is not asked again. */
+    /* Keep the known clocks if a CLOCK request is in flight, as its shard is not asked again. */
     bool overlaps = false;
     QUEUE_FOREACH (link, &client->sessions)
         overlaps |= KHO_CONTAINER_OF(link, struct session, link)->clock_request.session != NULL;

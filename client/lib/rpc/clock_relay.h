@@ -4,14 +4,14 @@
 
 #include "client/lib/rpc/session.h"
 
-/* Starts a relay among the shards that the client has sessions with, unless one has just started.
- * `wall_ms` is the time of the nodes' wall clocks. */
+/* Starts to pass the latest logical clocks on to all connected shards, unless that has just been
+ * started. `wall_ms` is the time of the nodes' wall clocks. */
 void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now now);
-/* Starts a relay among all shards of the map at once. Returns 0 or -ENOMEM. */
+/* Like clock_relay_start(), but always starts, and includes all shards. Returns 0 or -ENOMEM. */
 int clock_relay_start_all(struct client *client, uint64_t wall_ms, struct kho_now now);
 
-/* Returns the time for a ballot or fence: the nodes' `wall_ms`, or their version clock if that is
- * over LOGICAL_LEAD_MIN_MS ahead. */
+/* Returns the time to use in new versions and fences. That is the nodes' wall time `wall_ms`, or
+ * their logical version clock if that is more than LOGICAL_LEAD_MIN_MS ahead of it. */
 static inline uint64_t clock_relay_time(const struct client *client, uint64_t wall_ms,
                                         struct kho_now now)
 {

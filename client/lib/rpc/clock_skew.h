@@ -32,9 +32,9 @@ uint64_t skew_majority_time(const struct client *client, struct kho_now now);
  * if fewer than `nodes_min` nodes have responded recently. It is the time that a majority of the
  * nodes have reached. If fewer have responded, it is the earliest of their clocks. */
 uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now);
-/* Limits a time `wall_ms` that only one node may have reported (R15.6). If it is over a day ahead
- * of the client's clock, the result is at most skew_cautious_time(), and is 0 until a second node
- * has responded. Otherwise, or in a cluster of one node, the result is `wall_ms`. */
+/* Guards against a wrong time `wall_ms` from a single node (R15.6). Returns it unchanged if it is
+ * at most a day ahead of the client's clock, or the cluster has one node. Otherwise the result is
+ * at most skew_cautious_time(), and is 0 until two nodes have responded. */
 uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
  * session is NULL or not up, or if a report is already in flight. */

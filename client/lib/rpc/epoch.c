@@ -48,9 +48,9 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
     return view;
 }
 
-/* Probes a few nodes for their epoch, starting at a random node. If `ahead` is set, it skips the
- * nodes known to be ahead. Otherwise it skips those known to be behind, or to serve at least our
- * epoch. */
+/* Asks a few nodes for their epoch, starting at a random node. If `ahead` is set, it skips the
+ * nodes known to have a newer epoch than ours. Otherwise it skips those that have refused our epoch
+ * as too new, or are known to have reached it. */
 static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
 {
     uint32_t count = client->endpoint_count, queried = 0;
@@ -76,10 +76,10 @@ static bool epoch_has_session(const struct endpoint *endpoint)
     return false;
 }
 
-/* Connects to a few nodes of the current map that have no session yet. The replicas that the calls
- * use may be too few to choose the epoch. For example, if one of three was removed and one is lost,
- * only the third can have the newer map. Nodes that the saved map omits are skipped, because nobody
- * relays that map to them. If memory runs out, the next round of probes tries again. */
+/* Connects to a few more nodes of the current map, to learn whether they have the newer map. The
+ * nodes connected so far may be too few to decide: of three, one may have been removed and one
+ * lost. Nodes that the newer map omits are skipped, because nobody sends it to them. If memory runs
+ * out, a later tick tries again. */
 static void epoch_connect_more(struct client *client, struct kho_now now)
 {
     struct map newer;
@@ -123,8 +123,8 @@ static uint32_t epoch_holders(const struct client *client, uint64_t epoch, uint6
     return epoch_holders_of(client, 0, client->endpoint_count, epoch, hash, ret_others, now);
 }
 
-/* Returns true if a map refresh is looking for an unknown collection, and most of the queried nodes
- * hold the saved map. */
+/* Returns true if the client is refreshing its map to find an unknown collection, and most of the
+ * queried nodes hold client->newer_map. */
 static bool epoch_refresh_found_newer(const struct client *client, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer_map;
@@ -136,9 +136,8 @@ static bool epoch_refresh_found_newer(const struct client *client, struct kho_no
                             &others, now) > others;
 }
 
-/* Returns true if the saved map should become current. That is the case if a call needs the newest
- * map, if the map has holders and they are at least as many as the other nodes, or if a map refresh
- * has found it. */
+/* Returns true if client->newer_map should become current: a call needs the newest map, or at least
+ * half of the nodes that are connected or connecting hold it, or a map refresh has found it. */
 static bool epoch_should_adopt(const struct client *client, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer_map;
@@ -162,7 +161,7 @@ static int epoch_adopt_saved(struct client *client, struct kho_now now)
     return status;
 }
 
-/* Adopts the saved map if epoch_should_adopt() says so. Returns 1 if it did, 0, or an error. */
+/* Switches to client->newer_map if it is time to. Returns 1 if it did, 0 if not, or an error. */
 static int epoch_maybe_adopt(struct client *client, struct kho_now now)
 {
     bool adopt = client->newer_map.bytes != NULL && epoch_should_adopt(client, now);
@@ -175,8 +174,8 @@ static void epoch_probe_soon(struct client *client, struct kho_now now)
     client->newer_map.probe_ns = now.mono_ns;
 }
 
-/* Saves a copy of a newer map, unless the one already saved has more holders, or as many and at
- * least the same epoch. Returns 0 or -ENOMEM. */
+/* Saves a copy of `map` in client->newer_map. It keeps the map already saved if more nodes hold
+ * that one, or if as many do and its epoch is not lower. Returns 0 or -ENOMEM. */
 static int epoch_save_newer(struct client *client, const struct map *map, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer_map;
@@ -206,7 +205,7 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
         session_fetch_map(client, session, now);
         return 0;
     }
-    /* A first refusal means that the node just got the newer map. Check if others have it too. */
+    /* If the node has not refused our epoch before, it just got the newer map. Ask the others. */
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
     return epoch_maybe_adopt(client, now);
@@ -288,7 +287,7 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
     if (map.epoch < client->map.epoch)
         return epoch_maybe_revert(client, &map, now);
     int status = routing_map_verify(client, &map);
-    /* `newer_map` may have revoked this older map's signer. That is not the node's fault. */
+    /* This map's signer may have been revoked in `newer_map`, which the node does not have yet. */
     if (status == KHO_EUNSIGNED && map.epoch < client->newer_map.epoch)
         return 0;
     if (status == 0)

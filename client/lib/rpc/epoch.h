@@ -40,7 +40,7 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
 /* Handles a node that has reported a newer epoch without sending its map. Returns the same values
  * as epoch_on_map(). */
 int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now);
-/* Handles a refusal or a HELLO that shows that a node is behind. */
+/* Handles a node that has an older epoch than ours, as shown by its HELLO or by an error. */
 void epoch_on_node_behind(struct client *client, struct kho_now now);
 /* Adopts the saved newer map, if there is one, once enough nodes have it. Until then, it probes the
  * nodes for their epoch. */

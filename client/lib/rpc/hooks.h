@@ -20,8 +20,8 @@ struct rpc_hooks {
     void (*session_tick)(struct client *client, struct session *session, struct kho_now now);
     /* Returns when `session_tick` is next due, or CLIENT_NEVER. */
     uint64_t (*session_deadline)(const struct client *client, const struct session *session);
-    /* The current map is about to be replaced. The hook must withdraw every replica op that is
-     * queued or in flight on a session. */
+    /* The current map is about to be replaced. The hook must take back all reads and writes of keys
+     * that are queued or in flight on a session. */
     void (*map_changing)(struct client *client);
     /* Another map has become the current one. This runs before the `map_changed` of each call. */
     void (*map_changed)(struct client *client, struct kho_now now);

@@ -103,8 +103,8 @@ static bool endpoint_failing(const struct endpoint *endpoint)
     return false;
 }
 
-/* Returns true if calls may need this failing node: it is a seed or an ad hoc connection, or more
- * nodes are failing than a quorum can spare. */
+/* Returns true if calls may have to wait for this failing node. That is so if it is a seed or
+ * another address outside the map, or if too many nodes are failing for a quorum. */
 static bool node_needed(const struct client *client, const struct session *session)
 {
     uint32_t failing = 0;
@@ -117,16 +117,16 @@ static bool node_needed(const struct client *client, const struct session *sessi
 
 /* --- Timers ----------------------------------------------------------------------------------- */
 
-/* Returns how long a connection may be silent. One that was slow to set up gets longer, because the
- * node or the link is slow, and a new connection would cost that time again. */
+/* Returns how long a connection may be silent. The limit is higher if it was slow to set up,
+ * because the node or the link is then slow, and reconnecting would cost that time again. */
 static uint64_t silence_ns(const struct client *client, const struct session *session)
 {
     uint64_t wanted_ns = kho_max(client->unavailable_after_ns, 2 * session->setup_ns);
     return kho_min(kho_max(wanted_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
 }
 
-/* Returns the handshake's timeout once TCP has connected. For an `awaited` node it is at least the
- * default deadline, because reconnecting would lose our place in the node's queue of handshakes. */
+/* Returns the handshake's timeout once TCP has connected. If calls need this node (`awaited`), it
+ * is at least the default deadline, since reconnecting would lose our place in the node's queue. */
 static uint64_t handshake_ns(const struct client *client, const struct session *session)
 {
     uint64_t wanted_ns = session->awaited ? client->default_deadline_ms * CLIENT_MS_NS : 0;
@@ -147,8 +147,8 @@ static uint64_t timeout_at(const struct client *client, const struct session *se
 }
 
 /* Returns the time at which the node becomes unreachable if the current connection attempt gets no
- * response. Returns CLIENT_NEVER if no attempt is pending, or the node is awaited or already
- * unreachable. */
+ * response. Returns CLIENT_NEVER if no attempt is pending, if the node is already unreachable, or
+ * if the client keeps waiting because it needs the node (`awaited`). */
 static uint64_t unreachable_at(const struct client *client, const struct session *session)
 {
     if (!attempting(session) || session->unreachable || session->awaited)
@@ -157,7 +157,7 @@ static uint64_t unreachable_at(const struct client *client, const struct session
                    session->down_since_ns + client->unavailable_after_ns);
 }
 
-/* Returns when to set `failing`, or when to check again whether the node is still `awaited`. */
+/* Returns when to set `failing`, or when to check again whether calls still need a slow node. */
 static uint64_t failing_at(const struct session *session)
 {
     if (session_serving(session) || (session->failing && !session->awaited) || session->parked ||

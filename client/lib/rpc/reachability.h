@@ -57,7 +57,7 @@ bool session_require(struct session *session, uint64_t until_ns);
 void reachability_reset(struct session *session, struct kho_now now);
 /* Notes that the connection or the attempt is about to be closed because of `session->error`. */
 void reachability_broke(const struct client *client, struct session *session, struct kho_now now);
-/* Moves the session's timestamps forward by the periods that are not downtime (listed above). */
+/* Moves the session's timestamps forward, so that local delays do not count as node downtime. */
 void reachability_discount(const struct client *client, struct session *session,
                            struct kho_now now);
 /* Updates session->failing and session->unreachable. Returns true if the session's current state

@@ -157,8 +157,8 @@ static void request_end_all(struct client *client, struct queue *list, int statu
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), status, now);
 }
 
-/* Ends the requests that wait to be sent. The large writes of key ops keep waiting for the node, as
- * other replica ops do, unless the session is retired. */
+/* Ends the requests that wait to be sent. Large puts keep waiting for the node, as small ones do,
+ * unless the session is being closed permanently. */
 void request_end_pending(struct client *client, struct session *session, int status,
                          struct kho_now now)
 {
@@ -266,7 +266,7 @@ static struct inflight *request_inflight_find(struct session *session,
     return header->type == inflight->type || data ? inflight : NULL;
 }
 
-/* Updates the session after a refusal. Returns 0, or the error that must break the session. */
+/* Handles a refused request. Returns 0, or an error because of which the connection must close. */
 static int request_refused(struct client *client, struct session *session,
                            const struct wire_header *header, const uint8_t *body,
                            struct kho_now now)
@@ -312,8 +312,8 @@ static int request_refused(struct client *client, struct session *session,
     }
 }
 
-/* Returns true if a node of a secured cluster has refused a request as outdated, and has not proved
- * that with a map. If the client believed it, one node could make a call restart forever. */
+/* Returns true if a node of a secured cluster claims that our map is outdated, but has sent no
+ * newer map. If the client believed that claim, one node could make a call restart forever. */
 static bool request_refusal_unproven(const struct client *client, const struct request *request,
                                      const struct wire_header *header)
 {
@@ -340,7 +340,7 @@ static void request_response_refusal(struct client *client, struct session *sess
     }
     int broken = request_refused(client, session, header, body, now);
     /* request_refused() may have installed a new map. That ends the requests of the old epoch, so
-     * inflight->request may now be NULL. It may also have retired this session, and then the entry
+     * inflight->request may now be NULL. It may also have closed this session, and then the entry
      * is already free. */
     if (!inflight->used || inflight->id != id)
         return;
@@ -440,8 +440,8 @@ void request_on_response(struct client *client, struct session *session, const u
     if (inflight->request != NULL && inflight->request->frame != NULL)
         inflight->request->frame(client, inflight->request, &header, body,
                                  header.length - KHO_FRAME_HEADER, now);
-    /* The callback may have broken the session, through a map that retires it or a malformed body.
-     * The entries are then already free. */
+    /* The callback may have closed the connection, because of a new map or a malformed body. The
+     * in-flight entries are then already free. */
     if (!inflight->used || inflight->id != id || session->state != SESSION_UP)
         return;
     if (request_response_is_last(&header)) {

@@ -39,9 +39,9 @@ struct request {
     uint8_t type;   /* enum wire_type, except WIRE_DATA */
     uint8_t flags;  /* KHO_FRAME_COPY, KHO_FRAME_ATTESTED; the session adds KHO_FRAME_MORE */
     uint16_t count; /* number of entries */
-    /* True if the request carries key ops. It is then the first member of a block from
-     * client_allocate(), which session_destroy() frees, and it keeps waiting if the node is
-     * unreachable. */
+    /* True if the request contains reads or writes of a key-value call. It is then the first member
+     * of a block from client_allocate(), which session_destroy() frees. Such a request keeps
+     * waiting if the node is unreachable. */
     bool carries_key_ops;
     const uint8_t *body; /* borrowed; must fit into one frame with its header */
     uint32_t body_len;
@@ -81,9 +81,7 @@ void request_send_on(struct client *client, struct request *request, struct sess
  * flight. */
 void request_drop(struct client *client, struct request *request);
 
-/* --- For client/lib/rpc and send.c
- * -----------------------------------------------------------------
- */
+/* --- For this directory and send.c ------------------------------------------------------------ */
 
 /* Runs when the current map has changed. Ends the session's queued and sent requests with
  * KHO_EEPOCHOLD, except for MAP, MAP_PUSH and STATUS (see routing_map_install()). */

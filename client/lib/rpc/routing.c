@@ -291,7 +291,7 @@ static struct endpoint **routing_endpoints(struct client *client, const struct m
     return endpoints;
 }
 
-/* Replaces the current map. Key ops are detached first, and requests made under the old map end. */
+/* Replaces the current map. Reads and writes of keys are withdrawn first; other requests end. */
 static void routing_map_swap(struct client *client, const struct map *map, uint8_t *bytes,
                              struct endpoint **endpoints, struct kho_now now)
 {

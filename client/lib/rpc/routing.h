@@ -23,10 +23,9 @@ struct endpoint {
     struct session *sessions[];        /* one per shard; NULL until needed */
 };
 
-/* Checks the signature of a map against the current map and the saved newer one (R10). A client
- * without a certificate checks nothing. Returns 0, KHO_EUNSIGNED or -ENOMEM. The two functions
- * below do this themselves. Other code must call it before it keeps a received map or acts on it.
- */
+/* Checks the signature of a map against the current map and client->newer_map (R10). A client
+ * without a certificate checks nothing. Returns 0, KHO_EUNSIGNED or -ENOMEM. Call it before keeping
+ * or using a received map. routing_map_install() and routing_map_adopt() call it themselves. */
 int routing_map_verify(const struct client *client, const struct map *map);
 /* Decodes a map and makes a copy of it current, if it is the first map or a newer one of this
  * cluster. The endpoints and sessions are updated. Outstanding requests end with KHO_EEPOCHOLD,
@@ -64,7 +63,7 @@ struct endpoint *routing_adhoc_open(struct client *client, const char *address, 
                                     struct kho_now now);
 /* Closes an ad hoc connection. Requests on it that were not dropped end with KHO_EUNAVAILABLE. */
 void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct kho_now now);
-/* Retires every session (session_retire()). It runs when the client closes. */
+/* Closes every session permanently. It runs when the client closes. */
 void routing_close(struct client *client, struct kho_now now);
 /* Frees all routing state. It is for client_destroy(). */
 void routing_destroy(struct client *client);

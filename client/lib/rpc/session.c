@@ -105,7 +105,7 @@ static void session_free(struct client *client, struct session *session)
     client_release(client, session);
 }
 
-/* Frees a request that carries key ops. Other requests belong to their owners. */
+/* Frees a request of a key-value call, which the session owns. Other requests are left alone. */
 static void session_request_free(struct client *client, struct request *request)
 {
     if (request->carries_key_ops)
@@ -436,8 +436,8 @@ static void session_hello_received(struct client *client, struct session *sessio
     session->hello = hello;
     session->hello_known = true;
     status = session_hello_check(client, session, &hello);
-    /* A peer with another incarnation and a higher epoch may have been readmitted. Keep the
-     * connection to fetch its map, which would show that. */
+    /* The peer has another data directory than our map lists, but its newer map may list that one.
+     * Keep the connection to fetch that map. */
     session->incarnation_mismatch = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
                                     kho_id_equal(&hello.cluster, &client->map.cluster);
     if (status != 0)

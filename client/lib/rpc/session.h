@@ -37,7 +37,7 @@ enum session_state {
     SESSION_CLOSING
 };
 
-/* How far the renewal of a connection has come (trust.h). */
+/* The progress of reconnecting in order to use newer certificates (trust.h). */
 enum session_renewal {
     SESSION_RENEWAL_NONE,
     SESSION_RENEWAL_DRAINING,  /* the session is up, but starts no request */
@@ -45,7 +45,7 @@ enum session_renewal {
 };
 
 #define SESSION_INFLIGHT_MAX      128u /* requests in flight */
-#define SESSION_KEY_OP_FRAMES_MAX 64u  /* how many of those may be frames of key ops */
+#define SESSION_KEY_OP_FRAMES_MAX 64u  /* how many may carry key-value reads or writes */
 #define SESSION_BYTES_MAX         (8u << 20)
 #define SESSION_SENDS_MAX         2u
 #define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
@@ -54,17 +54,17 @@ enum session_renewal {
 #define SESSION_HELLO_NS          (10000 * CLIENT_MS_NS) /* timeout for TLS, and again for HELLO */
 #define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
 #define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
-/* For the first attempts, the backoff is at most unavailable_after / SESSION_TRIES. A node
- * therefore gets at least this many connection attempts before it is declared unreachable, if each
- * fails at once. */
+/* For the first attempts, the backoff is at most the option unavailable_after divided by this. A
+ * node therefore gets at least this many connection attempts before it is declared unreachable, if
+ * each fails at once. */
 #define SESSION_TRIES 8u
-/* After a node refuses our epoch, key ops pause before they try it again. The pause is half of the
- * time since its first refusal, within these limits. It starts short, because usually a new map is
- * about to reach all nodes. */
+/* After a node refuses our epoch, reads and writes pause before they try it again. The pause is
+ * half of the time since its first refusal, within these limits. It starts short, because usually a
+ * new map is about to reach all nodes. */
 #define SESSION_BEHIND_MIN (2 * CLIENT_MS_NS)
 #define SESSION_BEHIND_NS  (200 * CLIENT_MS_NS)
-/* The pause before key ops retry a node that is ahead of our epoch. It is long because the node
- * will never serve our epoch again, and each refusal carries its whole map. */
+/* The pause before reads and writes retry a node that has a newer epoch. It is long because the
+ * node will never serve our epoch again, and each refusal carries its whole map. */
 #define SESSION_AHEAD_NS (10000 * CLIENT_MS_NS)
 
 /* One request in flight. If `used` is set and `request` is NULL, the owner has dropped the request,
@@ -81,13 +81,13 @@ struct inflight {
 
 struct session {
     struct queue link;         /* in client->sessions */
-    struct endpoint *endpoint; /* NULL once retired */
+    struct endpoint *endpoint; /* NULL once the session is closed permanently */
     uint32_t shard;
     uint32_t id_hash; /* a hash of the node's address and the shard */
     uint8_t state;
-    /* The session is up, but the peer has another incarnation than our map lists, and a newer
-     * epoch. The node may have been readmitted, so the client requests its map and sends nothing
-     * else. */
+    /* The session is up, but the peer has a newer epoch, and another data directory than our map
+     * lists. A newer map may list that directory, so the client requests the peer's map and sends
+     * nothing else. */
     bool incarnation_mismatch;
     bool was_up;      /* the session has been up before, so the next connection is a reconnect */
     bool unavailable; /* the last result of session_unavailable() */
@@ -113,7 +113,7 @@ struct session {
      * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
      * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
-    /* The node has been down for 500 ms or more. If most nodes are, the seeds are asked again. */
+    /* The node has been down for 500 ms or more. If most are, the seeds are asked for a map. */
     bool failing;
     bool unreachable;      /* the node is unreachable, as reachability.h defines it */
     bool slow;             /* the latest attempt got a TCP connection, but no HELLO */
@@ -128,17 +128,18 @@ struct session {
      * again. */
     uint64_t reads_moved_ns;
     uint64_t epoch_refused_since_ns;
-    uint64_t paused_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
+    uint64_t paused_until_ns; /* no reads or writes are sent before this time; 0 if no pause */
     uint64_t retry_ns;
     uint64_t backoff_ns;
     uint32_t connect_attempts; /* attempts since the last successful response, up to a limit */
     uint64_t state_since_ns;   /* when the current state began */
     uint64_t setup_ns;         /* time from the start of the connection attempt to the HELLO */
 
-    /* Renewal (trust.h). `crypto_serial` is client->crypto_serial as of the latest connect. */
+    /* For reconnecting with newer certificates (trust.h). `crypto_serial` is the value of
+     * client->crypto_serial at the latest connect. */
     uint8_t renewal; /* enum session_renewal */
     uint32_t crypto_serial;
-    uint64_t renew_s; /* when to renew because of the node's certificate, in seconds since 1970 */
+    uint64_t renew_s; /* when to reconnect before the node's certificate expires; Unix time */
 
     /* Traffic. */
     struct queue pending;                   /* the requests that wait to be sent */
@@ -150,9 +151,9 @@ struct session {
     uint32_t key_op_frame_count;
     uint32_t inflight_bytes;
     uint64_t request_serial;
-    /* For hedge.c. `unhedged` has the READ and PROBE frames that have not been hedged, in order of
-     * sending. `latency` has the response times of each kind. `hedge_wait_ns` is when to try again
-     * after the hedge budget ran out. */
+    /* For hedging, which repeats a slow read on another replica (hedge.c). `unhedged` has the READ
+     * and PROBE frames not yet repeated, in sending order. `latency` has the response times of each
+     * kind. `hedge_wait_ns` is when to try again after too many reads were repeated. */
     struct queue unhedged[REPLICA_OP_KINDS];
     struct latency latency[REPLICA_OP_KINDS];
     uint64_t hedge_wait_ns;
@@ -189,11 +190,11 @@ struct session {
     uint8_t hello_bytes[KHO_HELLO_CLIENT_SIZE];
 };
 
-/* Stops sending key ops to this node for up to SESSION_BEHIND_NS, after a temporary refusal. */
+/* Pauses reads and writes to this node for up to SESSION_BEHIND_NS, after a temporary refusal. */
 void session_pause_key_ops(struct session *session, struct kho_now now);
-/* Makes a parked session connect at the next tick. It does nothing to other sessions. */
+/* Reconnects at the next tick if the session was left idle because its node was overloaded. */
 void session_wake(struct session *session, struct kho_now now);
-/* Returns true if a request or a key op waits to be sent. */
+/* Returns true if a request, or a read or write of a key, waits to be sent. */
 bool session_has_work(const struct session *session);
 /* Probes the node for its epoch, unless such a probe is outstanding. */
 void session_query_epoch(struct client *client, struct session *session, struct kho_now now);
@@ -212,12 +213,12 @@ void session_break(struct client *client, struct session *session, int error, st
 
 struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
                                struct kho_now now);
-/* Closes the connection and detaches the session from its endpoint. Its requests end with
- * KHO_EUNAVAILABLE. No replica op may be waiting on it. session_free_retired() frees it when its
- * driver ops have ended. */
+/* Closes the connection permanently, and detaches the session from its endpoint. Its requests end
+ * with KHO_EUNAVAILABLE. No read or write of a key may be queued on it. session_free_retired()
+ * frees it when its I/O has ended. */
 void session_retire(struct client *client, struct session *session, struct kho_now now);
-/* Frees the retired sessions whose driver ops have ended. It must not be called while iterating
- * over client->sessions. */
+/* Frees the sessions passed to session_retire() whose I/O has ended. It must not be called while
+ * iterating over client->sessions. */
 void session_free_retired(struct client *client);
 /* Frees the session at once, without running callbacks. It is for client_destroy(), when the driver
  * no longer uses its ops. */

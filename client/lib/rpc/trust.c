@@ -62,8 +62,8 @@ void trust_map_changed(struct client *client, struct kho_now now)
 
 /* --- Renewal ---------------------------------------------------------------------------------- */
 
-/* Returns true if this session keeps the others from renewing: it is renewing, or its node has
- * refused our certificate. In the second case, the connections that use the old one must stay. */
+/* Returns true if no other session may reconnect now: this one is reconnecting, or its node has
+ * refused our certificate. In the second case, connections with our old certificate must stay. */
 static bool blocks_renewals(const struct session *session)
 {
     return session->renewal != SESSION_RENEWAL_NONE ||

@@ -17,10 +17,10 @@
 /* Checks the peer of a session that has just connected. Returns 0, KHO_ENOTLS, KHO_ENODENAME or
  * KHO_ENODEEXPIRED. */
 int trust_connected(const struct client *client, struct session *session, struct kho_now now);
-/* Breaks the sessions whose peers the new map revokes or names differently. */
+/* Disconnects from peers whose certificates the new map revokes, or whose names it has changed. */
 void trust_map_changed(struct client *client, struct kho_now now);
-/* Breaks the sessions whose peers have expired, and advances the renewals. It runs at the end of
- * each step, and sets client->trust_due_ns. */
+/* Disconnects from peers whose certificates have expired, and continues to renew connections. It
+ * runs at the end of each event loop step, and sets client->trust_due_ns. */
 void trust_step(struct client *client, struct kho_now now);
 
 #endif
