@@ -103,7 +103,7 @@ static void etcd_cas_install(struct client *client, struct etcd_cas *cas,
                    : routing_map_install(client, report->value, report->len, now);
     if (rc > 0)
         client->undistributed_epoch = client->map.epoch; /* the nodes may not have this map yet */
-    if (cas->running) /* while the map was installed, the owner may have stopped the exchange */
+    if (cas->running) /* installing the map may have run a callback that stopped the exchange */
         etcd_cas_end(client, cas, rc < 0 ? rc : KHO_EEPOCHOLD, now);
 }
 

@@ -38,7 +38,7 @@ typedef void (*etcd_cas_fn)(struct client *client, struct etcd_cas *cas, int sta
 
 enum etcd_cas_goal {
     ETCD_CAS_COMMIT = 1, /* replace the current map with `next` */
-    ETCD_CAS_STAGE,      /* make sure that the key exists, before a handover */
+    ETCD_CAS_STAGE,      /* make sure that the key exists, before etcd becomes the authority */
     ETCD_CAS_SYNC        /* make sure that etcd holds the current map */
 };
 

@@ -65,9 +65,9 @@ void etcd_watch_destroy(struct client *client)
     client_release(client, watch);
 }
 
-/* Returns true if this client still has to push the current map to a majority of the nodes. That
- * can be so even if the map names a node as the authority: etcd committed the handover to that
- * node, which may not have the map yet. */
+/* Returns true if this client still has to push the current map to a majority of the nodes. This
+ * can be true even if the map names a node as the authority: etcd has committed the map that passes
+ * the authority to that node, and the node may not have it yet. */
 static bool etcd_watch_must_distribute(const struct client *client)
 {
     return client_has_map(client) && client->undistributed_epoch == client->map.epoch;

@@ -1,11 +1,11 @@
-/* map_draft.h: derives an update's proposal from the current map. */
+/* map_draft.h: builds the map that an update proposes, by editing a copy of the current one. */
 #ifndef KHO_CLIENT_LIB_MAP_MAP_DRAFT_H
 #define KHO_CLIENT_LIB_MAP_MAP_DRAFT_H
 
 #include "client/lib/map/map_update.h"
 
-/* Runs the update's edit on a copy of the current map. Returns 0, -ENOMEM, KHO_EMAP if no epoch is
- * left, or the edit's error, after which *ret_parts is NULL. */
+/* Runs the update's edit on a copy of the current map. Returns 0, -ENOMEM, the edit's error, or
+ * KHO_EMAP if the epoch has reached its maximum. After an error, *ret_parts is NULL. */
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,

@@ -112,10 +112,10 @@ static void map_force_hand_over(struct client *client, struct map_update *update
         map_update_end(client, update, rc, now);
 }
 
-/* After the last response of the SPREAD phase, moves on to HAND_OVER if the holders and the new
- * authority together are a majority, and retries otherwise. Lost nodes are not counted. A
- * reinitialised node is one of them, because it holds no map and accepts none until a map names its
- * new incarnation. */
+/* Handles a node's response to a forced map. After the last one, hands the map to the new authority
+ * if that node and those that stored the map are a majority, and retries otherwise. Lost nodes are
+ * not counted. A reinitialised node counts as lost, because it has no map, and accepts none until a
+ * map names its new incarnation. */
 static void map_force_spread_responded(struct client *client, struct map_push *push,
                                        struct kho_now now)
 {
@@ -154,8 +154,8 @@ static void map_force_spread(struct client *client, struct map_update *update, s
         map_force_spread_responded(client, &update->push, now);
 }
 
-/* Finds the most widely held map that has our epoch but differs from ours. Returns one of its
- * holders, or NULL, and stores their number in *ret_holders. */
+/* Among the maps that have our epoch but differ from ours, finds the one that most nodes hold.
+ * Returns one of those nodes, or NULL, and stores their number in *ret_holders. */
 static const struct map_update_node *map_force_rival(const struct map_update *update,
                                                      uint32_t *ret_holders)
 {

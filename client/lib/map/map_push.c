@@ -23,10 +23,10 @@ void map_push_stop(struct client *client, struct map_push *push)
 static int map_push_send(struct client *client, struct map_push *push, uint32_t index, bool probe,
                          struct kho_now now);
 
-/* Sends a forced map to the authority from which it was withheld, once the holders and that node
- * together are a majority. Nodes whose data directory was reinitialised are not counted. If all
- * other requests have ended without such a majority, it sends an empty PROBE instead, to check
- * whether the authority already holds the map. */
+/* Sends a forced (not yet committed) map to its authority, once that node and the nodes that have
+ * stored the map are a majority. Reinitialised nodes are not counted. If all other requests have
+ * ended without such a majority, it only sends an empty PROBE, to check whether the authority
+ * already holds the map. */
 static void map_push_send_withheld(struct client *client, struct map_push *push, struct kho_now now)
 {
     KHO_ASSERT(push->withheld_authority >= 0);
@@ -146,8 +146,8 @@ int map_push_start(struct client *client, struct map_push *push, const struct ma
     bool may_only_relay = map_is_signed(map) && !signing_is_admin(client);
     push->body[16] = push->relay_to != NULL || may_only_relay ? KHO_PUSH_RELAY : 0;
     push->node_count = current->node_count;
-    /* Withhold a forced map from its authority (map_push.h). A relay, and a forced update that
-     * passes `new_authority`, apply that rule themselves. */
+    /* The authority gets a forced map only after enough other nodes have it (map_push.h). Callers
+     * that set `relay_to` or `new_authority` apply that rule themselves. */
     bool withhold = map_is_forced(map) && map->epoch == current->epoch && current->node_count > 1 &&
                     !push->committed && push->relay_to == NULL && new_authority < 0;
     push->withheld_authority = withhold ? current->authority : -1;

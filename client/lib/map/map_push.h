@@ -26,7 +26,7 @@ struct map_push {
      * returns true. */
     bool (*relay_to)(struct client *client, const struct map *map, uint32_t node,
                      struct kho_now now);
-    /* Set if the map is known to be committed. It is then never withheld from its authority. */
+    /* Set if the map is known to be committed. It is then sent to its authority without delay. */
     bool committed;
 
     struct map_push_node *nodes; /* indexed like the nodes of the current map */
@@ -36,7 +36,7 @@ struct map_push {
     uint32_t holders;      /* how many of those have stored the map durably */
     uint64_t epoch;        /* epoch of the pushed map */
     int error;             /* the first error of the push, or 0 */
-    /* The authority's index while a forced map is withheld from it (map_push_start()), or -1. */
+    /* Index of the authority if it must not get the map yet (see map_push_start()), or -1. */
     int withheld_authority;
 
     uint8_t *body; /* the MAP_PUSH body: a header, then the map */

@@ -266,9 +266,9 @@ void map_update_distribute(struct client *client, struct map_update *update, str
     client->undistributed_epoch = client->map.epoch;
     update->push.deadline_ns = update->deadline_ns;
     update->push.callback = map_update_distribute_responded;
-    /* With `committed`, the push does not withhold a forced map from its authority. That is also
-     * needed if the admin has declared nodes lost, because the push would count those nodes when it
-     * looks for a majority. */
+    /* With `committed`, the push sends a forced map to its authority without waiting for a
+     * majority. It is also set if the admin has declared nodes lost, because the push would still
+     * count those nodes, and so might never see a majority. */
     update->push.committed = map_update_is_current(client, update) || update->lost_names != NULL;
     update->push.owner = update;
     map_update_wake_at(client, update, update->deadline_ns);
@@ -511,7 +511,7 @@ static int map_update_try(struct client *client, struct map_update *update, stru
     bool same = update->body != NULL && kho_load64(update->body) == client->map.epoch &&
                 kho_load64(update->body + 8) == client->map.hash;
     /* Rebuild the proposal if the update has changed between regular and forced. A regular proposal
-     * carries the committed mark (map.h) in advance, because only the authority sees it before the
+     * is marked as committed in advance (map.h), because only the authority sees it before the
      * commit. It must therefore never be sent to the other nodes as a forced map. */
     if (same) {
         struct map proposal = map_update_proposal(update);

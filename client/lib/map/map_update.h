@@ -9,8 +9,8 @@
 
 struct map_update;
 
-/* An editable copy of a map. It has capacity for one more collection, and for a row of the previous
- * placement for every partition. */
+/* An editable copy of a map. It has room for one more collection, and for the previous replicas of
+ * every partition, which a rebalance records. */
 struct map_update_parts {
     struct map_parts parts; /* points into the members below */
     uint16_t *table;
@@ -65,19 +65,20 @@ struct map_update {
     /* If set, the update commits in the configured etcd even if the current map names another etcd
      * cluster, or etcd has lost data (etcd_cas.h). */
     bool overwrite_etcd;
-    /* An ad hoc connection (routing.h) to the authority if the map has its old address, or NULL. */
+    /* A connection to the authority's new address, if the map still has the old one, or NULL. */
     struct endpoint *adhoc;
     /* Set if the new map makes nodes discard records. No node may see such a map before it is
      * committed. If the update finds two different maps of one epoch, it is therefore not forced
      * (map_force.c), and ends with KHO_EMAP instead. */
     bool discards_records;
-    /* The id of an erased data directory, or 0. If it leaves the map, it is not listed as lost. */
+    /* The incarnation of a node whose data has been erased, or 0. If the update removes that node,
+     * the map does not list its data directory as lost. */
     struct kho_id erased;
     bool unconfirmed; /* sign without checking that the nodes hold the current map (signing.h) */
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
     uint64_t wake_ns;
-    /* The epoch of the latest proposal, so that an edit can check whether it has become current. */
+    /* The epoch of the map last proposed. An edit can use it to see if that map was committed. */
     uint64_t proposed_epoch;
     bool in_doubt;                  /* a proposal was sent and its outcome is unknown */
     uint64_t already_applied_epoch; /* epoch at which the edit returned -EALREADY, or 0 */

@@ -84,8 +84,8 @@ static int relay_node_index(const struct client *client, const struct map *map, 
     return member.state != MAP_NODE_OUT ? index : -1;
 }
 
-/* Returns true if the map is known to be committed. *ret_one_short is true if the nodes that hold
- * the map, plus one more, would be a majority. */
+/* Returns true if the map is known to be committed. Sets *ret_one_short to whether one more node
+ * with this map would be enough for a majority. */
 static bool relay_is_committed(const struct client *client, const struct map *map,
                                bool *ret_one_short, struct kho_now now)
 {
@@ -156,7 +156,7 @@ bool relay_may_send_first_map(const struct client *client, const struct map *map
     return 2 * holders >= map->node_count;
 }
 
-/* Returns a session of the node if that node is behind `map` and may get it by relay, else NULL. */
+/* Returns a session to the node if it has an older map and may be sent `map`, else NULL. */
 static struct session *relay_lagging(const struct client *client, const struct map *map,
                                      uint32_t node, struct kho_now now)
 {
@@ -238,10 +238,10 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
          * all nodes, so connect to them, and wait two rounds before deciding. */
         for (uint32_t i = 0; i < client->endpoint_count && !relay->draining; i++)
             (void)routing_session(client, i, 0, now);
-        /* An adopted map is relayed even if the nodes on the older one still form every quorum,
-         * because the client will not go back. The client adopts a map if at least half of the
-         * nodes hold it. While an admin call needs the newest map, the current one may have fewer
-         * holders, so it does not count as adopted. */
+        /* A map that the client has adopted (switched to, because at least half of the nodes hold
+         * it) is always relayed, since the client will not return to the older one. While an admin
+         * call needs the newest map, the client also switches to maps that fewer nodes hold. The
+         * current map then does not count as adopted. */
         bool adopted = map == &client->map && client->newest_map_calls == 0;
         if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))

@@ -20,11 +20,11 @@ int signing_check_node(const struct wire_hello_node *hello)
 
 /* --- What the nodes report -------------------------------------------------------------------- */
 
-/* Older reports of a node's time are not used for a map's time: the clock may have changed. */
+/* A node's time is used for a map's timestamp only if the node reported it this recently. */
 #define SIGNING_REPORT_AGE_MAX_NS (2000 * CLIENT_MS_NS)
 
-/* Inserts the times that the connected nodes have reported within `age_max_ns` among `count` sorted
- * times, and returns the new count. */
+/* Inserts the time of each connected node into `sorted`, which already has `count` values. Skips
+ * reports older than `age_max_ns`. Returns the new count. */
 static uint32_t signing_add_node_times(const struct client *client, uint64_t *sorted,
                                        uint32_t count, uint64_t age_max_ns, struct kho_now now)
 {
@@ -62,8 +62,8 @@ static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
     return count >= majority ? sorted[count - majority] : 0;
 }
 
-/* Returns true if the current map was dated by clocks that have been corrected since: a majority of
- * the nodes has reported its time, and the map is far ahead of every clock that is known. */
+/* Returns true if the current map's timestamp came from wrong clocks. That is assumed if a majority
+ * of the nodes has reported the time, and the timestamp is far ahead of all known clocks. */
 static bool signing_date_is_wrong(const struct client *client, struct kho_now now)
 {
     uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
@@ -87,14 +87,14 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
     if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed ||
         signing_date_is_wrong(client, now))
         return true;
-    /* Renew in the last third of the signer's validity; `kho status` warns in the last fifth. */
+    /* Renew in the last third of the certificate's lifetime, before `kho status` warns. */
     bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
     return self->not_after_s > signer.not_after_s &&
            (ends_soon || strcmp(self->name, signer.name) == 0);
 }
 
-/* Probes each connected node whose last report is from before `since_ns` and has an older epoch. An
- * idle session would not learn that its node has a new map. Returns the number of these nodes. */
+/* Asks again for the epoch of each connected node that last reported an older epoch, and did so
+ * before `since_ns`. An idle session would not learn of a new map. Returns how many were asked. */
 static uint32_t signing_probe_outdated(struct client *client, uint64_t since_ns, struct kho_now now)
 {
     uint32_t count = 0;
@@ -238,10 +238,9 @@ static bool map_node_is_replica(const struct map *map, uint32_t node)
     return false;
 }
 
-/* Lists the data directories that leave the map as lost (R14), and removes those that return to it.
- * The map does not say whether a node has ever stored a record, so every node is assumed to have.
- * An erasure does not count if the node is still a replica, because it may have stored records
- * since. */
+/* Adds the data directories of removed nodes to the map's list of lost ones (R14), and takes out
+ * those that are back in the map. Every node is assumed to have stored records. The directory
+ * `erased` is not added, unless its node is still a replica and so may have stored new records. */
 static void signing_list_lost(const struct map *current, struct map_parts *parts, uint8_t *entries,
                               const struct kho_id *erased)
 {
@@ -296,9 +295,9 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     uint64_t earliest_ms =
         kho_max(self->not_before_s * 1000,
                 signing_date_is_wrong(client, now) ? time_ms : current->changed_ms);
-    /* If all nodes' clocks are far ahead, the nodes would refuse a map with that date once their
-     * clocks are corrected. This client's clock therefore limits the date, unless it is itself well
-     * behind the current map or the start of its certificate. */
+    /* If all nodes' clocks are far ahead, the nodes would refuse a map with that time once their
+     * clocks are corrected. In that case use this client's clock, unless it is far behind the
+     * timestamp of the current map or the start of the client's certificate. */
     uint64_t date_ms = signing_date_ms(client, now);
     uint64_t latest_ms = now.wall_ms + MAP_TIME_AHEAD_S * UINT64_C(1000) / 2;
     if (date_ms > latest_ms && earliest_ms <= latest_ms)

@@ -10,9 +10,9 @@
 #define SIGNING_RESERVE_BYTES    (4u << 10)  /* space in a map that is kept free for revocations */
 #define SIGNING_REVOCATIONS_KEPT 256u        /* expired revocations are pruned above this count */
 
-/* Editable copies of a map's entries, encoded as in map_security.h. Each array has capacity for one
- * more entry, and `lost` for one more per node. They are one allocation, which starts at `grants`.
- */
+/* Editable copies of a map's security entries, encoded as in map_security.h. Each array has room
+ * for one more entry, and `lost` for one more per node. `grants` is the start of their shared
+ * allocation. */
 struct signing_entries {
     uint8_t *grants, *limits, *revocations, *auditors, *lost;
 };
@@ -35,9 +35,9 @@ int signing_check_node(const struct wire_hello_node *hello);
 
 /* Returns true if this admin should sign the current map again (KHO_SECURITY_RENEW). */
 bool signing_renewal_due(const struct client *client, struct kho_now now);
-/* Connects to the nodes, and decides whether this client can sign a successor of the current map
- * now. `lost` nodes are known to be lost. With `force`, the nodes need not confirm the current map.
- * Before it refuses, it probes the nodes whose report of an older epoch precedes `since_ns`.
+/* Connects to the nodes, and decides whether this client can now sign the next map. `lost` is the
+ * number of nodes known to be lost. With `force`, the nodes need not confirm the current map.
+ * Before it refuses, it queries again each node that reported an older epoch before `since_ns`.
  * Returns 0, -EAGAIN while it waits for nodes, KHO_EUNSIGNED or -ENOMEM. */
 int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t since_ns,
                     struct kho_now now);
@@ -45,10 +45,10 @@ int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t s
  * ret_entries->grants. Returns 0 or -ENOMEM. */
 int signing_unpack(struct client *client, struct map_parts *parts,
                    struct signing_entries *ret_entries);
-/* Dates an edited map, and removes the entries that it no longer needs. It lists each data
- * directory that leaves the map as lost, except `erased`, which may be zero. Returns 0,
- * KHO_ETOOLARGE, KHO_ECERTEXPIRED, KHO_ECERTREVOKED, or KHO_EMAPLIMIT if the current map is dated
- * after the end of this client's valid certificate. */
+/* Sets the timestamp of an edited map, and removes obsolete entries. The data directories of
+ * removed nodes are listed as lost, except the one with the id `erased` (which may be zero).
+ * Returns 0, KHO_ETOOLARGE, KHO_ECERTEXPIRED or KHO_ECERTREVOKED. Returns KHO_EMAPLIMIT if this
+ * client's certificate expires before the current map's timestamp. */
 int signing_complete(const struct client *client, struct map_parts *parts,
                      const struct signing_entries *entries, const struct kho_id *erased,
                      struct kho_now now);
