@@ -80,8 +80,8 @@ static int check_within_half_capacity(const struct collections *collections, str
                 fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
 }
 
-/* Warns once that the cluster is degraded. A client that closes waits for each write to reach all
- * replicas or its deadline, which would otherwise look like a hang. */
+/* Warns once if a node is down. A client that closes waits until each write has reached all
+ * replicas or has timed out, and without a warning that would look like a hang. */
 static void warn_if_degraded(struct collections *collections, const struct node_stats *stats)
 {
     if (!collections->warned)

@@ -29,8 +29,8 @@ struct collections {
     size_t count;
     bool zstd;  /* compaction uses Zstandard instead of LZ4 */
     bool audit; /* audit the collections, which can fill the audit logs of a real cluster */
-    /* Set for --loaded. There is then only one collection, into which an earlier run has put
-     * `records` records. It is neither created nor dropped. */
+    /* Set for the option --loaded, which reuses one collection into which an earlier run has put
+     * `records` records. That collection is neither created nor dropped. */
     bool existing;
     /* The run waits until its records are on all replicas, so it cannot start if a node is down. */
     bool needs_all_nodes;
@@ -40,7 +40,7 @@ struct collections {
 
     size_t created;          /* The first `created` names belong to this run. Starts at 0. */
     struct capacity initial; /* the free capacity before the first write */
-    bool warned;             /* A node that does not respond has been reported. */
+    bool warned;             /* A warning about an unresponsive node has been printed. */
 };
 
 /* Checks that the names are free (or, with `existing`, that they exist) and that the records take
@@ -49,7 +49,7 @@ struct collections {
  * Call collections_cleanup() in both cases. */
 int collections_prepare(struct collections *collections);
 
-/* Guards a run whose size is not known in advance; call it with new `stats` at least every
+/* Keeps a run of unknown size from filling the cluster. Call it with new `stats` at least every
  * COLLECTIONS_CHECK_MS. Returns -1 after a message on standard error if half of the initial free
  * disk space or index memory is gone. Returns 0 otherwise, also if no node has responded. */
 int collections_check_usage(struct collections *collections, const struct node_stats *stats);

@@ -28,9 +28,8 @@ struct local_cluster {
 };
 
 /* Sets `memory_bytes` so that the nodes can hold the index of `records` records and, up to a
- * maximum, a cache of `cached_bytes`. Both are counted before replication. All nodes together get
- * at most three quarters of the machine's memory. It fails if that is too little for their shards.
- */
+ * maximum, a cache of `cached_bytes`. Both are counted before replication. The nodes share at most
+ * three quarters of the machine's memory; the call fails if their shards need more. */
 int local_cluster_size_memory(struct local_cluster *local, uint64_t records, uint64_t cached_bytes);
 /* Starts the nodes. Their data goes into a new directory in scratch_parent(parent), so an existing
  * cluster is never touched. Call local_cluster_down() also after a failure. */
@@ -39,8 +38,8 @@ int local_cluster_up(struct local_cluster *local, const char *parent);
 int local_cluster_add_standby(struct local_cluster *local);
 /* Returns the process id of a node, or 0 if it is not running. */
 pid_t local_cluster_pid(const struct local_cluster *local, size_t node);
-/* These functions kill a node with SIGKILL, and start it again. They return once the node has
- * exited or serves requests. */
+/* These functions kill a node with SIGKILL, and start it again. The first returns once the node has
+ * exited, and the second once it serves requests. */
 int local_cluster_kill(struct local_cluster *local, size_t node);
 int local_cluster_start(struct local_cluster *local, size_t node);
 /* Stops the nodes and removes their data. With `keep`, it prints where the data is instead. */

@@ -6,7 +6,7 @@
 
 struct node_stats {
     size_t nodes, responded;
-    /* Every node has responded. Only two complete readings can be subtracted from each other. */
+    /* Every node has responded. Only then can the totals be compared with another reading. */
     bool complete;
     char failed_name[64]; /* the first node that has not responded, or empty */
     /* Each member is the sum of the statistic that has its name. */
@@ -22,7 +22,7 @@ int node_stats_read(struct connection *connection, uint32_t deadline_ms,
 /* If a node has not responded, prints its name and `remedy`, and returns true. */
 bool node_stats_report_failed(const struct node_stats *stats, const char *remedy);
 
-/* Returns true if both readings are complete, and show no reset of counters by a restart. */
+/* Returns true if all nodes responded both times, and no restart has reset their counters. */
 static inline bool node_stats_continue(const struct node_stats *before,
                                        const struct node_stats *after)
 {

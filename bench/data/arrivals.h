@@ -1,5 +1,5 @@
-/* arrivals.h: the start times of the calls in an open loop. They do not depend on how long earlier
- * calls take. */
+/* arrivals.h: the start times of the calls in an open loop, which is a load whose calls start on a
+ * schedule, however long earlier calls take. */
 #ifndef KHO_BENCH_DATA_ARRIVALS_H
 #define KHO_BENCH_DATA_ARRIVALS_H
 

@@ -75,8 +75,7 @@ static unsigned draw_bits(struct draw *draw, unsigned n)
     return value;
 }
 
-/* Returns a random number in [0, bound), where bound is at most 2^10. The bias is below bound /
- * 2^20. */
+/* Returns a random number in [0, bound), for a bound up to 2^10. The bias is below bound / 2^20. */
 static unsigned draw_below(struct draw *draw, unsigned bound)
 {
     return (unsigned)(((uint64_t)draw_bits(draw, 20) * bound) >> 20);
@@ -466,7 +465,7 @@ size_t citizen_record(const struct census *census, uint64_t i, unsigned revision
     PUT(p, "\",\"residence\":\"");
     p = put_address(census, p, revision == 0 ? &draw : &move);
     PUT(p, "\"");
-    /* The card uses a separate random stream, so that a move changes only the residence. */
+    /* The ID card has its own random numbers, so that a new address does not change it. */
     draw = draw_begin(census->seed ^ KIND_COHORT, KIND_CITIZEN, i);
     p = put_card(p, &draw, born);
     PUT(p, ",\"revision\":");

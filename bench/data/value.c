@@ -39,8 +39,8 @@ static bool digits_read(const char *from, int count, uint64_t *ret)
     return true;
 }
 
-/* Adds `at` as the start of a slice, unless that slice would overlap the previous one. Overlapping
- * slices would make a block of values compress unrealistically well. */
+/* Adds the offset `at` in the text to those at which a value may start, unless that value would
+ * overlap the previous one. Overlapping values would compress unrealistically well. */
 static void slice_add(struct values *values, size_t at)
 {
     size_t count = values->start_count;
@@ -48,8 +48,8 @@ static void slice_add(struct values *values, size_t at)
         values->starts[values->start_count++] = (uint32_t)at;
 }
 
-/* Fills the text with alternating citizens and identity files. A slice may start at any of these
- * records. */
+/* Fills the text with alternating citizen records and identity records. A value may start at any of
+ * them. */
 static int text_fill_citizens(struct values *values, size_t bytes, uint64_t seed)
 {
     struct census census;

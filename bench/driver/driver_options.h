@@ -17,8 +17,8 @@ struct driver_options {
     const char *json, *html; /* the paths of the report and of its page, or NULL */
 };
 
-/* Rows for option tables. DRIVER_OPTIONS is for all benchmarks, the LOCAL rows for those that start
- * local nodes, and the CLUSTER rows for those that can use a running cluster instead. */
+/* Entries for option tables. DRIVER_OPTIONS is for all benchmarks, DRIVER_LOCAL_OPTIONS for those
+ * that start nodes, and DRIVER_CLUSTER_OPTIONS for those that can also use a running cluster. */
 /* clang-format off */
 #define DRIVER_OPTIONS                                                                             \
     {"dir", "DIR", "Parent of the temporary directory. Default: $TMPDIR or /var/tmp."},            \

@@ -77,8 +77,8 @@ static void start(struct pipeline *p, uint64_t began_ns)
         p->stopping = true;
 }
 
-/* Starts the calls of an open loop that are due, and sets the timer for the next one. A call is
- * missed only for lack of a slot, and not because the timer has fired just after the end. */
+/* Starts the scheduled calls that are due, and sets the timer for the next one. A call counts as
+ * missed only if no slot was free, and not if the timer merely fired just after `end_ns`. */
 static void start_due(struct pipeline *p, uint64_t now_ns)
 {
     while (!p->stopping && p->due_ns <= now_ns && p->due_ns < p->end_ns && p->idle != NULL) {

@@ -20,7 +20,7 @@ enum { PIPELINE_SKIPPED = 1 };
 struct pipeline_call {
     struct pipeline *pipeline;
     struct pipeline_call *next; /* the next slot in the idle list or the waiting list */
-    uint64_t began_ns;          /* when the call started; in an open loop, when it was due */
+    uint64_t began_ns;          /* when the call started or, with a schedule, when it was due */
 };
 
 struct pipeline {
@@ -33,11 +33,11 @@ struct pipeline {
      * capacity, and any other error ends the run. In an open loop it may return PIPELINE_SKIPPED,
      * which frees the slot and continues the run. */
     int (*submit)(struct pipeline_call *call);
-    /* Reports a scheduled call that still had no slot at `end_ns`. Only an open loop that has an
-     * `end_ns` needs it. */
+    /* Reports a scheduled call that could not start by `end_ns`, because all slots were in use. It
+     * is needed only if both `calls_per_second` and `end_ns` are set. */
     void (*missed)(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns);
     uint64_t end_ns;         /* no call is due after this uv_hrtime(); 0 means no limit */
-    double calls_per_second; /* 0 selects a closed loop */
+    double calls_per_second; /* 0: no schedule; each completion starts the next call */
     bool fixed_intervals;    /* an open loop uses equal intervals instead of Poisson arrivals */
     uint64_t seed;           /* seed of the Poisson arrivals */
 

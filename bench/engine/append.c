@@ -25,7 +25,7 @@ struct testbed {
     struct baseline *baseline;
 };
 
-/* Returns the factor by which data sizes shrink if a round is shorter than one second. */
+/* Returns the factor for data sizes: the length of a round in seconds, but at most 1. */
 static double round_scale(const struct engine *engine)
 {
     return engine->options->seconds < 1 ? engine->options->seconds : 1;
@@ -80,10 +80,10 @@ static double records_per_commit(const struct writer_figures *writer)
     return (double)writer->records / (double)kho_max(writer->commits, 1);
 }
 
-/* Measures the baseline for one round of the engine, on `baseline_file`. It makes synced
- * writes with the size and concurrency of the engine's commits, which it derives from the round's
- * figures `writer` and from the `in_flight` records that the round kept in flight. With `once`, no
- * part of the file is written twice. */
+/* Measures the raw disk with synced writes to `baseline_file`. They have the same size and
+ * concurrency as the engine's commits in the round that has just ended. `writer` has that round's
+ * results, and `in_flight` is its number of concurrent records. With `once`, no part of the file is
+ * written twice. */
 static int commits_baseline(const struct testbed *testbed, struct baseline *baseline_file,
                             const struct writer_figures *writer, uint32_t in_flight, bool once,
                             struct baseline_figures *ret_baseline)
@@ -102,8 +102,8 @@ static int commits_baseline(const struct testbed *testbed, struct baseline *base
 
 /* --- Incompressible values -------------------------------------------------------------------- */
 
-/* The two rows for one value size. The baseline of `old_files` rewrites an existing file, and that
- * of `new_files` writes a new file in each round. With `overwrite`, each round writes the same
+/* The two result rows for one value size. `old_files` compares kho with raw writes to an existing
+ * file, and `new_files` with raw writes to a new file. With `overwrite`, each round writes the same
  * keys, so the log reuses its segment files. */
 struct values {
     bool overwrite;
@@ -182,9 +182,9 @@ static int values_run(struct engine *engine, struct testbed *testbed, struct rec
     return error;
 }
 
-/* Measures one value size. `name` is the row whose baseline rewrites a file, and `new_name` is the
- * row whose baseline writes new files. If `new_name` is NULL, there is only the first row, and each
- * round overwrites the same keys. */
+/* Measures one value size. The result row `name` compares kho with raw writes to an existing file,
+ * and `new_name` with raw writes to new files. If `new_name` is NULL, there is only the first row,
+ * and each round overwrites the same keys. */
 static int value_rows_measure(struct engine *engine, const char *name, const char *new_name,
                               uint32_t value_bytes)
 {

@@ -13,7 +13,7 @@
 
 enum { RECORDS_MAX = 2000000, BATCH = 65536, SEGMENT_MIB = 32, OVERWRITES_PER_RECORD = 2 };
 
-/* One of the two nodes. Both generate their records from the same seed. */
+/* One of the two compared nodes, of which only one compacts. Both get the same records. */
 struct side {
     char path[ENGINE_PATH_MAX];
     struct shard_rig node;

@@ -20,9 +20,9 @@ void engine_path(const struct engine *engine, const char *name, char *to)
     KHO_ASSERT(len > 0 && len < ENGINE_PATH_MAX);
 }
 
-/* Checks that there is disk space for the largest group. The append rows need 1 GiB of values and 1
- * GiB of new baseline files per round, plus the rewritten baseline file and the preallocated
- * segments. The data set needs less than 320 bytes per record. */
+/* Checks that there is disk space for the largest measurement. Appending needs 2 GiB per round,
+ * half for kho and half for the raw disk's new files, plus 3 GiB of fixed files. The stored data
+ * set needs less than 320 bytes per record. */
 static int disk_space_check(const struct engine *engine)
 {
     const struct engine_options *o = engine->options;

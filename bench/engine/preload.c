@@ -29,7 +29,7 @@ struct preload {
     uint64_t records, written;
     struct shard_rig node;
     struct record_set record_set;
-    struct pack_figures packed; /* the CPU baseline's result for the first PACKED_MAX records */
+    struct pack_figures packed; /* the first PACKED_MAX records, compressed without kho */
     uint64_t packed_records;
     double seconds;
 };
@@ -66,8 +66,8 @@ static int preload_run(struct preload *preload, const char *path, uint64_t memor
     memset(preload->record_set.records, 1, BATCH * sizeof *preload->record_set.records);
     if (shard_rig_open(&preload->node, path, memory, NULL) != 0)
         return -1;
-    /* Return the memory that earlier rows have freed to the kernel. It is still resident, so the
-     * node could otherwise reuse it without that being counted. */
+    /* Return the memory that earlier measurements have freed to the kernel. It is still resident,
+     * so the node could otherwise reuse it without that being counted. */
     malloc_trim(0);
     uint64_t empty = resident_bytes();
     while (preload->written < preload->records)

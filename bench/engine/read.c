@@ -24,7 +24,7 @@ struct reads {
     struct store_read slots[DEPTH];
     uint32_t in_flight;
     uint64_t begun, ended;
-    int status; /* error of the first read that failed, or 1 if its record was not found */
+    int status; /* the first failed read's error, or 1 if it found no record */
     uint8_t response[RESPONSE_BYTES];
     size_t response_len;
 };

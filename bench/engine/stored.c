@@ -94,9 +94,9 @@ static int read_requests_make(struct stored *stored)
     return 0;
 }
 
-/* Runs the read rows. Their baseline reads a separate file whose size, `bytes`, equals the total
- * size of the data set's blocks. It cannot use the node's files, because the kernel returns their
- * unwritten parts as zeros without reading the disk. */
+/* Measures reads. The raw disk is measured on a separate file of `bytes` bytes, which is the total
+ * size of the data set's blocks. The node's files cannot be used for that, because the kernel
+ * returns their unwritten parts as zeros without reading the disk. */
 static int reads_run(struct stored *stored, uint64_t bytes)
 {
     char path[ENGINE_PATH_MAX];

@@ -19,7 +19,7 @@ struct stored {
     uint64_t request_count;
     /* The data may fit in the cache, so each round reopens the node to empty the cache. */
     bool fits_in_cache;
-    struct baseline *baseline; /* the file that the read baselines use */
+    struct baseline *baseline; /* the file for measuring raw disk reads */
     struct shard_rig node;
 };
 

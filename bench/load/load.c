@@ -184,7 +184,7 @@ static bool call_prepare(struct pipeline_call *slot)
            workload_choose_call(load->workload, load->plan->batch, &call->work);
 }
 
-/* Records how long a call that was due in the window, but never started, has waited until now. */
+/* Records how long a call has waited that was due during the measurement but never started. */
 static void call_missed(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns)
 {
     struct load *load = pipeline->owner;

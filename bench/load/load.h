@@ -20,9 +20,9 @@ struct load_figures {
          * scheduled start. */
         struct histogram latency;
     } ops[OPS];
-    /* In an open loop, `delayed` counts how often a due call had to wait for a free slot.
-     * `never_started` holds the waiting times of the calls that had not started when the window
-     * ended. */
+    /* If calls start on a schedule, `delayed` counts how often one had to wait because too many
+     * were in flight. `never_started` holds the waiting times of the calls that had not started
+     * when the measurement ended. */
     uint64_t delayed;
     struct histogram never_started;
     /* Numbers of records over all phases, including those outside the window. */
@@ -45,7 +45,7 @@ struct load_window {
 struct load_plan {
     size_t batch, inflight;
     const struct load_window *window; /* if NULL, the phase runs to its end and nothing is timed */
-    double calls_per_second;          /* 0 selects a closed loop; an open loop needs a window */
+    double calls_per_second;          /* 0: no schedule; a schedule needs a `window` */
     bool fixed_intervals;             /* an open loop uses equal intervals */
     uint64_t seed;                    /* seed of the start times */
 };

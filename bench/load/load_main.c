@@ -31,7 +31,7 @@ enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTE
  * The second wait is shorter, so that a node that is down does not stall the progress lines. */
 enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
 enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
-#define NEW_RECORDS 24000000 /* a run that may write sizes node memory for this many records */
+#define NEW_RECORDS 24000000 /* the number of new records that node memory must allow for */
 #define RATE_MAX    1e9
 
 struct worker_result {
@@ -43,7 +43,7 @@ struct worker_result {
 
 struct worker_order {
     struct load_window window;
-    double rate; /* records per second of all workers; 0 selects a closed loop */
+    double rate; /* total records per second; 0 means as fast as possible */
     size_t inflight;
 };
 
@@ -81,8 +81,8 @@ struct client {
     struct load_figures *figures;
 };
 
-/* Runs an unmeasured phase. Large values use smaller batches, so that the writes retained for a
- * lagging replica stay within the library's limit (see kho.h). */
+/* Runs a phase that is not measured. Large values use smaller batches, so that the writes that the
+ * library buffers for a lagging replica stay within its limit (see kho.h). */
 static int phase_run(struct client *c, enum work_phase phase)
 {
     static const struct load_plan one_by_one = {.batch = 1, .inflight = 1};
@@ -180,8 +180,8 @@ static int client_main(struct workers *workers, size_t index, void *arg)
 
 /* --- A round ---------------------------------------------------------------------------------- */
 
-/* Waits until `at_ns`, unless the run stops. Meanwhile it checks a running cluster's capacity, but
- * not so late that a check could run past `at_ns`. */
+/* Waits until `at_ns`, unless the run stops. On an existing cluster, it meanwhile checks the free
+ * capacity periodically, as long as a check can finish before `at_ns`. */
 static void wait_until(struct bench *b, uint64_t at_ns)
 {
     /* A signal that arrives just before a sleep does not interrupt it, so each sleep is short. */
@@ -244,7 +244,7 @@ static void point_add(struct bench *b, double seconds)
         load_text_point(point);
 }
 
-/* Adds a point to the time series after each interval except the last, which ends the window. */
+/* Adds a point to the time series after each interval. The caller adds the last point. */
 static void intervals_watch(struct bench *b, struct load_window window)
 {
     const uint64_t interval_ns = (uint64_t)(b->options->interval * 1e9);
@@ -263,8 +263,8 @@ static void intervals_watch(struct bench *b, struct load_window window)
     }
 }
 
-/* Runs a warm-up and a window of `seconds`, and leaves the results in b->round. A `charted` round
- * is added to the time series. Returns false if the run has stopped. */
+/* Runs a warm-up, measures for `seconds`, and stores the results in b->round. If `charted` is set,
+ * they are also added to the time series. Returns false if the run has stopped. */
 static bool round_run(struct bench *b, struct worker_order order, double seconds, bool charted)
 {
     struct load_round *round = &b->round;
@@ -298,7 +298,7 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
 
 /* --- The rounds of a run ---------------------------------------------------------------------- */
 
-/* Fails the run if a record is missing or wrong or, unless `tolerate_failed`, has an error. */
+/* Fails the run if a record is missing or wrong. Errors fail it too, unless `tolerate_failed`. */
 static void figures_check(struct bench *b, const struct load_figures *f, bool tolerate_failed)
 {
     driver_check(&b->driver, f->call_error, "the library rejected a call");
@@ -373,7 +373,7 @@ static void load_measure(struct bench *b)
 }
 
 /* Searches for the highest rate that meets the latency target. The report then describes the last
- * trial that passed at that rate or, if no rate was found, the last trial. */
+ * successful trial at that rate. If no rate was found, it describes the last trial. */
 static void rate_find(struct bench *b)
 {
     const struct load_options *o = b->options;

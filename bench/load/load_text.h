@@ -7,10 +7,10 @@
 #include "bench/util/report.h"
 
 void load_text_heading(struct report *report, const struct load_options *options);
-/* Print the titles of the columns, and one point of the time series (timeline.h). */
+/* These print a table: first its column titles, then a row per point in time (timeline.h). */
 void load_text_point_titles(void);
 void load_text_point(const json_t *point);
-/* Print the titles of the columns, and one element of the report's "trials". */
+/* These print a table: first its column titles, then a row per trial of --find-rate. */
 void load_text_trial_titles(const struct latency_target *target);
 void load_text_trial(size_t number, const json_t *trial);
 /* Summarises the rows of the report. */

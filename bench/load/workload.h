@@ -39,12 +39,12 @@ enum work_phase {
     PHASE_READBACK, /* reads and checks the most recently acknowledged writes */
 };
 
-/* One call. In a read-back, `numbers` holds indexes into the workload's `kept` array. */
+/* The records of one call. For OP_READBACK, `numbers` holds indexes into workload.kept instead. */
 struct work {
     enum work_op op;
     bool writing;      /* OP_MODIFY has reached its write */
     size_t count;      /* number of records; for OP_SCAN, the page limit */
-    uint64_t *numbers; /* record numbers; the caller allocates one batch */
+    uint64_t *numbers; /* record numbers; the caller allocates space for a batch */
     /* Per record: the revision to write or, for a read, the oldest revision that it may return. The
      * caller allocates it like `numbers`. */
     uint32_t *revisions;
@@ -74,7 +74,7 @@ struct workload {
     uint64_t next;                  /* records issued so far in this phase */
     struct key_choice distribution; /* chooses among the existing records */
     uint64_t inserted;  /* this client's inserts below this index are all acknowledged */
-    bool *insert_ended; /* ring of completion flags, starting at `inserted` */
+    bool *insert_ended; /* ring: which inserts from `inserted` on have completed */
     /* Per record, the last revision that this client has sent and the last that was acknowledged.
      * Both are NULL unless the workload overwrites records. A client knows only its own writes, so
      * it checks the revision of a read only if it is the record's sole writer. */

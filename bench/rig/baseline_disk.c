@@ -164,7 +164,7 @@ static uint64_t offset_choose(struct run *run)
     return run->offset - bytes;
 }
 
-/* Queues a request. Returns false if a single pass has reached the end of the file. */
+/* Queues a request. Returns false if plan->once is set and the end of the file is reached. */
 static bool request_begin(struct run *run, struct request *request)
 {
     uint32_t bytes = run->plan->bytes;

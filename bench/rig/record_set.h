@@ -9,8 +9,8 @@
 
 enum { RECORD_SET_COLLECTION = 1, RECORD_SET_KEY = CITIZEN_NUMBER };
 
-/* The scale of the population. It is the largest one supported, so that no benchmark runs out of
- * citizens. */
+/* The size of the synthetic population, as a multiple of Hà Nội's. It is the largest one supported,
+ * so that no benchmark runs out of distinct records. */
 #define RECORD_SET_SCALE 20.0
 
 struct record_set {

@@ -38,12 +38,12 @@ int shard_rig_open(struct shard_rig *node, const char *path, uint64_t memory, do
 int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint64_t memory);
 /* Shuts a store down cleanly. */
 int shard_rig_close(struct shard_rig *node);
-/* Waits for the ops in flight, and then frees the core without a shutdown, as in a crash. */
+/* Waits for the I/O in flight, and then frees the store without a shutdown, as in a crash. */
 void shard_rig_crash(struct shard_rig *node);
 
 void shard_rig_step_begin(struct shard_rig *node);
-/* Ends a step and submits the queued ops. If `wait` is set and an op is in flight, it then blocks
- * until an op completes or a deadline passes. */
+/* Ends an event loop step and submits the queued I/O. If `wait` is set and I/O is in flight, it
+ * then blocks until an operation completes or a deadline passes. */
 int shard_rig_step_end(struct shard_rig *node, bool wait);
 /* Runs steps until no disk op is in flight. */
 int shard_rig_wait_idle(struct shard_rig *node);

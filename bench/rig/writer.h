@@ -10,7 +10,7 @@ enum { WRITER_DEPTH_MAX = 4096 };
 
 struct writer_figures {
     uint64_t records, value_bytes;
-    uint64_t commits, commit_bytes; /* number and total size of the commits with the records */
+    uint64_t commits, commit_bytes; /* number and total size of the log writes */
     double seconds, cpu_seconds;
     uint64_t p50_ns; /* median time from accepting a record until it is durable */
 };

@@ -48,7 +48,7 @@ const struct command feed_command = {
     .options = option_table,
 };
 
-/* The state of a run. Record numbers start with the loaded records, and the writer's follow. */
+/* The state of a run. The records loaded first have the lowest numbers; the writer's follow. */
 struct bench {
     const struct options *options;
     struct values values;
@@ -153,7 +153,7 @@ static int consume_round(struct bench *b)
     return interrupt_requested() ? -EINTR : error;
 }
 
-/* Reads the feed until the end of a round that began after the writer's last acknowledgement. */
+/* Reads the feed until it has caught up in a pass that began after the last write completed. */
 static void consume_while_writing(void *arg)
 {
     struct bench *b = arg;

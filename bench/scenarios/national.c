@@ -19,7 +19,7 @@
 #include "bench/util/message.h"
 
 enum {
-    /* Bytes that one replica needs per citizen: disk for the log, and 1.5 times the index size. */
+    /* Bytes per citizen on one replica: disk for the log, and memory for 1.5 times the index. */
     DISK_PER_CITIZEN = 200,
     MEMORY_PER_CITIZEN = 48
 };
@@ -117,7 +117,8 @@ static bool check_citizen(void *owner, uint64_t i, const struct kho_result *resu
     return population_check_equal(p, result, citizen_record(&p->census, i, 0, p->expected));
 }
 
-/* Compares the replicas, and reads every record back. `verify` and `readback` name report rows. */
+/* Compares the replicas, and reads every record back. `verify` and `readback` are the names under
+ * which the two results are reported. */
 static void citizens_check(struct population *p, uint64_t citizens, const char *verify,
                            const char *readback)
 {

@@ -43,15 +43,15 @@ void population_put_citizen(struct population *p, uint64_t i, unsigned revision,
                             struct kho_item *item, char **at);
 void population_generate_citizen(void *owner, uint64_t i, struct kho_item *item, char **at);
 void population_generate_key(void *owner, uint64_t i, struct kho_item *item, char **at);
-/* Compares a result with the first `len` bytes of `expected`, and counts it if it differs. */
+/* Compares a result with the first `len` bytes of p->expected, and counts it if it differs. */
 bool population_check_equal(struct population *p, const struct kho_result *result, size_t len);
 
-/* Completes `plan` with the owner and the sizes, runs it, and appends its figures to `phases`. */
+/* Runs `plan` with p's batch size and concurrency, and appends the results to p->phases. */
 void population_measure(struct population *p, struct phase_plan plan);
 /* Waits until all writes have reached every replica. */
 void population_flush(struct population *p);
-/* Checks that the replicas of the benchmark's collections agree, and that these hold `records`
- * records. The names of the rows start with `name`. */
+/* Checks that the replicas of the benchmark's collections agree, and that the collections hold
+ * `records` records in total. The names of the reported results start with `name`. */
 void population_verify(struct population *p, const char *name, uint64_t records);
 /* Adds the rows for disk space and memory. */
 void population_measure_space(struct population *p);

@@ -25,9 +25,9 @@ void histogram_clear(struct histogram *h);
 void histogram_add(struct histogram *h, uint64_t value, uint64_t times);
 /* Adds all samples of `from` to `h`. */
 void histogram_merge(struct histogram *h, const struct histogram *from);
-/* Stores the samples that a histogram has gained between its copies `before` and `after`. Their
- * maximum is rounded up to the end of its bucket. Only the buckets of the copies need be
- * consistent, so they may have been taken while another process was adding samples. */
+/* Stores the samples that were added between two copies of a histogram, `before` and `after`. Their
+ * maximum is rounded up to the end of its bucket. Only the buckets are read, so the copies may have
+ * been taken while another process was adding samples. */
 void histogram_difference(const struct histogram *after, const struct histogram *before,
                           struct histogram *ret_gained);
 /* Returns the smallest value that at least `percent` % of the samples do not exceed, rounded up to

@@ -9,10 +9,10 @@
 
 #include <internal/base/base.h>
 
-/* The rate rises more slowly than it falls, because an overloaded trial takes long to drain. */
+/* The rate rises in smaller steps than it falls, because an overloaded trial ends slowly. */
 enum { AGREEING_TRIALS = 2, RISE_FACTOR = 2, FALL_FACTOR = 4 };
 #define PRECISION     1.05
-#define COMPLETED_MIN 0.95 /* the fraction of its due calls that a trial must complete */
+#define COMPLETED_MIN 0.95 /* the share of the scheduled calls that must complete */
 
 /* Returns the duration in microseconds, or 0 if the text is invalid. */
 static double duration_parse_us(const char *text)

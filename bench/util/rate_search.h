@@ -19,7 +19,7 @@ bool latency_target_parse(const char *text, void *ret_target);
 struct rate_trial {
     double latency_us; /* the measured latency at the target's percentile */
     uint64_t errors;   /* records with an error */
-    /* Numbers of calls that were due in the trial, completed in it, and were due but not begun. */
+    /* Numbers of calls: scheduled in the trial, completed in it, and scheduled but not started. */
     uint64_t due, completed, never_started;
 };
 
