@@ -276,8 +276,10 @@ void key_op_fail(struct client *client, struct key_op *key_op, int status, struc
 {
     const struct kv_call *call = key_op->call;
     bool revived = false;
+    /* All nodes have the same grants, so waiting for another one cannot cure a denial. */
+    bool waits = !call->is_catch_up && key_op_precise_status(client, key_op, status) != KHO_EDENIED;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->session->unavailable && !call->is_catch_up)
+        if (r->session->unavailable && waits)
             revived |= session_require(r->session, call->call.deadline_ns);
     if (revived)
         key_op_advance(client, key_op, now);

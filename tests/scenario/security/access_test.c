@@ -420,6 +420,12 @@ static void erase_learns_nothing_about_values(void **state)
     vnet_options(s->cluster->net)->delay_ns = 5 * SIM_MS;
     for (unsigned i = 0; i < 100; i++)
         assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status, KHO_EDENIED);
+    /* Nor does it wait for a replica that hangs. */
+    s->nodes[2].accepts_paused = true;
+    node_pause(&s->nodes[2], 60 * SIM_S);
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status, KHO_EDENIED);
+    story_run_ms(s, 60000);
     assert_int_equal(story_write(s, client, CLIENT_DEL, "k", NULL, NULL, 0).status, 0);
     story_expect(s, "k", NULL);
     raw_close(&raw);
