@@ -194,12 +194,14 @@ static bool time_is_too_early(struct erasure_call *call)
         for (uint32_t i = 0; i < call->shard_count; i++) {
             if (!shard_serves(call->receipt, &call->shards[i], partition))
                 continue;
-            absent |= call->shards[i].status != 0;
-            promised_ms = kho_max(promised_ms, call->shards[i].promised_ms);
+            if (call->shards[i].status != 0)
+                absent = true;
+            else
+                promised_ms = kho_max(promised_ms, call->shards[i].promised_ms);
         }
     }
-    if (call->promised_ms == 0)
-        call->promised_ms = promised_ms;
+    if (call->promised_ms == 0) /* the limit keeps a lying node from blocking the erasure */
+        call->promised_ms = kho_min(promised_ms, claim->time_ms + KHO_CLOCK_SKEW_MAX_MS);
     return absent && claim->time_ms <= call->promised_ms;
 }
 

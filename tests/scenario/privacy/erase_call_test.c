@@ -287,7 +287,7 @@ static void erase_after_high_ballot(int64_t fault_ms, uint64_t lead_ms)
     node_kill(&s->nodes[2]);
     sim_client_restart_as(officer, &officer_keys.crypto);
 
-    assert_int_equal(await(&result, officer, submit_erase(&result, officer, &erasure, 70000)), 0);
+    assert_int_equal(await(&result, officer, submit_erase(&result, officer, &erasure, 0)), 0);
     sim_client_restart_as(s->client, &s->cluster->admin.crypto);
     story_put(s, "42/new", "new");
     bring_back(2);
