@@ -84,7 +84,7 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
         return;
     if (chain->collected_ms == 0)
         print_wrapped(stdout, 0, 2,
-                      "A data directory of node %s left the cluster before shard %u was collected.",
+                      "A data directory of node %s left the cluster; shard %u may lack entries.",
                       chain->node, chain->shard);
     else
         print_wrapped(stdout, 0, 2,

@@ -42,11 +42,12 @@ static bool setting_add(struct maps *maps, const struct map_collection *collecti
         struct unaudited_period *period = &maps->unaudited[i];
         if (period->collection != collection->id || period->until_ms != UINT64_MAX)
             continue;
-        if (time_ms < period->from_ms)
+        bool misdated = time_ms < period->from_ms;
+        if (misdated)
             period->from_ms = 0; /* one of the two maps has a wrong time, so the start is unknown */
         if (!collection->unaudited)
             period->until_ms = time_ms;
-        return !collection->unaudited;
+        return misdated || !collection->unaudited;
     }
     if (!collection->unaudited)
         return false;

@@ -271,6 +271,8 @@ static void a_wrong_time_hides_no_period_without_auditing(void **state)
     site.collections[2].unaudited = true;
     site_map(&site);
     site.writer.now_ms = now_ms + 2000;
+    site_map(&site);
+    site.writer.now_ms += 4 * UINT64_C(86400000);
     site.collections[2].unaudited = false;
     site_map(&site);
     period = (struct period){now_ms, now_ms + 1000};
