@@ -259,6 +259,7 @@ static void page_fetch(struct client *client, struct page *page, struct fetch *f
     uint64_t left_ns = kho_max(page->deadline_ns, now.mono_ns) - now.mono_ns;
     fetch->stall_ns = kho_min(kho_max(left_ns / 2, PAGE_STALL_MIN_NS), PAGE_STALL_MAX_NS);
     fetch->deadline_ns = now.mono_ns + fetch->stall_ns;
+    fetch->strict = true;
     fetch->record = page_fetched;
     fetch->end = page_fetch_ended;
     fetch->owner = page;

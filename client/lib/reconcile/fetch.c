@@ -218,6 +218,7 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
         .body_len = count * WIRE_READ_REQUEST,
         .deadline_ns = fetch->deadline_ns,
         .stall_ns = fetch->stall_ns,
+        .strict = fetch->strict,
         .frame = fetch_frame,
         .end = fetch_ended,
         .owner = fetch,

@@ -35,6 +35,7 @@ struct fetch {
     uint32_t collection;
     uint64_t deadline_ns;
     uint64_t stall_ns; /* how long the response may make no progress (struct request) */
+    bool strict;       /* as in struct request */
     fetch_record_fn record;
     fetch_end_fn end;
     void *owner;

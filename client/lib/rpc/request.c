@@ -210,7 +210,8 @@ void session_epoch_changed(struct client *client, struct session *session, struc
 static bool request_expired(const struct request *request, uint64_t slack_ns, struct kho_now now,
                             uint64_t *earliest)
 {
-    bool extended = request->stall_ns != 0 && request->deadline_ns != CLIENT_NEVER;
+    bool extended =
+        request->stall_ns != 0 && !request->strict && request->deadline_ns != CLIENT_NEVER;
     uint64_t at = request->deadline_ns + (extended ? slack_ns : 0);
     *earliest = kho_min(*earliest, at);
     return now.mono_ns >= at;
@@ -374,9 +375,11 @@ static bool request_response_is_last(const struct wire_header *header)
 }
 
 static void request_note_response(struct session *session, const struct wire_header *header,
-                                  const struct inflight *inflight, struct kho_now now)
+                                  struct inflight *inflight, struct kho_now now)
 {
-    latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
+    if (!inflight->answered) /* the later frames of a long response show no delay */
+        latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
+    inflight->answered = true;
     session->wall_ms = header->wall_ms;
     session->wall_received_ns = now.mono_ns;
     session->durable_sequence = kho_max(session->durable_sequence, header->durable);

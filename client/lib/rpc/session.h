@@ -76,6 +76,7 @@ struct inflight {
     uint32_t bytes;
     uint8_t type;
     bool used;
+    bool answered; /* a frame of the response has arrived */
     bool is_key_op_frame;
 };
 
