@@ -12,7 +12,7 @@
  * other replicas' data and cleared its markers. A discard counts as damage in the current epoch, so
  * only a later pass of the repair can clear its marker (R2). Since the client's listing, this
  * replica may have acknowledged an older version, or a reader may have counted it together with a
- * replica on which the discarded version was still in flight (tests/model/ballots.c).
+ * replica on which the discarded version was still in flight (tests/model/ballots/ballots.c).
  *
  * The version stays in the log until its segment is compacted. A restart before that finds it again
  * and opens a new marker (damage_ensure_markers()). */

@@ -1,6 +1,6 @@
 # kho-models checks small models of the design rules by visiting all their states. It is built
 # without sanitizers, because there are millions of states.
-file(GLOB KHO_MODEL CONFIGURE_DEPENDS *.c)
+file(GLOB_RECURSE KHO_MODEL CONFIGURE_DEPENDS *.c)
 add_executable(kho-models ${KHO_MODEL})
 target_compile_options(kho-models PRIVATE -O2)
 target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
