@@ -140,6 +140,7 @@ static int collect(struct workload *w, const struct node_shard *s)
     rc = rc != 0 ? rc : raw.hello.status;
     for (int tries = 0; rc == 0 && !w->sim->failed;) {
         uint64_t first = audit_check_next(w, &s->node->incarnation, s->number), next = end;
+        uint64_t epoch = shard_map(s->shard)->epoch;
         rc = collect_page(w, &raw, s, first, &next);
         end = kho_min(end, next);
         if (rc == 0 && first >= end)
@@ -150,8 +151,10 @@ static int collect(struct workload *w, const struct node_shard *s)
         } else if (audit_check_next(w, &s->node->incarnation, s->number) == first) {
             rc = ++tries < BUSY_TRIES ? 0 : rc != 0 ? rc : KHO_EDEADLINE;
             cluster_run(w->cluster, 100 * SIM_MS);
-        } else if (rc == KHO_EBUSY) {
-            rc = 0; /* the auditor's client has got further meanwhile */
+        } else if (rc == KHO_EBUSY || (rc == KHO_EEPOCHOLD && shard_map(s->shard)->epoch > epoch)) {
+            /* The log has been read further meanwhile. A shard that has stored a newer map since
+             * the request was sent must refuse it (R5). */
+            rc = 0;
         }
     }
     raw_close(&raw);
