@@ -109,6 +109,24 @@ static void test_denials(void **state)
     expect_failed("has had the right");
 }
 
+/* An expiry justifies a denial only if a node's clock was past it during the call. */
+static void test_denials_by_clock(void **state)
+{
+    (void)state;
+    struct call_result call = {.lowest_epoch = workload_newest_map(w)->epoch,
+                               .begun_ns = sim.now_ns};
+    const struct access_need need = {1, KHO_RIGHT_READ};
+    uint32_t reader = w->plan.clients - 1;
+    w->cluster->nodes[0].skew_ms = (int64_t)FAKE_FOREVER_S * 1000;
+    assert_true(access_may_deny(w, reader, &call, need));
+    access_note_clocks(w);
+    w->cluster->nodes[0].skew_ms = 0;
+    assert_true(access_may_deny(w, reader, &call, need));
+    cluster_run(w->cluster, SIM_MS);
+    call.begun_ns = sim.now_ns;
+    assert_false(access_may_deny(w, reader, &call, need));
+}
+
 /* A service that cannot work fails the run, unless the health verdict reports a problem. */
 static void test_unaided_service(void **state)
 {
@@ -139,9 +157,10 @@ static void test_ceilings(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_attacks_ran),     cmocka_unit_test(test_records),
-        cmocka_unit_test(test_secrets),         cmocka_unit_test(test_denials),
-        cmocka_unit_test(test_unaided_service), cmocka_unit_test(test_ceilings),
+        cmocka_unit_test(test_attacks_ran),      cmocka_unit_test(test_records),
+        cmocka_unit_test(test_secrets),          cmocka_unit_test(test_denials),
+        cmocka_unit_test(test_denials_by_clock), cmocka_unit_test(test_unaided_service),
+        cmocka_unit_test(test_ceilings),
     };
     return cmocka_run_group_tests(tests, run_begin, run_end);
 }

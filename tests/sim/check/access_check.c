@@ -21,7 +21,14 @@ struct facts {
     struct fact *buckets[BUCKETS];
 };
 
+/* The most advanced clock of any node, just before a clock was set. */
+struct clock_reading {
+    struct clock_reading *next;
+    uint64_t at_ns, wall_ms;
+};
+
 struct access_check {
+    struct clock_reading *readings; /* the latest first */
     struct kept_map *maps;
     struct facts signatures; /* the admin's */
     struct facts forgeries;  /* the hashes of forged maps */
@@ -146,6 +153,10 @@ void access_check_destroy(struct access_check *check)
         next = kept->next;
         free(kept);
     }
+    for (struct clock_reading *reading = check->readings, *next; reading != NULL; reading = next) {
+        next = reading->next;
+        free(reading);
+    }
     facts_fini(&check->signatures);
     facts_fini(&check->forgeries);
     facts_fini(&check->versions);
@@ -194,8 +205,32 @@ bool access_rights_cover(const struct access_rights *rights, struct access_need 
            (need.collection <= CLUSTER_PERSONS && (rights->on[need.collection] & need.rights) != 0);
 }
 
-/* A node serves a request only in the request's epoch. This function therefore checks every map
- * since the call's lowest epoch, at the time of the most advanced clock. */
+/* Returns the latest time that any node's wall clock has shown since `since_ns`. */
+static uint64_t latest_clock_ms(const struct workload *w, uint64_t since_ns)
+{
+    uint64_t ms = 0;
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
+        ms = kho_max(ms, node_now(&w->cluster->nodes[i]).wall_ms);
+    for (const struct clock_reading *reading = w->access->readings;
+         reading != NULL && reading->at_ns >= since_ns; reading = reading->next)
+        ms = kho_max(ms, reading->wall_ms);
+    return ms;
+}
+
+void access_note_clocks(struct workload *w)
+{
+    if (w->access == NULL)
+        return;
+    struct clock_reading *reading = malloc(sizeof *reading);
+    KHO_ASSERT(reading != NULL);
+    *reading = (struct clock_reading){w->access->readings, w->sim->now_ns,
+                                      latest_clock_ms(w, w->sim->now_ns)};
+    w->access->readings = reading;
+}
+
+/* A node serves a request only in the request's epoch, and judges it by its own clock (R12.1). This
+ * function therefore checks every map since the call's lowest epoch, at the latest time that a
+ * node's clock has shown during the call. */
 bool access_may_deny(const struct workload *w, uint32_t client, const struct call_result *result,
                      struct access_need need)
 {
@@ -203,10 +238,10 @@ bool access_may_deny(const struct workload *w, uint32_t client, const struct cal
     const struct sim_client *sim_client = &w->cluster->clients[client];
     const struct principal *principal =
         sim_client->crypto != NULL ? &sim_client->crypto->self : &plaintext;
-    uint64_t time_s = (w->cluster->wall_ms + w->sim->now_ns / SIM_MS + w->skew_max_ms) / 1000;
     uint64_t first_epoch = kho_max(result->lowest_epoch, w->epoch);
     if (w->access == NULL)
         return false;
+    uint64_t time_s = latest_clock_ms(w, result->begun_ns) / 1000;
     for (const struct kept_map *kept = w->access->maps; kept != NULL; kept = kept->next) {
         struct access_rights rights = {0};
         if (kept->map.epoch < first_epoch)

@@ -43,6 +43,8 @@ void access_rights_add(struct access_rights *rights, const struct map *map,
                        const struct principal *principal, const char *purpose, uint64_t time_s);
 bool access_rights_cover(const struct access_rights *rights, struct access_need need);
 
+/* Records the nodes' clocks for access_may_deny(). Call it before a clock may be set back. */
+void access_note_clocks(struct workload *workload);
 /* Returns true if a node may have had a reason to deny a call that has just ended. */
 bool access_may_deny(const struct workload *workload, uint32_t client,
                      const struct call_result *result, struct access_need need);

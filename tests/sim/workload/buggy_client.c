@@ -7,6 +7,7 @@
 
 #include <internal/proto/map_signature.h>
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/verdict.h"
 
@@ -144,6 +145,7 @@ static uint64_t counter_ahead(const struct buggy_client *buggy_client, uint64_t 
 
 static void shift_clocks(const struct buggy_client *buggy_client, int64_t ms)
 {
+    access_note_clocks(buggy_client->w);
     for (uint32_t n = 0; n < buggy_client->w->cluster->options.nodes; n++)
         buggy_client->w->cluster->nodes[n].skew_ms += ms;
 }

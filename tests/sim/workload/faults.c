@@ -1,6 +1,7 @@
 /* faults.c: schedules the faults, each with its own random stream, and ends them after a round. */
 #include "tests/sim/workload/faults.h"
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/authority.h"
@@ -242,6 +243,7 @@ static void inject_clock_fault(struct injector *injector)
         return;
     }
     sim_trace(w->sim, "fault: the clock of %s is off by %lld ms", node->name, (long long)skew);
+    access_note_clocks(w);
     node->skew_ms = skew;
     node->clock_changes++;
     w->skew_max_ms = kho_max(w->skew_max_ms, skew > 0 ? (uint64_t)skew : 0);
@@ -252,6 +254,7 @@ static void set_all_clocks(struct workload *w, int64_t nodes_ms, int64_t clients
     sim_trace(w->sim,
               "fault: the clocks of all nodes are off by %lld ms, and of all clients by %lld",
               (long long)nodes_ms, (long long)clients_ms);
+    access_note_clocks(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
         w->cluster->nodes[i].skew_ms = nodes_ms;
         w->cluster->nodes[i].clock_changes++;

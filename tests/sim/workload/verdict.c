@@ -617,6 +617,7 @@ static void unsurvivable_heal(struct workload *w)
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
+        access_note_clocks(w);
         node_pause(node, 0);
         disk_heal(node);
         node->crash_after_ops = 0;
