@@ -287,6 +287,8 @@ void client_step_end(struct client *client, struct kho_now now)
         trust_step(client, now);
     if (!client_has_map(client))
         client_refusal_check(client, now);
+    else if (client->seeds != NULL)
+        routing_tick(client, now);
     if (client->refresh_has_waiters && client->refreshes_pending == 0)
         kv_calls_refreshed(client, now);
     do {

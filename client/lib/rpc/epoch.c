@@ -2,8 +2,7 @@
  *
  * Every response carries its node's epoch, so ordinary traffic provides most of the information.
  * While a newer map is saved, nodes not known to have it occasionally get an empty PROBE. A refusal
- * shows that the node is ahead too, and further nodes are then probed at once. The client also
- * connects to nodes that no call has needed yet, because their HELLO reports their epoch. */
+ * shows that the node is ahead too, and further nodes are then probed at once. */
 #include "client/lib/rpc/epoch.h"
 
 #include "client/lib/rpc/hooks.h"
@@ -67,34 +66,6 @@ static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
 }
 
 /* --- Adopting a newer map --------------------------------------------------------------------- */
-
-static bool epoch_has_session(const struct endpoint *endpoint)
-{
-    for (uint32_t i = 0; i < endpoint->shards; i++)
-        if (endpoint->sessions[i] != NULL)
-            return true;
-    return false;
-}
-
-/* Connects to a few more nodes of the current map, to learn whether they have the newer map. The
- * nodes connected so far may be too few to decide: of three, one may have been removed and one
- * lost. Nodes that the newer map omits are skipped, because nobody sends it to them. If memory runs
- * out, a later tick tries again. */
-static void epoch_connect_more(struct client *client, struct kho_now now)
-{
-    struct map newer;
-    int status = map_decode(client->newer_map.bytes, client->newer_map.len, &newer);
-    KHO_ASSERT(status == 0);
-    uint32_t opened = 0;
-    for (uint32_t i = 0; i < client->endpoint_count && opened < EPOCH_PROBES_MAX; i++) {
-        const struct endpoint *endpoint = client->endpoints[i];
-        if (epoch_has_session(endpoint) ||
-            map_node_by_incarnation(&newer, &endpoint->incarnation) < 0)
-            continue;
-        (void)routing_session(client, i, 0, now);
-        opened++;
-    }
-}
 
 /* Examines `count` nodes, starting at `first`. Returns how many are connected and hold the map with
  * this `epoch` and `hash`, or a later one. *ret_others counts those that hold another map or may
@@ -272,6 +243,15 @@ static int epoch_maybe_revert(struct client *client, const struct map *map, stru
     return routing_map_adopt(client, map->bytes, map->length, now);
 }
 
+/* Returns true if `map` is committed and omits a node of the current map. */
+static bool epoch_map_removes_node(const struct client *client, const struct map *map)
+{
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        if (map_node_by_incarnation(map, &client->endpoints[i]->incarnation) < 0)
+            return map_is_marked_committed(map);
+    return false;
+}
+
 /* --- Events ----------------------------------------------------------------------------------- */
 
 int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
@@ -294,10 +274,11 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
         status = epoch_save_newer(client, &map, now);
     if (status < 0)
         return status;
-    /* The sender has another incarnation than our map lists, so our map does not let us use it.
-     * Calls would fail while the client waits for more nodes to get the newer map. Adopt that map
-     * at once, unless the client has already adopted it and gone back. */
-    if (session->incarnation_mismatch && !client->newer_map.reverted)
+    /* Calls would fail while the client waits for more nodes to get the newer map, if our map lists
+     * another incarnation of the sender, or removed nodes, which never get that map. Adopt it at
+     * once, unless the client has already adopted it and gone back. */
+    if ((session->incarnation_mismatch || epoch_map_removes_node(client, &map)) &&
+        !client->newer_map.reverted)
         return epoch_adopt_saved(client, now);
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
@@ -310,7 +291,6 @@ void epoch_tick(struct client *client, struct kho_now now)
         now.mono_ns < client->newer_map.probe_ns)
         return;
     epoch_probe(client, true, now);
-    epoch_connect_more(client, now);
     client->newer_map.probe_ns = now.mono_ns + client->newer_map.wait_ns;
     client->newer_map.wait_ns = kho_min(2 * client->newer_map.wait_ns, EPOCH_WAIT_MAX);
 }

@@ -61,7 +61,7 @@ bool session_unusable(const struct session *session)
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now)
 {
-    return session_unusable(session) ||
+    return session->unreachable || (wrong_node(session) && client->seeds == NULL) ||
            (session->epoch_refused_since_ns != 0 &&
             now.mono_ns >= session->epoch_refused_since_ns + client->unavailable_after_ns);
 }
@@ -103,12 +103,12 @@ static bool endpoint_failing(const struct endpoint *endpoint)
     return false;
 }
 
-/* Returns true if calls may have to wait for this failing node. That is so if it is a seed or
- * another address outside the map, or if too many nodes are failing for a quorum. */
+/* Returns true if calls may need this failing node: it is an ad hoc connection, there is no map
+ * yet, or more nodes are failing than a quorum can spare. */
 static bool node_needed(const struct client *client, const struct session *session)
 {
     uint32_t failing = 0;
-    if (session->endpoint->seed)
+    if (session->endpoint->adhoc || !client_has_map(client))
         return true;
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         failing += endpoint_failing(client->endpoints[i]);

@@ -1,10 +1,10 @@
 /* routing.c: owns the current map, the endpoints and, through them, the sessions.
  *
- * All seeds are queried at once. The first map that arrives is installed, and the seeds are
- * disconnected. Sessions to the map's nodes are created on demand. A HELLO or a response with a
- * higher epoch makes the client fetch the next map, and a KHO_EEPOCHOLD refusal usually carries it.
- * While most nodes of the map do not respond, the seeds are queried again, because the nodes may
- * have been replaced or moved.
+ * All seeds are queried at once. The first map that arrives is installed. It may be that of a
+ * removed node, so a newer map from a slower seed replaces it. Sessions to the map's nodes are
+ * created on demand. A HELLO or a response with a higher epoch makes the client fetch the next map,
+ * and a KHO_EEPOCHOLD refusal usually carries it. While most nodes of the map do not respond, the
+ * seeds are queried again, because the nodes may have been replaced or moved.
  *
  * A map is refused if it cannot be decoded, belongs to another cluster, has our epoch with another
  * hash, or is not properly signed (R10). The session that delivered it records the reason. All
@@ -157,7 +157,7 @@ void routing_tick(struct client *client, struct kho_now now)
     if (!client_has_map(client) || client->seed_list == NULL)
         return;
     bool lost = routing_most_nodes_failing(client);
-    if (lost == (client->seeds != NULL))
+    if (client->seeds != NULL ? lost || !routing_seeds_unusable(client) : !lost)
         return;
     /* If memory runs out, a later tick tries again. The reconnection timers of the failing sessions
      * guarantee such a tick. */
@@ -315,7 +315,6 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
         session_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
     routing_retire_all(client, old, old_count, now);
-    routing_seeds_close(client, now);
     trust_map_changed(client, now);
     client_release(client, old_bytes);
 }

@@ -47,9 +47,11 @@ struct session *routing_session(struct client *client, uint32_t node, uint32_t s
 /* Parses the seed addresses of options.cluster and starts to look for the map. Returns 0, -EINVAL
  * or -ENOMEM. */
 int routing_open(struct client *client, const char *seeds, struct kho_now now);
-/* Returns true if every seed that is queried is unreachable or belongs to another cluster. */
+/* Returns true if every seed that is queried is unreachable, belongs to another cluster, or has
+ * nothing to add to the client's map. */
 bool routing_seeds_unusable(const struct client *client);
-/* Queries the seeds again while most nodes of the map are failing, until the nodes respond. */
+/* Queries the seeds again while most nodes of the map are failing. Otherwise it disconnects the
+ * seeds once each has responded or failed. */
 void routing_tick(struct client *client, struct kho_now now);
 /* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
  * authority is unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true

@@ -261,7 +261,8 @@ void session_break(struct client *client, struct session *session, int error, st
     session->error = error;
     session->renewal = SESSION_RENEWAL_NONE;
     reachability_broke(client, session, now);
-    if (session->state != SESSION_UP && cause_is_refusal(error))
+    if ((session->state != SESSION_UP && cause_is_refusal(error)) ||
+        (seed && client_has_map(client)))
         session_give_up(session);
     if (seed && error != 0 && !client_has_map(client))
         client->map_error = error;

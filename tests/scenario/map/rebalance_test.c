@@ -2,16 +2,21 @@
  * it. */
 #include "tests/scenario/lib/story.h"
 
-static struct story *begin(void)
+static struct story *begin_with(unsigned nodes)
 {
     struct cluster_options options;
     cluster_options_init(&options);
-    options.nodes = 4;
+    options.nodes = nodes;
     options.partitions = 16;
     struct story *s = story_begin(&options, 11);
     story_fill(s, "r", 60);
     story_flush(s);
     return s;
+}
+
+static struct story *begin(void)
+{
+    return begin_with(4);
 }
 
 static struct kho_rebalance_status rebalance_status(struct story *s)
@@ -125,7 +130,7 @@ static void test_idle_client_with_removed_replicas(void **state)
 
 /* A node is removed while it is down, and then runs again with its old map. A new client gets that
  * map from it. Of the three replicas of a key in that map, one is the removed node, one is lost,
- * and only one has the current map. The client asks another node for its epoch, instead of waiting
+ * and only one has the current map. The client adopts that map at once, instead of waiting
  * until the lost node counts as unreachable. */
 static void test_first_map_from_removed_node(void **state)
 {
@@ -150,6 +155,76 @@ static void test_first_map_from_removed_node(void **state)
     sim_client_start(s->client);
     assert_int_equal(story_write(s, s->client, CLIENT_PUT, key, "value", NULL, 1000).status, 0);
     story_expect(s, key, "value");
+    story_end(s);
+}
+
+/* Kills a node, and moves its replicas to the other nodes. */
+static void kill_and_drain(struct story *s, unsigned node)
+{
+    node_kill(&s->nodes[node]);
+    drain(s, s->nodes[node].name);
+    (void)story_repair(s, NULL); /* it moves the replicas, but reports that the node is down */
+}
+
+/* Has a new client put each of several keys as its first call. The nodes below `slow` miss its
+ * first attempt to connect, which delays them by a second, so another seed supplies the first map.
+ */
+static void expect_first_puts(struct story *s, unsigned slow)
+{
+    for (unsigned number = 0; number < 20; number++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%u", number);
+        sim_client_crash(s->client);
+        story_run_ms(s, 100);
+        for (unsigned i = 0; i < slow; i++)
+            if (s->nodes[i].up)
+                node_pause(&s->nodes[i], 100 * SIM_MS);
+        sim_client_start(s->client);
+        uint32_t deadline_ms = slow > 0 ? 1500 : 1000;
+        struct outcome put = story_write(s, s->client, CLIENT_PUT, key, "value", NULL, deadline_ms);
+        assert_int_equal(put.status, 0);
+    }
+}
+
+/* Two removed nodes run with old maps, and one member is lost. The removed nodes are the only
+ * seeds. They never get the current map, so the client does not wait until most nodes have it. */
+static void test_two_removed_seeds(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(5);
+    kill_and_drain(s, 4);
+    kill_and_drain(s, 3);
+    assert_int_equal(change_node(s, KHO_NODE_REMOVE, "n3", NULL), 0);
+    assert_int_equal(change_node(s, KHO_NODE_REMOVE, "n4", NULL), 0);
+    story_run_ms(s, 1000);
+    sim_client_crash(s->client);
+    story_start(s, 3);
+    story_start(s, 4);
+    node_power_cut(&s->nodes[1]);
+    snprintf(s->cluster->seeds, sizeof s->cluster->seeds, "n3:%u,n4:%u", VNET_PORT + 3u,
+             VNET_PORT + 4u);
+    expect_first_puts(s, 0);
+    story_end(s);
+}
+
+/* A removed node is the fastest seed. In its map, the other replicas of some keys have been removed
+ * and reinitialised, so only the slower seeds can supply the current map. One member is lost. */
+static void test_fastest_seed_is_removed(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(6);
+    for (unsigned node = 5; node >= 3; node--) {
+        kill_and_drain(s, node);
+        assert_int_equal(change_node(s, KHO_NODE_REMOVE, s->nodes[node].name, NULL), 0);
+    }
+    story_run_ms(s, 1000);
+    sim_client_crash(s->client);
+    node_wipe(&s->nodes[3]);
+    node_wipe(&s->nodes[4]);
+    for (unsigned node = 3; node < 6; node++)
+        story_start(s, node);
+    node_power_cut(&s->nodes[1]);
+    expect_first_puts(s, 3);
     story_end(s);
 }
 
@@ -267,6 +342,8 @@ int main(void)
         cmocka_unit_test(test_joins),
         cmocka_unit_test(test_idle_client_with_removed_replicas),
         cmocka_unit_test(test_first_map_from_removed_node),
+        cmocka_unit_test(test_two_removed_seeds),
+        cmocka_unit_test(test_fastest_seed_is_removed),
         cmocka_unit_test(test_progress),
         cmocka_unit_test(test_blocked),
         cmocka_unit_test(test_damaged),
