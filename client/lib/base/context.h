@@ -250,6 +250,18 @@ static inline void client_release(struct client *client, void *memory)
     else if (memory != NULL)
         client->heap.release(memory, client->heap.arg);
 }
+/* Moves the first `used` bytes of `memory` to a new allocation of `size` bytes, and frees `memory`.
+ * If memory runs out, it returns NULL and `memory` stays valid. */
+static inline void *client_grow(struct client *client, void *memory, size_t used, size_t size)
+{
+    void *grown = client_allocate(client, size);
+    if (grown == NULL)
+        return NULL;
+    if (used > 0)
+        memcpy(grown, memory, used);
+    client_release(client, memory);
+    return grown;
+}
 
 /* Returns an id that nobody can predict from the client's other ids or from its versions. */
 static inline struct kho_id client_random_id(struct client *client)

@@ -29,12 +29,10 @@ static int key_list_grow(struct client *client, struct key_list *list)
     if (list->capacity == KHO_RECEIPT_KEYS_MAX)
         return -E2BIG;
     uint32_t capacity = list->capacity > 0 ? 2 * list->capacity : 16;
-    struct kho_receipt_key *entries = client_allocate(client, capacity * sizeof *entries);
+    struct kho_receipt_key *entries = client_grow(
+        client, list->entries, list->count * sizeof *entries, capacity * sizeof *entries);
     if (entries == NULL)
         return -ENOMEM;
-    if (list->count > 0)
-        memcpy(entries, list->entries, list->count * sizeof *entries);
-    client_release(client, list->entries);
     list->entries = entries;
     list->capacity = capacity;
     return 0;

@@ -29,13 +29,12 @@ struct version delivered_find(const struct delivered *delivered, struct position
 static bool round_grow(struct client *client, struct delivered_round *round)
 {
     uint32_t capacity = round->capacity == 0 ? DELIVERED_CAPACITY_MIN : 2 * round->capacity;
-    struct delivered_version *versions =
-        capacity <= DELIVERED_MAX ? client_allocate(client, capacity * sizeof *versions) : NULL;
+    if (capacity > DELIVERED_MAX)
+        return false;
+    struct delivered_version *versions = client_grow(
+        client, round->versions, round->count * sizeof *versions, capacity * sizeof *versions);
     if (versions == NULL)
         return false;
-    if (round->count > 0)
-        memcpy(versions, round->versions, round->count * sizeof *versions);
-    client_release(client, round->versions);
     round->versions = versions;
     round->capacity = capacity;
     return true;

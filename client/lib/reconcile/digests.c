@@ -41,12 +41,10 @@ static bool digest_set_reserve(struct client *client, struct digest_set_node *no
     if (more <= node->capacity - node->count)
         return true;
     size_t capacity = kho_max(node->capacity * 2, node->count + more);
-    struct wire_digest_entry *entries = client_allocate(client, capacity * sizeof *entries);
+    struct wire_digest_entry *entries = client_grow(
+        client, node->entries, node->count * sizeof *entries, capacity * sizeof *entries);
     if (entries == NULL)
         return false;
-    if (node->count > 0)
-        memcpy(entries, node->entries, node->count * sizeof *entries);
-    client_release(client, node->entries);
     node->entries = entries;
     node->capacity = capacity;
     return true;

@@ -294,12 +294,10 @@ static bool merge_items_reserve(struct client *client, struct merge_replica *rep
     if (more <= replica->capacity - replica->count)
         return true;
     uint32_t capacity = (uint32_t)kho_max((uint64_t)replica->capacity * 2, replica->count + more);
-    struct merge_item *items = client_allocate(client, (size_t)capacity * sizeof *items);
+    struct merge_item *items = client_grow(client, replica->items, replica->count * sizeof *items,
+                                           capacity * sizeof *items);
     if (items == NULL)
         return false;
-    if (replica->count > 0)
-        memcpy(items, replica->items, (size_t)replica->count * sizeof *items);
-    client_release(client, replica->items);
     replica->items = items;
     replica->capacity = capacity;
     return true;
@@ -317,12 +315,9 @@ static int merge_store_record(struct client *client, struct merge_replica *repli
     }
     if (len > replica->records_size - replica->records_len) {
         size_t size = kho_max(replica->records_size * 2, replica->records_len + len);
-        uint8_t *records = client_allocate(client, size);
+        uint8_t *records = client_grow(client, replica->records, replica->records_len, size);
         if (records == NULL)
             return -ENOMEM;
-        if (replica->records_len > 0)
-            memcpy(records, replica->records, replica->records_len);
-        client_release(client, replica->records);
         replica->records = records;
         replica->records_size = size;
     }

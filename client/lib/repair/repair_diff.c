@@ -36,12 +36,11 @@ static bool repair_marker_add(struct client *client, struct repair_node *node, u
 {
     if (node->marker_count == node->marker_capacity) {
         uint32_t capacity = node->marker_capacity == 0 ? 8 : node->marker_capacity * 2;
-        struct repair_marker *markers = client_allocate(client, (size_t)capacity * sizeof *markers);
+        struct repair_marker *markers =
+            client_grow(client, node->markers, node->marker_count * sizeof *markers,
+                        capacity * sizeof *markers);
         if (markers == NULL)
             return false;
-        if (node->marker_count > 0)
-            memcpy(markers, node->markers, (size_t)node->marker_count * sizeof *markers);
-        client_release(client, node->markers);
         node->markers = markers;
         node->marker_capacity = capacity;
     }

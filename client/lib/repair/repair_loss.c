@@ -24,14 +24,12 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_
         return true;
     if (repair->loss_count == repair->loss_capacity) {
         uint32_t capacity = repair->loss_capacity == 0 ? 16 : repair->loss_capacity * 2;
-        struct kho_loss *losses = client_allocate(client, (size_t)capacity * sizeof *losses);
+        struct kho_loss *losses = client_grow(
+            client, repair->losses, repair->loss_count * sizeof *losses, capacity * sizeof *losses);
         if (losses == NULL) {
             repair_end(client, repair, -ENOMEM);
             return false;
         }
-        if (repair->loss_count > 0)
-            memcpy(losses, repair->losses, (size_t)repair->loss_count * sizeof *losses);
-        client_release(client, repair->losses);
         repair->losses = losses;
         repair->loss_capacity = capacity;
     }

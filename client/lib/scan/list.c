@@ -208,12 +208,10 @@ static bool list_append_result(struct client *client, struct list *list, uint32_
 {
     if (list->count == list->capacity) {
         uint32_t capacity = list->capacity == 0 ? 64 : list->capacity * 2;
-        struct kho_result *results = client_allocate(client, (size_t)capacity * sizeof *results);
+        struct kho_result *results = client_grow(
+            client, list->results, list->count * sizeof *results, capacity * sizeof *results);
         if (results == NULL)
             return false;
-        if (list->count > 0)
-            memcpy(results, list->results, (size_t)list->count * sizeof *results);
-        client_release(client, list->results);
         list->results = results;
         list->capacity = capacity;
     }

@@ -38,12 +38,9 @@ static int blocks_append(struct client *client, struct audit_call *call, const u
         return KHO_EMALFORMED;
     if (total > call->capacity) {
         size_t capacity = kho_min(kho_max(total, 4 * call->capacity), AUDIT_RESPONSE_MAX);
-        uint8_t *grown = client_allocate(client, capacity);
+        uint8_t *grown = client_grow(client, call->blocks, call->result.len, capacity);
         if (grown == NULL)
             return -ENOMEM;
-        if (call->result.len > 0)
-            memcpy(grown, call->blocks, call->result.len);
-        client_release(client, call->blocks);
         call->blocks = grown;
         call->capacity = capacity;
     }

@@ -70,12 +70,10 @@ static void entry_merge(struct kho_principal *sum, const struct kho_principal *e
 static bool entries_grow(struct client *client, struct principals *call)
 {
     size_t capacity = kho_max(16, 2 * call->capacity);
-    struct kho_principal *entries = client_allocate(client, capacity * sizeof *entries);
+    struct kho_principal *entries = client_grow(
+        client, call->entries, call->count * sizeof *entries, capacity * sizeof *entries);
     if (entries == NULL)
         return false;
-    if (call->count > 0)
-        memcpy(entries, call->entries, call->count * sizeof *entries);
-    client_release(client, call->entries);
     call->entries = entries;
     call->capacity = capacity;
     return true;
