@@ -388,9 +388,7 @@ static void map_entry_add(void *arg, const char *changes)
 static bool was_unaudited(const struct audit_log *log, uint32_t id)
 {
     struct map_collection before = {0};
-    int index = map_collection_by_id(&log->map, id);
-    if (index >= 0)
-        map_collection(&log->map, (uint32_t)index, &before);
+    map_find_collection(&log->map, id, &before);
     return before.unaudited;
 }
 

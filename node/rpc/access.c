@@ -157,12 +157,10 @@ static void denial_record(struct conn *conn, uint32_t collection, enum access_ki
     if (!denial_count(server, conn->account))
         return;
     struct map_collection named = {0};
-    int index = map != NULL ? map_collection_by_id(map, collection) : -1;
-    if (index >= 0)
-        map_collection(map, (uint32_t)index, &named);
+    bool found = map != NULL && map_find_collection(map, collection, &named);
     char what[224];
     snprintf(what, sizeof what, "may not %s%s%s; see 'kho grant ls'", KINDS[kind].action,
-             index >= 0 ? " in collection " : "", named.name);
+             found ? " in collection " : "", named.name);
     denial_log(server, conn->account, &conn->peer, named.id, what);
 }
 
@@ -340,11 +338,9 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                        uint32_t collection)
 {
     const struct map *map = store_map(server->store);
-    int index = map_collection_by_id(map, collection);
-    if (index < 0)
-        return KHO_ENOCOLLECTION;
     struct map_collection settings;
-    map_collection(map, (uint32_t)index, &settings);
+    if (!map_find_collection(map, collection, &settings))
+        return KHO_ENOCOLLECTION;
     const struct audit_log *log = server->auditing.log;
     bool audited =
         map->security.level != KHO_SECURITY_OFF &&

@@ -43,9 +43,7 @@ static uint32_t group_partition(const struct receipt_claim *claim, uint32_t grou
 static struct map_collection collection_of(const struct receipt *receipt)
 {
     struct map_collection collection = {0};
-    int index = map_collection_by_id(&receipt->map, receipt->claim.scheme.collection);
-    if (index >= 0)
-        map_collection(&receipt->map, (uint32_t)index, &collection);
+    map_find_collection(&receipt->map, receipt->claim.scheme.collection, &collection);
     return collection;
 }
 

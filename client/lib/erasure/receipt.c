@@ -142,10 +142,8 @@ static void view_init(struct receipt *receipt, const uint8_t *bytes, size_t len)
     for (uint32_t i = 0; i < claim->key_count; i++)
         view->before_ms =
             kho_min(view->before_ms, claim->keys[i].version.counter >> KHO_COUNTER_TIME_BITS);
-    int index = map_collection_by_id(&receipt->map, claim->scheme.collection);
-    if (index >= 0) {
-        struct map_collection collection;
-        map_collection(&receipt->map, (uint32_t)index, &collection);
+    struct map_collection collection;
+    if (map_find_collection(&receipt->map, claim->scheme.collection, &collection)) {
         memcpy(receipt->current_name, collection.name, sizeof receipt->current_name);
     }
 }

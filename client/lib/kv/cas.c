@@ -264,9 +264,8 @@ void cas_promised(struct client *client, struct key_op *key_op, struct kho_now n
 static bool cas_trace_may_be_gone(const struct client *client, const struct key_op *key_op)
 {
     struct map_collection collection;
-    int index = map_collection_by_id(&client->map, key_op->call->collection);
-    KHO_ASSERT(index >= 0);
-    map_collection(&client->map, (uint32_t)index, &collection);
+    bool found = map_find_collection(&client->map, key_op->call->collection, &collection);
+    KHO_ASSERT(found);
     return key_op->ballot_epoch < collection.loss_epoch ||
            key_op->ballot_scope != cas_scope(client, key_op) ||
            (proposer_of(key_op)->own.version.counter <= client->map.watermark &&

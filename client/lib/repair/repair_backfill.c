@@ -476,10 +476,8 @@ static bool node_holds_record(const struct map *map, uint32_t node, const struct
 {
     struct map_collection collection;
     struct key_hash hash;
-    int index = map_collection_by_id(map, record->collection);
-    if (index < 0)
+    if (!map_find_collection(map, record->collection, &collection))
         return false;
-    map_collection(map, (uint32_t)index, &collection);
     struct key_scheme scheme = map_key_scheme(map, record->collection);
     uint32_t partition = key_locate(&scheme, record->key, record->key_len, &hash);
     return map_is_replica_in_any_placement(map, partition, collection.replicas, node);

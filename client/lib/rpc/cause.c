@@ -234,9 +234,7 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
         [CLIENT_ERASE] = {KHO_RIGHT_ERASE, KHO_RIGHT_ERASE},
     };
     struct map_collection collection = {.name = "?"};
-    int index = map_collection_by_id(&client->map, collection_id);
-    if (index >= 0)
-        map_collection(&client->map, (uint32_t)index, &collection);
+    map_find_collection(&client->map, collection_id, &collection);
     denial_add(text, " lacks the right '");
     denial_add_rights(text, needs[verb].right);
     denial_add(text, "' on the collection '%s'", collection.name);

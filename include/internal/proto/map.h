@@ -341,6 +341,15 @@ static inline int map_collection_by_name(const struct map *m, const char *name)
     }
     return -1;
 }
+/* Reads the collection with this id. Returns false, and leaves `ret` untouched, if there is none.
+ */
+static inline bool map_find_collection(const struct map *m, uint32_t id, struct map_collection *ret)
+{
+    int index = map_collection_by_id(m, id);
+    if (index >= 0)
+        map_collection(m, (uint32_t)index, ret);
+    return index >= 0;
+}
 /* Returns true if the map has a collection with this id, and it is compressed with zstd. */
 static inline bool map_collection_is_zstd(const struct map *m, uint32_t id)
 {

@@ -107,12 +107,10 @@ static void collections_compare(struct changes *changes)
     }
     for (uint32_t i = 0; i < changes->after->collection_count; i++) {
         map_collection(changes->after, i, &collection);
-        int index = map_collection_by_id(changes->before, collection.id);
-        if (index < 0) {
+        if (!map_find_collection(changes->before, collection.id, &old)) {
             add(changes, "collection '%s' created", collection.name);
             continue;
         }
-        map_collection(changes->before, (uint32_t)index, &old);
         if (old.zstd != collection.zstd)
             add(changes, "compression of '%s' set to %s", collection.name,
                 collection.zstd ? "zstd" : "lz4");
@@ -178,9 +176,7 @@ static void grant_describe(struct changes *changes, const struct map *map, uint3
     struct kho_grant grant;
     struct map_collection collection = {.name = "?"};
     map_grant(&map->security, index, &grant);
-    int at = map_collection_by_id(map, grant.collection);
-    if (at >= 0)
-        map_collection(map, (uint32_t)at, &collection);
+    map_find_collection(map, grant.collection, &collection);
     add(changes, "grant of %s on '%s' for '%s' %s", grant.service, collection.name, grant.purpose,
         verb);
 }
@@ -271,9 +267,7 @@ static void privacy_compare(struct changes *changes)
     for (uint32_t i = 0; i < after->collection_count; i++) {
         struct map_collection old = {0}, collection;
         map_collection(after, i, &collection);
-        int index = map_collection_by_id(before, collection.id);
-        if (index >= 0)
-            map_collection(before, (uint32_t)index, &old);
+        map_find_collection(before, collection.id, &old);
         if (old.unaudited != collection.unaudited)
             add(changes, "auditing of '%s' turned %s", collection.name,
                 collection.unaudited ? "off" : "on");

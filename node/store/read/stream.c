@@ -183,10 +183,8 @@ static bool segment_ready(struct stream *stream)
 static uint32_t replicas_of(const struct map *map, uint32_t collection)
 {
     struct map_collection c;
-    int at = map_collection_by_id(map, collection);
-    if (at < 0)
+    if (!map_find_collection(map, collection, &c))
         return 0;
-    map_collection(map, (uint32_t)at, &c);
     return c.replicas;
 }
 
