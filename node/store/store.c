@@ -421,7 +421,7 @@ static void checkpoint_written(struct store *store, int status, struct kho_now n
             env_log(shared->env, EVENT_WARNING,
                     "cannot update the checkpoint in the file 'manifest': %s; until a retry "
                     "succeeds, recovery cannot detect the loss of the newest writes",
-                    status == -ENOSPC ? state_error_text(status, text, sizeof text)
+                    status == -ENOSPC ? env_error_text(status, text, sizeof text)
                                       : "no file handle or memory is available");
     } else if (status != 0) {
         state_fail_read_only(shared, "updating the file 'manifest'", 0, store->manifest_file.offset,

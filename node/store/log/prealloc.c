@@ -119,7 +119,7 @@ static void reuse_failed(struct prealloc *prealloc, int error)
     if (error != 0)
         env_log(shared->env, EVENT_WARNING, "cannot reuse segment-%016llx: %s; creating a new file",
                 (unsigned long long)prealloc->recycled_id,
-                state_error_text(error, text, sizeof text));
+                env_error_text(error, text, sizeof text));
     shared->stray_files += error == -EIO; /* the file may have its old or its new name */
     if (error != 0 && error != -ENOENT && shared->spare_segment_id == 0) {
         shared->spare_segment_id = prealloc->recycled_id;
@@ -180,7 +180,7 @@ static void retry_open_later(struct prealloc *prealloc, int error, struct kho_no
     prealloc->retry_ns = now.mono_ns + RETRY_NS;
     if (!prealloc->open_error_logged)
         env_log(prealloc->shared->env, EVENT_WARNING, "cannot create segment-%016llx: %s; retrying",
-                (unsigned long long)prealloc->id, state_error_text(error, text, sizeof text));
+                (unsigned long long)prealloc->id, env_error_text(error, text, sizeof text));
     prealloc->open_error_logged = true;
     if (prealloc->recycled_id != 0)
         start_step(prealloc, STEP_UNLINK, OP_UNLINK);
@@ -282,7 +282,7 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
     int error = op->result < 0 ? op->result : 0;
     if (error == 0 && op->kind == OP_WRITE && (uint32_t)op->result != op->len)
         error = -EIO;
-    if (prealloc->step == STEP_OPEN && state_open_error_transient(error)) {
+    if (prealloc->step == STEP_OPEN && env_open_error_transient(error)) {
         retry_open_later(prealloc, error, now);
         return false;
     }

@@ -132,7 +132,7 @@ static void unlink_failed(struct reclaim *reclaim, uint64_t id, int result)
     env_log(reclaim->shared->env, EVENT_WARNING,
             "segment-%016llx is no longer needed but cannot be removed: %s; the node will retry at "
             "its next start",
-            (unsigned long long)id, state_error_text(result, text, sizeof text));
+            (unsigned long long)id, env_error_text(result, text, sizeof text));
 }
 
 static void dir_synced(struct reclaim *reclaim, uint64_t id, int result)

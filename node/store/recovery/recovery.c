@@ -69,7 +69,7 @@ static int fail_start(const struct recovery *recovery, const char *what, int err
 {
     char text[160];
     env_log(recovery->shared->env, EVENT_ERROR, "cannot start: %s: %s; %s", what,
-            state_error_text(error, text, sizeof text), remedy);
+            env_error_text(error, text, sizeof text), remedy);
     return error;
 }
 
@@ -435,7 +435,7 @@ static int segment_completed(struct recovery *recovery, struct segment *s)
     s->open = result >= 0;
     if (!s->open) {
         env_log(shared->env, EVENT_ERROR, "segment-%016llx cannot be opened: %s",
-                (unsigned long long)s->id, state_error_text(result, text, sizeof text));
+                (unsigned long long)s->id, env_error_text(result, text, sizeof text));
         return 0;
     }
     if (KHO_MUTATION(start_without_sync))

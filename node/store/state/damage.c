@@ -129,7 +129,7 @@ static void report_range(struct store_state *shared, const struct damage_found *
             "segment-%016llx offset %llu: damaged block: %s; %u records have lost their value on "
             "this node (damage marker %llu); run 'kho repair'",
             (unsigned long long)damage.segment, (unsigned long long)damage.offset,
-            state_error_text(found->error, text, sizeof text), found->entries,
+            env_error_text(found->error, text, sizeof text), found->entries,
             (unsigned long long)damage.marker);
 }
 

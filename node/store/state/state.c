@@ -223,6 +223,6 @@ void state_fail_read_only(struct store_state *shared, const char *what, uint64_t
     env_log(shared->env, EVENT_ERROR,
             "%s%s at offset %llu failed: %s; the shard is read-only until you fix the disk and "
             "restart the node",
-            what, file, (unsigned long long)offset, state_error_text(error, text, sizeof text));
+            what, file, (unsigned long long)offset, env_error_text(error, text, sizeof text));
     shared->read_only = !KHO_MUTATION(failed_write_retried);
 }

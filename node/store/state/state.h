@@ -179,13 +179,5 @@ int state_mark_all_partitions(struct store_state *shared, const struct map *map,
  * `segment` is the id of the segment that it concerned, or 0 for another file. */
 void state_fail_read_only(struct store_state *shared, const char *what, uint64_t segment,
                           uint64_t offset, int error);
-static inline bool state_open_error_transient(int error)
-{
-    return env_open_error_transient(error);
-}
-static inline const char *state_error_text(int error, char *buffer, size_t size)
-{
-    return env_error_text(error, buffer, size);
-}
 
 #endif
