@@ -20,7 +20,6 @@ void read_window_open(struct read_window *window, int32_t file, uint64_t size)
     window->size = size;
     window->offset = 0;
     window->length = 0;
-    window->has_holes = false;
     window->read_by_unit = false;
 }
 
@@ -93,10 +92,8 @@ bool read_window_completed(struct read_window *window, struct op *op)
         return false;
     }
     size_t bytes_read = op->result < 0 ? 0 : (size_t)op->result;
-    if (bytes_read < op->len) {
+    if (bytes_read < op->len)
         memset(op->data + bytes_read, READ_WINDOW_HOLE, op->len - bytes_read);
-        window->has_holes = true;
-    }
     window->bytes_read += op->len;
     window->length += op->len;
     if (window->length < window->target_length) {

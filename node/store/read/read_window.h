@@ -24,7 +24,6 @@ struct read_window {
     size_t length;        /* valid bytes in the buffer */
     size_t target_length; /* value of `length` once the current read is complete */
     bool read_by_unit;    /* after an error: read one alignment unit at a time */
-    bool has_holes;       /* unreadable bytes were filled in since read_window_open() */
     uint64_t bytes_read;
     struct op op;
 };

@@ -90,7 +90,6 @@ static void anywhere(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(requests); i++)
         assert_memory_equal(need(b, requests[i].offset, requests[i].length, UINT32_MAX),
                             b->file + requests[i].offset, requests[i].length);
-    assert_false(b->read_window.has_holes);
 }
 
 /* An unreadable sector loses only the alignment unit that contains it. */
@@ -99,7 +98,6 @@ static void hole(void **state)
     struct fixture *b = *state;
     b->bad = 5 * ALIGNMENT + 17;
     const uint8_t *bytes = need(b, 0, READ_WINDOW_BYTES, UINT32_MAX);
-    assert_true(b->read_window.has_holes);
     for (size_t at = 0; at < READ_WINDOW_BYTES; at += ALIGNMENT) {
         if (at / ALIGNMENT != 5)
             assert_memory_equal(bytes + at, b->file + at, ALIGNMENT);
@@ -114,7 +112,6 @@ static void short_read(void **state)
 {
     struct fixture *b = *state;
     const uint8_t *bytes = need(b, 0, 3 * ALIGNMENT, ALIGNMENT + 100);
-    assert_true(b->read_window.has_holes);
     assert_memory_equal(bytes, b->file, ALIGNMENT + 100);
     assert_int_equal(bytes[ALIGNMENT + 100], READ_WINDOW_HOLE);
 }
