@@ -704,7 +704,9 @@ static int call_make(uint8_t what, uint32_t *ended)
     case 10:
         return client_verify(g_client, CLIENT_VERIFY, NULL, DEADLINE_MS, ended, g_now, &call);
     case 11:
-        return client_collection_create(g_client, "young", -1, 0, DEADLINE_MS, ended, g_now, &call);
+        return client_collection_create_with(
+            g_client, &(struct kho_collection_info){.name = "young", .separator = -1}, DEADLINE_MS,
+            ended, g_now, &call);
     case 12:
         return client_map_push(g_client, DEADLINE_MS, ended, g_now, &call);
     case 13:

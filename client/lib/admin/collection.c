@@ -289,15 +289,6 @@ int client_collection_create_with(struct client *client, const struct kho_collec
                             ret_call);
 }
 
-int client_collection_create(struct client *client, const char *name, int separator,
-                             unsigned replicas, uint32_t deadline_ms, void *context,
-                             struct kho_now now, kho_call_id *ret_call)
-{
-    struct kho_collection_info settings = {
-        .name = name, .separator = separator, .replicas = replicas};
-    return client_collection_create_with(client, &settings, deadline_ms, context, now, ret_call);
-}
-
 int client_collection_set(struct client *client, const struct kho_collection_info *settings,
                           unsigned which, uint32_t deadline_ms, void *context, struct kho_now now,
                           kho_call_id *ret_call)

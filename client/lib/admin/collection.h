@@ -4,9 +4,6 @@
 
 #include "client/lib/base/result.h"
 
-int client_collection_create(struct client *client, const char *name, int separator,
-                             unsigned replicas, uint32_t deadline_ms, void *context,
-                             struct kho_now now, kho_call_id *ret_call);
 /* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME or -EINVAL. */
 int client_collection_check(const struct kho_collection_info *settings);
 int client_collection_create_with(struct client *client, const struct kho_collection_info *settings,

@@ -148,9 +148,11 @@ static void create_begin(struct fake_cluster *cluster, const char *name, uint32_
                          struct fake_done *done)
 {
     memset(done, 0, sizeof *done);
-    assert_int_equal(client_collection_create(cluster->client, name, -1, 0, deadline_ms, done,
-                                              cluster->now, NULL),
-                     0);
+    assert_int_equal(
+        client_collection_create_with(cluster->client,
+                                      &(struct kho_collection_info){.name = name, .separator = -1},
+                                      deadline_ms, done, cluster->now, NULL),
+        0);
 }
 
 static int create(struct fake_cluster *cluster, const char *name)
@@ -615,8 +617,9 @@ static void test_memory(void **state)
         if (rc == 0)
             fake_run(cluster, 10000, &moved);
         assert_true(rc == -ENOMEM || moved.completed);
-        rc = client_collection_create(cluster->client, "new", -1, 0, 5000, &made, cluster->now,
-                                      NULL);
+        rc = client_collection_create_with(
+            cluster->client, &(struct kho_collection_info){.name = "new", .separator = -1}, 5000,
+            &made, cluster->now, NULL);
         if (rc == 0)
             fake_run(cluster, 10000, &made);
         assert_true(rc == -ENOMEM || made.completed);

@@ -35,8 +35,11 @@ static void overtake(struct fake_cluster *cluster)
 static void create_begin(struct fake_cluster *cluster, struct fake_done *done)
 {
     fake_call(cluster, CLIENT_GET, "k", NULL);
-    assert_int_equal(
-        client_collection_create(cluster->client, "young", -1, 0, 0, done, cluster->now, NULL), 0);
+    assert_int_equal(client_collection_create_with(
+                         cluster->client,
+                         &(struct kho_collection_info){.name = "young", .separator = -1}, 0, done,
+                         cluster->now, NULL),
+                     0);
 }
 
 /* Another admin's map replaces the client's map before the client has finished pushing it. If the
