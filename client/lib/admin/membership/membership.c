@@ -222,18 +222,12 @@ static const struct admin_kind member_kind = {
     .finish = member_finish,
 };
 
-/* Copies a node name. Returns false if the name is invalid. */
+/* Copies a node name. Returns false if it is invalid: the rule is that for a principal's name. */
 static bool member_copy_name(char to[33], const char *from)
 {
-    size_t len = from != NULL ? strlen(from) : 0;
-    if (len < 1 || len > 32)
+    if (from == NULL || !kho_principal_name_valid(from))
         return false;
-    for (size_t i = 0; i < len; i++) {
-        char c = from[i];
-        if (!((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-'))
-            return false;
-    }
-    memcpy(to, from, len + 1);
+    memcpy(to, from, strlen(from) + 1);
     return true;
 }
 
