@@ -43,28 +43,14 @@ struct page_entry {
     replica_mask_t tried;
 };
 
-struct page_chunk {
-    struct page_chunk *next;
-    size_t used, size;
-    uint8_t bytes[];
-};
-
 /* --- Results ---------------------------------------------------------------------------------- */
 
 static uint8_t *page_allocate(struct client *client, struct page *page, size_t len)
 {
-    struct page_chunk *chunk = page->chunks;
-    if (chunk == NULL || len > chunk->size - chunk->used) {
-        size_t size = kho_max(len, PAGE_CHUNK_BYTES);
-        chunk = client_allocate(client, sizeof *chunk + size);
-        if (chunk == NULL)
-            return NULL;
-        *chunk = (struct page_chunk){.next = page->chunks, .size = size};
-        page->chunks = chunk;
-    }
-    chunk->used += len;
-    page->bytes += len;
-    return chunk->bytes + chunk->used - len;
+    uint8_t *bytes = arena_allocate(client, &page->chunks, len, PAGE_CHUNK_BYTES);
+    if (bytes != NULL)
+        page->bytes += len;
+    return bytes;
 }
 
 static void entry_fail(struct page_entry *entry, int error)
@@ -394,11 +380,7 @@ void page_stop(struct client *client, struct page *page)
 void page_fini(struct client *client, struct page *page)
 {
     page_stop(client, page);
-    while (page->chunks != NULL) {
-        struct page_chunk *next = page->chunks->next;
-        client_release(client, page->chunks);
-        page->chunks = next;
-    }
+    arena_release(client, &page->chunks);
     client_release(client, page->settle.keys);
     client_release(client, page->fetches);
     client_release(client, page->results);

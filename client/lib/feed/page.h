@@ -3,6 +3,7 @@
 #ifndef KHO_CLIENT_LIB_FEED_PAGE_H
 #define KHO_CLIENT_LIB_FEED_PAGE_H
 
+#include "client/lib/base/arena.h"
 #include "client/lib/feed/changes.h"
 #include "client/lib/feed/delivered.h"
 #include "client/lib/reconcile/fetch.h"
@@ -13,7 +14,6 @@
 #define PAGE_BYTES_MAX   (4u << 20)
 
 struct page_entry;
-struct page_chunk;
 
 struct page {
     /* The owner zeroes the struct and sets these members. `wake` must only schedule page_run(). */
@@ -27,7 +27,7 @@ struct page {
     uint32_t count;
     struct page_entry *entries; /* one per change */
     struct kho_result *results; /* one per change, until page_results() */
-    struct page_chunk *chunks;  /* memory for the keys and values of the results */
+    struct arena_chunk *chunks; /* memory for the keys and values of the results */
     uint64_t bytes;
     struct fetch *fetches;
     uint32_t fetch_count;

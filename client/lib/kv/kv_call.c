@@ -49,26 +49,14 @@ struct kv_call *kv_call_of(struct call *call)
 
 uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len)
 {
-    struct value_arena *arena = call->arenas;
     if (len <= call->free_bytes) {
         uint8_t *value = call->free_at;
         call->free_at += len;
         call->free_bytes -= (uint32_t)len;
         return value;
     }
-    if (arena == NULL || arena->size - arena->used < len) {
-        size_t size = arena == NULL ? KV_CALL_ARENA_MIN : arena->size * 2;
-        size = (size_t)kho_min(size, KV_CALL_ARENA_MAX);
-        size = (size_t)kho_max(size, len);
-        arena = (struct value_arena *)client_allocate(client, sizeof *arena + size);
-        if (arena == NULL)
-            return NULL;
-        *arena = (struct value_arena){.next = call->arenas, .size = size};
-        call->arenas = arena;
-    }
-    uint8_t *value = arena->bytes + arena->used;
-    arena->used += len;
-    return value;
+    size_t chunk_bytes = call->arena == NULL ? KV_CALL_ARENA_MIN : call->arena->size * 2;
+    return arena_allocate(client, &call->arena, len, kho_min(chunk_bytes, KV_CALL_ARENA_MAX));
 }
 
 static void kv_call_free_proposers(struct client *client, struct kv_call *call)
@@ -84,11 +72,7 @@ static void kv_call_free(struct client *client, struct kv_call *call)
      * block, and some key ops may be uninitialised. */
     for (uint32_t i = 0; call->resolved && i < call->count; i++)
         write_block_leave(client, &call->key_ops[i]);
-    while (call->arenas != NULL) {
-        struct value_arena *arena = call->arenas;
-        call->arenas = arena->next;
-        client_release(client, arena);
-    }
+    arena_release(client, &call->arena);
     client_release(client, call->replica_ops_allocated);
     kv_call_free_proposers(client, call);
     call_pool_put(client, (struct pooled_block){call, call->block_bytes});

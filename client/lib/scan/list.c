@@ -30,6 +30,7 @@
 
 #include "client/lib/scan/list_internal.h"
 
+#include "client/lib/base/arena.h"
 #include "client/lib/base/quorum.h"
 #include "client/lib/reconcile/reconcile.h"
 #include "client/lib/scan/list_group.h"
@@ -62,12 +63,6 @@ static const uint8_t list_transitions[] = {
     [LIST_ENDED] = 0,
 };
 
-struct list_chunk {
-    struct list_chunk *next;
-    size_t used, size;
-    uint8_t bytes[];
-};
-
 struct list {
     struct call call;
     enum list_phase phase;
@@ -87,7 +82,7 @@ struct list {
     struct kho_result *results;
     uint32_t count, capacity;
     uint32_t skipped; /* number of entries that produced no result */
-    struct list_chunk *chunks;
+    struct arena_chunk *chunks;
     uint64_t bytes, complete_bytes; /* bytes used in the chunks, in total and by complete results */
     int refusal;                    /* why the last attempt's read repair was refused, or 0 */
 
@@ -169,20 +164,9 @@ static int list_cursor_decode(const struct kho_cursor *cursor, struct position *
 
 static uint8_t *list_allocate_bytes(struct client *client, struct list *list, size_t len)
 {
-    struct list_chunk *chunk = list->chunks;
-    if (chunk == NULL || len > chunk->size - chunk->used) {
-        size_t size = kho_max(len, LIST_CHUNK_BYTES);
-        chunk = client_allocate(client, sizeof *chunk + size);
-        if (chunk == NULL)
-            return NULL;
-        chunk->next = list->chunks;
-        chunk->used = 0;
-        chunk->size = size;
-        list->chunks = chunk;
-    }
-    uint8_t *bytes = chunk->bytes + chunk->used;
-    chunk->used += len;
-    list->bytes += len;
+    uint8_t *bytes = arena_allocate(client, &list->chunks, len, LIST_CHUNK_BYTES);
+    if (bytes != NULL)
+        list->bytes += len;
     return bytes;
 }
 
@@ -192,7 +176,7 @@ static void list_rewind(struct client *client, struct list *list)
 {
     list->count = list->complete_count;
     while (list->bytes > list->complete_bytes) {
-        struct list_chunk *chunk = list->chunks;
+        struct arena_chunk *chunk = list->chunks;
         size_t removed = (size_t)kho_min(chunk->used, list->bytes - list->complete_bytes);
         chunk->used -= removed;
         list->bytes -= removed;
@@ -733,11 +717,7 @@ static void list_release(struct client *client, struct call *call)
 {
     struct list *list = list_of(call);
     list_stop(client, list);
-    while (list->chunks != NULL) {
-        struct list_chunk *next = list->chunks->next;
-        client_release(client, list->chunks);
-        list->chunks = next;
-    }
+    arena_release(client, &list->chunks);
     client_release(client, list->results);
     client_release(client, list);
 }

@@ -18,7 +18,7 @@
 
 #include <internal/proto/attestation.h>
 
-#include "client/lib/base/context.h"
+#include "client/lib/base/arena.h"
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/session.h"
 
@@ -140,13 +140,6 @@ struct key_condition {
     struct version version;
 };
 
-/* A buffer that holds the values that a read call has received. */
-struct value_arena {
-    struct value_arena *next;
-    size_t used, size;
-    uint8_t bytes[];
-};
-
 struct kv_call {
     struct call call; /* must be the first member */
     struct queue retained_link;
@@ -186,9 +179,9 @@ struct kv_call {
     struct replica_op *replica_ops;
     /* A larger array of replica ops, allocated if a later map needed more of them, or NULL. */
     struct replica_op *replica_ops_allocated;
-    struct value_arena *arenas;
-    struct detail **details; /* a hash table of the results' details (error_detail.c), or NULL */
-    const char *denial;      /* the detail of the records that were denied, or NULL */
+    struct arena_chunk *arena; /* the values that a read call has received */
+    struct detail **details;   /* a hash table of the results' details (error_detail.c), or NULL */
+    const char *denial;        /* the detail of the records that were denied, or NULL */
     size_t block_bytes;
     /* Unused bytes at the end of the call's allocation, for values that are read. */
     uint32_t free_bytes;
