@@ -40,24 +40,11 @@ static size_t plan_list_count(const char *text)
     return count;
 }
 
-static bool plan_text_printable(const char *text, size_t len)
+/* Copies a node name that is not terminated. Returns false if the name is invalid. */
+static bool plan_copy_name(char to[33], const char *text, size_t len)
 {
-    for (size_t i = 0; i < len; i++)
-        if (text[i] < 0x21 || text[i] > 0x7E)
-            return false;
-    return true;
-}
-
-static bool plan_name_valid(const char *text, size_t len)
-{
-    if (len < 1 || len > 32)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        char c = text[i];
-        if (!((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-'))
-            return false;
-    }
-    return true;
+    snprintf(to, 33, "%.*s", (int)kho_min(len, 32), text);
+    return len <= 32 && kho_principal_name_valid(to);
 }
 
 /* Copies the addresses into the plan and checks them. `text` has passed address_list_check(). */
@@ -133,10 +120,7 @@ static int plan_parse_names(const char *text, struct plan *plan, char *message, 
                 snprintf(name, 33, "%c", (char)('a' + (int)i));
             else
                 snprintf(name, 33, "n%u", i);
-        } else if (plan_name_valid(item, len)) {
-            memcpy(name, item, len);
-            name[len] = '\0';
-        } else {
+        } else if (!plan_copy_name(name, item, len)) {
             snprintf(message, size, "invalid node name '%.*s': use 1 to 32 of a-z, 0-9, '-'",
                      (int)kho_min(len, 80), item);
             return -EINVAL;
@@ -167,7 +151,7 @@ static int plan_parse_zones(const char *text, struct plan *plan, char *message, 
         return -EINVAL;
     }
     for (uint32_t i = 0; plan_list_next(&list, &item, &len); i++) {
-        if (len > 32 || !plan_text_printable(item, len)) {
+        if (!map_zone_valid(item, len)) {
             snprintf(
                 message, size,
                 "invalid zone name '%.*s': use up to 32 printable ASCII characters, without spaces",

@@ -276,6 +276,11 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     ret->readmitted = kho_load64(p + 168);
     memcpy(ret->key_id.bytes, p + 176, 16);
 }
+/* Returns true if the `len` characters of `text` are a valid zone name. */
+static inline bool map_zone_valid(const char *text, size_t len)
+{
+    return len <= 32 && map_padded_text_valid((const uint8_t *)text, len);
+}
 /* These return the index of the node with this incarnation or name, or -1. */
 static inline int map_node_by_incarnation(const struct map *m, const struct kho_id *incarnation)
 {

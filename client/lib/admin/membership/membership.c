@@ -234,11 +234,8 @@ static bool member_copy_name(char to[33], const char *from)
 static bool member_copy_zone(struct member *member, const char *zone)
 {
     size_t len = zone != NULL ? strlen(zone) : 0;
-    if (len > 32)
+    if (!map_zone_valid(zone, len))
         return false;
-    for (size_t i = 0; i < len; i++)
-        if (zone[i] < 0x21 || zone[i] > 0x7E)
-            return false;
     member->has_zone = zone != NULL;
     if (zone != NULL)
         memcpy(member->zone, zone, len + 1);
