@@ -706,7 +706,7 @@ static uint64_t empty_commit_due(const struct store *store)
     return store->log.idle_since_ns + store->shared.options.empty_commit_ms * NS_PER_MS;
 }
 
-static void housekeeping(struct store *store, struct kho_now now)
+void store_tick(struct store *store, struct kho_now now)
 {
     if (store->phase == STORE_READY) {
         log_apply_retry(&store->log, false, now);
@@ -726,11 +726,6 @@ static void housekeeping(struct store *store, struct kho_now now)
     if (store->shared.metadata_failed && !atomic_file_busy(&store->manifest_file))
         manifest_notify(store, UINT64_MAX, KHO_EREADONLY);
     continue_shutdown(store, now);
-}
-
-void store_tick(struct store *store, struct kho_now now)
-{
-    housekeeping(store, now);
 }
 
 void store_tune(struct store *store, const struct shard_tuning *tuning)
@@ -754,7 +749,7 @@ void store_step_end(struct store *store, struct kho_now now)
         log_start_writes(&store->log, true, now);
     }
     reader_step_end(&store->reader);
-    housekeeping(store, now);
+    store_tick(store, now);
 }
 
 void store_stop(struct store *store, struct kho_now now)

@@ -17,7 +17,7 @@
 
 #define MERGE_SILENCE_NS (100 * CLIENT_MS_NS)
 
-static void merge_clear(struct client *client, struct merge *merge)
+void merge_stop(struct client *client, struct merge *merge)
 {
     for (uint32_t k = 0; k < REPLICA_INDEXES_MAX; k++) {
         struct merge_replica *replica = &merge->per_replica[k];
@@ -32,11 +32,6 @@ static void merge_clear(struct client *client, struct merge *merge)
     merge->count = merge->capacity = 0;
     merge->responded = merge->suspects = merge->damaged = 0;
     merge->active = false;
-}
-
-void merge_stop(struct client *client, struct merge *merge)
-{
-    merge_clear(client, merge);
 }
 
 static void merge_cancel_requests(struct client *client, struct merge *merge)
@@ -475,14 +470,14 @@ static int merge_send(struct client *client, struct merge *merge, uint32_t k, st
 int merge_start(struct client *client, struct merge *merge, struct kho_now now)
 {
     KHO_ASSERT(!merge->active && merge->replicas <= REPLICA_INDEXES_MAX);
-    merge_clear(client, merge);
+    merge_stop(client, merge);
     uint32_t all = merge->replicas - replica_mask_count(merge->skip);
     bool quorum_only = merge->votes_needed > 0 && !placements_joint(merge->placements);
     uint32_t request_count = quorum_only ? (uint32_t)kho_min(merge->votes_needed, all) : all;
     KHO_ASSERT(request_count > 0);
     for (uint32_t i = 0; i < request_count; i++)
         if (!merge_send_next(client, merge, now)) {
-            merge_clear(client, merge);
+            merge_stop(client, merge);
             return -ENOMEM;
         }
     merge->active = true;

@@ -68,8 +68,6 @@ struct repair_purge {
     struct purge_unit units[PURGE_UNITS];
 };
 
-static void purge_schedule(struct client *client, struct repair *repair, struct kho_now now);
-
 void repair_purge_stop(struct client *client, struct repair *repair)
 {
     struct repair_purge *purge = repair->purge;
@@ -287,7 +285,7 @@ static void unit_advance(struct client *client, struct purge_unit *unit, struct 
     if (unit->waiting > 0)
         return;
     unit->active = false;
-    purge_schedule(client, unit->repair, now);
+    repair_purge_schedule(client, unit->repair, now);
 }
 
 static void unit_start(struct client *client, struct purge_unit *unit, struct kho_now now)
@@ -338,7 +336,7 @@ static void watermark_raised(struct client *client, struct map_update *change, i
     } else {
         repair_set_phase(repair, REPAIR_PURGE);
         repair->purge->next_partition = 0;
-        purge_schedule(client, repair, now);
+        repair_purge_schedule(client, repair, now);
     }
 }
 
@@ -351,7 +349,7 @@ static void purge_phase_done(struct client *client, struct repair *repair, struc
         repair_set_phase(repair, REPAIR_WATERMARK);
         repair_set_phase(repair, REPAIR_PURGE);
         repair->purge->next_partition = 0;
-        purge_schedule(client, repair, now);
+        repair_purge_schedule(client, repair, now);
         return;
     }
     if (repair->phase == REPAIR_PURGE || repair->purge->watermark == 0) {
@@ -363,8 +361,8 @@ static void purge_phase_done(struct client *client, struct repair *repair, struc
     repair_update_map(client, repair, watermark_edit, watermark_raised, now);
 }
 
-/* Starts work on the next partitions, up to PURGE_UNITS at a time. */
-static void purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
+/* Assigns the next partitions to idle units. */
+void repair_purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
 {
     struct repair_purge *purge = repair->purge;
     bool busy = false;
@@ -398,9 +396,4 @@ void repair_purge(struct client *client, struct repair *repair, struct kho_now n
         repair_end(client, repair, -ENOMEM);
     else
         purge_find(client, repair, now);
-}
-
-void repair_purge_candidates_found(struct client *client, struct repair *repair, struct kho_now now)
-{
-    purge_schedule(client, repair, now);
 }

@@ -7,8 +7,7 @@
 /* Makes the replicas purge the old tombstones on which they agree, and then ends the repair with
  * status 0. */
 void repair_purge(struct client *client, struct repair *repair, struct kho_now now);
-void repair_purge_candidates_found(struct client *client, struct repair *repair,
-                                   struct kho_now now);
+void repair_purge_schedule(struct client *client, struct repair *repair, struct kho_now now);
 void repair_purge_stop(struct client *client, struct repair *repair);
 /* Returns the highest version counter whose tombstones are old enough to purge at `wall_ms`, given
  * the longest keep_deletes_s of any collection. */

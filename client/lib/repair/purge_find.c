@@ -138,7 +138,7 @@ static void find_ended(struct client *client, struct request *request, int statu
     if (status == 0)
         find_send(client, shard_query, now);
     if (repair->purge_find->waiting == 0)
-        repair_purge_candidates_found(client, repair, now);
+        repair_purge_schedule(client, repair, now);
 }
 
 void purge_find(struct client *client, struct repair *repair, struct kho_now now)
@@ -174,5 +174,5 @@ void purge_find(struct client *client, struct repair *repair, struct kho_now now
         }
     }
     if (search->waiting == 0)
-        repair_purge_candidates_found(client, repair, now);
+        repair_purge_schedule(client, repair, now);
 }

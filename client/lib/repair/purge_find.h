@@ -5,7 +5,7 @@
 #include "client/lib/repair/repair_internal.h"
 
 /* Queries all replicas for partitions with purgeable tombstones, and then calls
- * repair_purge_candidates_found(). */
+ * repair_purge_schedule(). */
 void purge_find(struct client *client, struct repair *repair, struct kho_now now);
 /* Returns true if the partition may have purgeable tombstones, or if some replicas have purged
  * further than others. */

@@ -431,8 +431,6 @@ void repair_backfill_plan(struct client *client, struct repair *repair)
 
 /* --- Streams ---------------------------------------------------------------------------------- */
 
-static void backfill_continue(struct client *client, struct repair *repair, struct kho_now now);
-
 static void write_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
@@ -469,7 +467,7 @@ static void write_ended(struct client *client, struct request *request, int stat
     if (repair_handle_interruption(client, repair, status, now))
         return;
     stream->exhausted |= status != 0;
-    backfill_continue(client, repair, now);
+    repair_backfill(client, repair, now);
 }
 
 static bool node_holds_record(const struct map *map, uint32_t node, const struct record *record)
@@ -582,7 +580,7 @@ static void read_ended(struct client *client, struct request *request, int statu
     throttle_charge(&repair->throttle,
                     kho_min(stream->last_page.scanned, UINT64_C(2) * query.limit) /
                         BACKFILL_SCAN_COST_DIVISOR);
-    backfill_continue(client, repair, now);
+    repair_backfill(client, repair, now);
 }
 
 /* Requests the next page of the source's log. */
@@ -647,7 +645,7 @@ static void backfill_end(struct client *client, struct repair *repair, struct kh
     repair_clear(client, repair, now);
 }
 
-static void backfill_continue(struct client *client, struct repair *repair, struct kho_now now)
+void repair_backfill(struct client *client, struct repair *repair, struct kho_now now)
 {
     struct repair_backfill *backfill = repair->backfill;
     KHO_ASSERT(backfill != NULL);
@@ -676,9 +674,4 @@ bool repair_backfill_in_flight(const struct repair *repair)
         in_flight |= repair->backfill->streams[i].reading ||
                      !queue_empty(&repair->backfill->streams[i].writes);
     return in_flight;
-}
-
-void repair_backfill(struct client *client, struct repair *repair, struct kho_now now)
-{
-    backfill_continue(client, repair, now);
 }
