@@ -87,7 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         header.raw_len = header.stored_len;
     if (header.stored_len > header.raw_len)
         return 0;
-    header.body_hash = hash128(bytes + FIXED, header.stored_len);
+    header.body_hash = content_hash(bytes + FIXED, header.stored_len);
     /* Unpack the block only if its header is valid. */
     block_header_encode(&header, &g_identity, encoded);
     if (block_header_decode(encoded, &g_identity, &header) != 0)

@@ -96,7 +96,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                                  .records = records};
     uint8_t *body = to + COMMIT_HEADER + BLOCK_HEADER;
     block.stored_len = block_pack(NULL, raw, raw_len, body, &block.codec);
-    block.body_hash = hash128(body, block.stored_len);
+    block.body_hash = content_hash(body, block.stored_len);
     block_header_encode(&block, &g_identity, to + COMMIT_HEADER);
     struct commit_header header = {
         .sequence = 5,

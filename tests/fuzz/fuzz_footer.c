@@ -39,9 +39,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     uint8_t *fixed = fuzz_copy(bytes, len);
     check_input(fixed, len);
     struct kho_id hash =
-        hash128(fixed + FOOTER_HEADER, kho_min(kho_load32(fixed + 108), len - FOOTER_HEADER));
+        content_hash(fixed + FOOTER_HEADER, kho_min(kho_load32(fixed + 108), len - FOOTER_HEADER));
     memcpy(fixed + 160, hash.bytes, 16);
-    hash = hash128(fixed, 176);
+    hash = content_hash(fixed, 176);
     memcpy(fixed + 176, hash.bytes, 16);
     check_input(fixed, len);
     free(fixed);

@@ -215,12 +215,12 @@ static void unit_fix(struct image *image, uint32_t i, bool bodies)
     uint8_t *at = image_change(image, header->file, header->offset, 192);
     uint64_t capacity = IMAGE_FILE_MAX - header->offset - 192;
     if (header->kind == HEADER_BLOCK && bodies)
-        hash_put(at + 96, hash128(at + 192, kho_min(kho_load32(at + 76), capacity)));
+        hash_put(at + 96, content_hash(at + 192, kho_min(kho_load32(at + 76), capacity)));
     if (header->kind == HEADER_FOOTER && bodies)
-        hash_put(at + 160, hash128(at + 192, kho_min(kho_load32(at + 108), capacity)));
+        hash_put(at + 160, content_hash(at + 192, kho_min(kho_load32(at + 108), capacity)));
     if (header->kind == HEADER_COMMIT)
         headers_hash_fix(image, i);
-    hash_put(at + 176, hash128(at, 176));
+    hash_put(at + 176, content_hash(at, 176));
 }
 
 /* Fixes the checksums of everything that was edited, and of the commits that refer to an edited
@@ -234,7 +234,7 @@ static void fix_checksums(struct image *image, bool bodies)
         if (header->kind == HEADER_SMALL_FILE && image->files[header->file].dirty[0])
             small_file_fix(image, header);
         else if (header->kind == HEADER_SEGMENT && image->files[header->file].dirty[0])
-            hash_put(image_change(image, header->file, 4080, 16), hash128(at, 4080));
+            hash_put(image_change(image, header->file, 4080, 16), content_hash(at, 4080));
         else if ((header->kind == HEADER_BLOCK || header->kind == HEADER_FOOTER) &&
                  dirty(image, header, bodies ? 192 + 16384 : 192))
             unit_fix(image, i, bodies);

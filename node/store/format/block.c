@@ -59,7 +59,7 @@ static void header_begin(const struct block_header *header, const struct identit
 static void header_finish(struct kho_id body_hash, uint8_t *to)
 {
     memcpy(to + AT_HASH, body_hash.bytes, 16);
-    struct kho_id checksum = hash128(to, AT_CHECKSUM);
+    struct kho_id checksum = content_hash(to, AT_CHECKSUM);
     memcpy(to + AT_CHECKSUM, checksum.bytes, 16);
 }
 
@@ -85,7 +85,7 @@ void block_encrypt(const struct block_header *header, const struct identity *ide
     const struct encrypted_unit unit = unit_of(header, block);
     header_begin(header, identity, block);
     unit_encrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
-    header_finish(hash128(unit.body, unit.body_len), block);
+    header_finish(content_hash(unit.body, unit.body_len), block);
 }
 
 static bool reserved_fields_zero(const uint8_t *from, bool encrypted)
@@ -118,7 +118,7 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
 {
     if (kho_load32(from) != BLOCK_MAGIC)
         return KHO_EMALFORMED;
-    struct kho_id checksum = hash128(from, AT_CHECKSUM);
+    struct kho_id checksum = content_hash(from, AT_CHECKSUM);
     if (memcmp(checksum.bytes, from + AT_CHECKSUM, 16) != 0)
         return KHO_ECHECKSUM;
     if (kho_load16(from + 4) != SEGMENT_FORMAT)
@@ -182,7 +182,7 @@ uint32_t block_pack(struct zstd_encoder *zstd, const uint8_t *raw, uint32_t raw_
 
 bool block_body_matches(const struct block_header *header, const uint8_t *body)
 {
-    struct kho_id hash = hash128(body, header->stored_len);
+    struct kho_id hash = content_hash(body, header->stored_len);
     return kho_id_equal(&hash, &header->body_hash);
 }
 

@@ -82,11 +82,6 @@ struct block_header {
     struct kho_id body_hash;
 };
 
-static inline struct kho_id hash128(const void *bytes, size_t len)
-{
-    return content_hash(bytes, len);
-}
-
 /* Writes BLOCK_HEADER bytes to `to`, for a segment that is not encrypted. */
 void block_header_encode(const struct block_header *header, const struct identity *identity,
                          uint8_t *to);

@@ -417,9 +417,9 @@ static void footer_finish(struct footer_header *header, const struct identity *i
         const struct encrypted_unit unit = unit_of(header, to);
         unit_encrypt(&identity->encryption, &unit, unit.body + header->body - AUTHENTICATOR);
     }
-    header->body_hash = hash128(to + FOOTER_HEADER, header->body);
+    header->body_hash = content_hash(to + FOOTER_HEADER, header->body);
     memcpy(to + AT_BODY_HASH, header->body_hash.bytes, 16);
-    struct kho_id checksum = hash128(to, AT_CHECKSUM);
+    struct kho_id checksum = content_hash(to, AT_CHECKSUM);
     memcpy(to + AT_CHECKSUM, checksum.bytes, 16);
 }
 
@@ -589,7 +589,7 @@ int footer_open(uint8_t *bytes, const struct footer_header *header, const struct
                       row * header->entries + (uint64_t)FOOTER_COLUMNS * FOOTER_COLUMN_PADDING;
     if (needed + authenticator_bytes(identity) != header->body)
         return KHO_EMALFORMED;
-    struct kho_id hash = hash128(body, header->body);
+    struct kho_id hash = content_hash(body, header->body);
     if (!kho_id_equal(&hash, &header->body_hash))
         return KHO_ECHECKSUM;
     if (identity_encrypts(identity)) {

@@ -41,7 +41,7 @@ int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
 {
     if (kho_load32(from) != magic)
         return KHO_EMALFORMED;
-    struct kho_id checksum = hash128(from, checksum_at);
+    struct kho_id checksum = content_hash(from, checksum_at);
     if (memcmp(checksum.bytes, from + checksum_at, 16) != 0)
         return KHO_ECHECKSUM;
     if (kho_load16(from + 4) != SEGMENT_FORMAT)
@@ -69,7 +69,7 @@ void segment_header_encode(const struct segment_header *header, const struct ide
     kho_store32(to + 52, header->alignment);
     kho_store64(to + 56, header->size);
     kho_store64(to + 64, header->created_ms);
-    struct kho_id checksum = hash128(to, AT_SEGMENT_CHECKSUM);
+    struct kho_id checksum = content_hash(to, AT_SEGMENT_CHECKSUM);
     memcpy(to + AT_SEGMENT_CHECKSUM, checksum.bytes, 16);
 }
 
@@ -119,7 +119,7 @@ void commit_header_encode(const struct commit_header *header, const struct ident
         const struct encrypted_unit unit = commit_unit(to, header->offset);
         unit_encrypt(&identity->encryption, &unit, to + AT_COMMIT_AUTHENTICATOR);
     }
-    struct kho_id checksum = hash128(to, AT_COMMIT_CHECKSUM);
+    struct kho_id checksum = content_hash(to, AT_COMMIT_CHECKSUM);
     memcpy(to + AT_COMMIT_CHECKSUM, checksum.bytes, 16);
     *ret_checksum = checksum;
 }
@@ -220,7 +220,7 @@ void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_
     uint8_t bytes[16 + BLOCK_HEADER];
     memcpy(bytes, headers_hash->bytes, 16);
     memcpy(bytes + 16, block_header, BLOCK_HEADER);
-    *headers_hash = hash128(bytes, sizeof bytes);
+    *headers_hash = content_hash(bytes, sizeof bytes);
 }
 
 /* Verifies the blocks in order. Returns false if a block header is invalid. */

@@ -171,7 +171,7 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
                                    .codec = codec};
     /* Hash the body while it is in the CPU cache. block_encrypt() hashes an encrypted body. */
     if (!manifest_encrypts(&log->shared->manifest))
-        block->hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len);
+        block->hash = content_hash(c->buffer + c->used + BLOCK_HEADER, stored_len);
     memset(c->buffer + body_end, 0, end - body_end);
     c->used = end;
 }

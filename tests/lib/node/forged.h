@@ -54,9 +54,9 @@ enum { FORGE_BODY_HASH = 160, FORGE_CHECKSUM = 176 };
 static inline void footer_reseal(struct memory_file *file, uint64_t at)
 {
     uint8_t *bytes = file->data + at;
-    struct kho_id hash = hash128(bytes + FOOTER_HEADER, kho_load32(bytes + 108));
+    struct kho_id hash = content_hash(bytes + FOOTER_HEADER, kho_load32(bytes + 108));
     memcpy(bytes + FORGE_BODY_HASH, hash.bytes, 16);
-    hash = hash128(bytes, FORGE_CHECKSUM);
+    hash = content_hash(bytes, FORGE_CHECKSUM);
     memcpy(bytes + FORGE_CHECKSUM, hash.bytes, 16);
     file_make_durable(file);
 }

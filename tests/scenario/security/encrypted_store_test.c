@@ -304,7 +304,7 @@ static struct target target_create(struct rig *rig)
 
 static void checksum_fix(struct target *t, uint8_t *header)
 {
-    memcpy(header + FORGE_CHECKSUM, hash128(header, FORGE_CHECKSUM).bytes, 16);
+    memcpy(header + FORGE_CHECKSUM, content_hash(header, FORGE_CHECKSUM).bytes, 16);
     file_make_durable(t->file);
 }
 
@@ -312,7 +312,7 @@ static void checksum_fix(struct target *t, uint8_t *header)
  * would need a collision of XXH3 to keep that. The test uses the data key instead. */
 static void hashes_fix(struct target *t)
 {
-    struct kho_id hash = hash128(t->block + BLOCK_HEADER, kho_load32(t->block + BLOCK_STORED));
+    struct kho_id hash = content_hash(t->block + BLOCK_HEADER, kho_load32(t->block + BLOCK_STORED));
     memcpy(t->block + BLOCK_HASH, hash.bytes, 16);
     checksum_fix(t, t->block);
     t->header.headers_hash = (struct kho_id){{0}};

@@ -129,7 +129,7 @@ static void commit_image(const struct story *s, const struct raw *raw, uint64_t 
                                  .raw_len = size,
                                  .stored_len = size,
                                  .records = 1,
-                                 .body_hash = hash128(body, size)};
+                                 .body_hash = content_hash(body, size)};
     block_header_encode(&block, &identity, to + COMMIT_HEADER);
     commit_hash_block_header(&commit.headers_hash, to + COMMIT_HEADER);
     commit_header_encode(&commit, &identity, to, &checksum);

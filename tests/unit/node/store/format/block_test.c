@@ -40,7 +40,7 @@ static uint32_t block_make(uint8_t *to, bool random, struct block_header *ret_he
         .sequence = 9, .segment = 5, .offset = 4288, .collection = 1, .records = records};
     header.raw_len = raw_len;
     header.stored_len = block_pack(NULL, raw, raw_len, to + BLOCK_HEADER, &header.codec);
-    header.body_hash = hash128(to + BLOCK_HEADER, header.stored_len);
+    header.body_hash = content_hash(to + BLOCK_HEADER, header.stored_len);
     block_header_encode(&header, &OURS, to);
     *ret_header = header;
     return BLOCK_HEADER + header.stored_len;
@@ -145,7 +145,7 @@ static void foreign(void **state)
     assert_int_equal(block_header_decode(block, &other, &header), KHO_ESHARD);
     for (unsigned format = 0; format <= SEGMENT_FORMAT + 1; format++) {
         kho_store16(block + 4, (uint16_t)format);
-        struct kho_id checksum = hash128(block, 176);
+        struct kho_id checksum = content_hash(block, 176);
         memcpy(block + 176, checksum.bytes, 16);
         assert_int_equal(block_header_decode(block, &OURS, &header),
                          format == SEGMENT_FORMAT ? 0 : KHO_EVERSION);
@@ -166,7 +166,7 @@ static void hostile(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
         memcpy(copy, block, BLOCK_HEADER);
         kho_store32(copy + bad[i].at, bad[i].value);
-        struct kho_id checksum = hash128(copy, 176);
+        struct kho_id checksum = content_hash(copy, 176);
         memcpy(copy + 176, checksum.bytes, 16);
         assert_int_equal(block_header_decode(copy, &OURS, &header), KHO_EMALFORMED);
     }

@@ -343,9 +343,9 @@ static void hostile_refs(void **state)
         if (i == KHO_COUNT_OF(bad))
             break;
         kho_store32(b->bytes + FOOTER_HEADER + bad[i].at, bad[i].value);
-        struct kho_id hash = hash128(b->bytes + FOOTER_HEADER, b->header.body);
+        struct kho_id hash = content_hash(b->bytes + FOOTER_HEADER, b->header.body);
         memcpy(b->bytes + 160, hash.bytes, 16);
-        struct kho_id checksum = hash128(b->bytes, 176);
+        struct kho_id checksum = content_hash(b->bytes, 176);
         memcpy(b->bytes + 176, checksum.bytes, 16);
         assert_int_equal(footer_read(b, &footer), KHO_EMALFORMED);
     }
@@ -360,7 +360,7 @@ static void hostile_headers(void **state)
     struct footer footer;
     footer_make(b, &s);
     kho_store32(b->bytes + 108, b->header.length);
-    struct kho_id checksum = hash128(b->bytes, 176);
+    struct kho_id checksum = content_hash(b->bytes, 176);
     memcpy(b->bytes + 176, checksum.bytes, 16);
     struct footer_header header;
     assert_int_equal(footer_header_decode(b->bytes, &OURS, &header), KHO_EMALFORMED);
@@ -368,7 +368,7 @@ static void hostile_headers(void **state)
     footer_make(b, &s);
     for (int i = 0; i < 2; i++) {
         kho_store64(b->bytes + 120, i == 0 ? UINT64_MAX : KHO_COUNTER_MAX);
-        checksum = hash128(b->bytes, 176);
+        checksum = content_hash(b->bytes, 176);
         memcpy(b->bytes + 176, checksum.bytes, 16);
         assert_int_equal(footer_read(b, &footer), KHO_EMALFORMED);
     }
@@ -418,10 +418,10 @@ static void hostile(void **state)
         b->bytes[at] = (uint8_t)kho_random_next(&b->random);
         uint32_t body = kho_load32(b->bytes + 108);
         if (body <= b->header.length - FOOTER_HEADER) {
-            struct kho_id hash = hash128(b->bytes + FOOTER_HEADER, body);
+            struct kho_id hash = content_hash(b->bytes + FOOTER_HEADER, body);
             memcpy(b->bytes + 160, hash.bytes, 16);
         }
-        struct kho_id checksum = hash128(b->bytes, 176);
+        struct kho_id checksum = content_hash(b->bytes, 176);
         memcpy(b->bytes + 176, checksum.bytes, 16);
         struct footer_header header;
         if (footer_header_decode(b->bytes, &OURS, &header) != 0 ||

@@ -31,8 +31,8 @@ static int teardown(void **state)
 static void checksums_fix(uint8_t *unit, size_t hash_at, size_t body_len)
 {
     if (body_len > 0)
-        memcpy(unit + hash_at, hash128(unit + BLOCK_HEADER, body_len).bytes, 16);
-    memcpy(unit + CHECKSUM, hash128(unit, CHECKSUM).bytes, 16);
+        memcpy(unit + hash_at, content_hash(unit + BLOCK_HEADER, body_len).bytes, 16);
+    memcpy(unit + CHECKSUM, content_hash(unit, CHECKSUM).bytes, 16);
 }
 
 /* Returns true if the byte at `at` belongs to one of the two fields that checksums_fix() writes. */

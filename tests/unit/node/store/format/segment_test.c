@@ -44,7 +44,7 @@ static void commit_make(uint8_t *to, struct commit_header *ret_header)
                                      .raw_len = BODY,
                                      .stored_len = BODY,
                                      .records = 1};
-        block.body_hash = hash128(to + offset + BLOCK_HEADER, BODY);
+        block.body_hash = content_hash(to + offset + BLOCK_HEADER, BODY);
         block_header_encode(&block, &OURS, to + offset);
         commit_hash_block_header(&header.headers_hash, to + offset);
         offset += (uint32_t)block_span(BODY);
@@ -98,7 +98,7 @@ static void segment_hostile(void **state)
             kho_store32(bytes + 52, (uint32_t)bad[i].value);
         else
             kho_store64(bytes + bad[i].at, bad[i].value);
-        struct kho_id hash = hash128(bytes, SEGMENT_HEADER - 16);
+        struct kho_id hash = content_hash(bytes, SEGMENT_HEADER - 16);
         memcpy(bytes + SEGMENT_HEADER - 16, hash.bytes, 16);
         assert_int_equal(segment_header_decode(bytes, &OURS, &read), KHO_EMALFORMED);
         assert_int_equal(read.segment, 99);
@@ -233,7 +233,7 @@ static void hostile(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
         commit_make(bytes, &header);
         kho_store32(bytes + bad[i].at, bad[i].value);
-        struct kho_id hash = hash128(bytes, 176);
+        struct kho_id hash = content_hash(bytes, 176);
         memcpy(bytes + 176, hash.bytes, 16);
         assert_int_equal(commit_header_decode(bytes, &OURS, &header, &checksum), KHO_EMALFORMED);
     }

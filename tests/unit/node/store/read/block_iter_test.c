@@ -32,7 +32,7 @@ static void block_put(struct fixture *b, uint64_t at, uint64_t segment, uint64_t
                                   .stored_len = length,
                                   .records = 1};
     memset(b->file + at + BLOCK_HEADER, (int)(at / BLOCK_ALIGN), length);
-    header.body_hash = hash128(b->file + at + BLOCK_HEADER, length);
+    header.body_hash = content_hash(b->file + at + BLOCK_HEADER, length);
     block_header_encode(&header, &OURS, b->file + at);
 }
 

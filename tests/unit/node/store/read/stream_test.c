@@ -315,7 +315,7 @@ static void imitated_block(void **state)
                                   .stored_len = STORED,
                                   .records = 1,
                                   .codec = KHO_CODEC_LZ4,
-                                  .body_hash = hash128(image + BLOCK_HEADER, STORED)};
+                                  .body_hash = content_hash(image + BLOCK_HEADER, STORED)};
     block_header_encode(&header, &rig->store->shared.manifest.identity, image);
 
     struct wire_stream_request request = {

@@ -491,7 +491,7 @@ static void reseal(struct memory_file *file, uint64_t at, const struct identity 
     if (garble)
         memset(bytes + COMMIT_HEADER + BLOCK_HEADER, 0xFF, 8);
     block.records = records;
-    block.body_hash = hash128(bytes + COMMIT_HEADER + BLOCK_HEADER, block.stored_len);
+    block.body_hash = content_hash(bytes + COMMIT_HEADER + BLOCK_HEADER, block.stored_len);
     block_header_encode(&block, identity, bytes + COMMIT_HEADER);
     memset(&header.headers_hash, 0, sizeof header.headers_hash);
     commit_hash_block_header(&header.headers_hash, bytes + COMMIT_HEADER);
