@@ -83,7 +83,7 @@ static bool partitions_discard(struct store *store, const struct map *map)
             (since == STATE_NOT_REPLICA &&
              state_replica_since(shared, &shared->map, p) == STATE_NOT_REPLICA))
             continue;
-        log_discard_partition(&store->log, p);
+        log_discard(&store->log, KHO_ALL, p);
         usage_drop(shared, KHO_ALL, p);
         index_drop_partition(shared->index, p);
         discarded_any = true;
@@ -101,7 +101,7 @@ static void collections_discard(struct store *store, const struct map *map)
         map_collection(before, i, &collection);
         if (map_collection_by_id(map, collection.id) >= 0)
             continue;
-        log_discard_collection(&store->log, collection.id);
+        log_discard(&store->log, collection.id, KHO_ALL);
         usage_drop(&store->shared, collection.id, KHO_ALL);
         index_drop_collection(store->shared.index, collection.id);
     }

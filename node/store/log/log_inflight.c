@@ -97,22 +97,13 @@ static void pending_discard(struct log *log, struct pending_record *p)
         index_unreserve(log->index, 1);
 }
 
-void log_discard_partition(struct log *log, uint32_t partition)
+void log_discard(struct log *log, uint32_t collection, uint32_t partition)
 {
     for (uint32_t i = 0; i < log->slots; i++) {
         struct commit *c = &log->commits[i];
         for (uint32_t k = c->applied; c->state != COMMIT_FREE && k < c->entry_count; k++)
-            if (c->entries[k].partition == partition)
-                pending_discard(log, &c->entries[k]);
-    }
-}
-
-void log_discard_collection(struct log *log, uint32_t collection)
-{
-    for (uint32_t i = 0; i < log->slots; i++) {
-        struct commit *c = &log->commits[i];
-        for (uint32_t k = c->applied; c->state != COMMIT_FREE && k < c->entry_count; k++)
-            if (c->entries[k].collection == collection)
+            if ((collection == KHO_ALL || c->entries[k].collection == collection) &&
+                (partition == KHO_ALL || c->entries[k].partition == partition))
                 pending_discard(log, &c->entries[k]);
     }
 }

@@ -23,10 +23,9 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
 /* Prefetches the hash bucket that log_lookup() reads first. */
 void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
                   struct key_fingerprint fingerprint);
-/* These two functions discard a partition's or a collection's records in flight, so that they never
- * enter the index. */
-void log_discard_partition(struct log *log, uint32_t partition);
-void log_discard_collection(struct log *log, uint32_t collection);
+/* Prevents the records in flight of a collection and partition from being applied. Either may be
+ * KHO_ALL. */
+void log_discard(struct log *log, uint32_t collection, uint32_t partition);
 
 /* Makes the commit's next entry, which the caller is about to add for this key, the head of its
  * hash chain. Returns the link that the entry must hold as `older`. log_lookup() finds the entry
