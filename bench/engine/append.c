@@ -40,8 +40,8 @@ static int testbed_open(struct testbed *testbed, struct engine *engine)
     testbed->new_files = 0;
     engine_path(engine, "node", testbed->node_path);
     engine_path(engine, "baseline", testbed->baseline_path);
-    if (baseline_create_prewritten(testbed->baseline_path, testbed->baseline_bytes,
-                                   &testbed->baseline) != 0)
+    if (baseline_create(testbed->baseline_path, testbed->baseline_bytes, BASELINE_PREWRITTEN,
+                        &testbed->baseline) != 0)
         return -1;
     if (shard_rig_init(testbed->node_path, 256) != 0 ||
         shard_rig_open(&testbed->node, testbed->node_path, NODE_MEMORY, NULL) != 0) {
@@ -125,7 +125,7 @@ static int new_files_round(struct testbed *testbed, const struct writer_figures 
     struct baseline_figures figures;
     char path[ENGINE_PATH_MAX];
     new_file_path(testbed, testbed->new_files++, path);
-    if (baseline_create_unwritten(path, testbed->baseline_bytes, &baseline) != 0)
+    if (baseline_create(path, testbed->baseline_bytes, BASELINE_UNWRITTEN, &baseline) != 0)
         return -1;
     int error = commits_baseline(testbed, baseline, writer, depth, true, &figures);
     baseline_close(baseline);

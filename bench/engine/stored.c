@@ -103,8 +103,8 @@ static int reads_run(struct stored *stored, uint64_t bytes)
     int error = read_requests_make(stored);
     engine_path(stored->engine, "baseline", path);
     if (error == 0)
-        error =
-            baseline_create_prewritten(path, kho_max(bytes, BASELINE_BYTES_MIN), &stored->baseline);
+        error = baseline_create(path, kho_max(bytes, BASELINE_BYTES_MIN), BASELINE_PREWRITTEN,
+                                &stored->baseline);
     if (error == 0)
         error = engine_read(stored);
     baseline_close(stored->baseline);

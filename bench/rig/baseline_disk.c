@@ -70,8 +70,8 @@ static int file_fill(int fd, uint64_t bytes, uint64_t seed)
     return error;
 }
 
-static int baseline_create(const char *path, uint64_t bytes, bool filled,
-                           struct baseline **ret_baseline)
+int baseline_create(const char *path, uint64_t bytes, enum baseline_blocks blocks,
+                    struct baseline **ret_baseline)
 {
     struct baseline *baseline = calloc(1, sizeof *baseline);
     if (baseline == NULL)
@@ -81,7 +81,7 @@ static int baseline_create(const char *path, uint64_t bytes, bool filled,
     int error = fd < 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
     baseline->fd = fd;
     baseline->size = bytes;
-    if (error == 0 && filled)
+    if (error == 0 && blocks == BASELINE_PREWRITTEN)
         error = file_fill(fd, bytes, 1);
     else if (error == 0 && fsync(fd) != 0)
         error = errno;
@@ -91,16 +91,6 @@ static int baseline_create(const char *path, uint64_t bytes, bool filled,
     }
     *ret_baseline = baseline;
     return 0;
-}
-
-int baseline_create_prewritten(const char *path, uint64_t bytes, struct baseline **ret_baseline)
-{
-    return baseline_create(path, bytes, true, ret_baseline);
-}
-
-int baseline_create_unwritten(const char *path, uint64_t bytes, struct baseline **ret_baseline)
-{
-    return baseline_create(path, bytes, false, ret_baseline);
 }
 
 void baseline_close(struct baseline *baseline)

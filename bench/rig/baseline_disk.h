@@ -12,11 +12,15 @@ struct baseline;
 
 enum { BASELINE_ALIGNMENT = 4096 };
 
-/* Creates the file `path` and fills it with incompressible data. `bytes` is rounded down to whole
- * MiB. Returns 0, or -1 after a message on stderr. */
-int baseline_create_prewritten(const char *path, uint64_t bytes, struct baseline **ret_baseline);
-/* Like baseline_create_prewritten(), but allocates the file's blocks without writing them. */
-int baseline_create_unwritten(const char *path, uint64_t bytes, struct baseline **ret_baseline);
+enum baseline_blocks {
+    BASELINE_PREWRITTEN, /* filled with incompressible data */
+    BASELINE_UNWRITTEN   /* allocated, but not written */
+};
+
+/* Creates the file `path`. `bytes` is rounded down to whole MiB. Returns 0, or -1 after a message
+ * on stderr. */
+int baseline_create(const char *path, uint64_t bytes, enum baseline_blocks blocks,
+                    struct baseline **ret_baseline);
 /* Closes the file without removing it. NULL is allowed. */
 void baseline_close(struct baseline *baseline);
 
