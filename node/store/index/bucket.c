@@ -263,9 +263,8 @@ uint32_t bucket_next(const uint8_t *bucket, struct key_fingerprint from)
 
 /* --- Creation and destruction ----------------------------------------------------------------- */
 
-/* Creates an empty bucket that can hold at least `entries`. Returns 0 if there is no memory. */
-static slab_ref bucket_make(struct slab_allocator *allocator, slab_ref owner, uint32_t depth,
-                            uint8_t top, uint32_t entries)
+slab_ref bucket_create(struct slab_allocator *allocator, slab_ref owner, uint32_t depth,
+                       uint8_t top, uint32_t entries)
 {
     uint32_t pool = bucket_pool(entries), capacity = bucket_capacity(pool);
     KHO_ASSERT(pool < BUCKET_POOLS && entries <= capacity);
@@ -278,12 +277,6 @@ static slab_ref bucket_make(struct slab_allocator *allocator, slab_ref owner, ui
     bucket[BUCKET_TOP] = top;
     bucket[BUCKET_CAPACITY] = (uint8_t)capacity;
     return ref;
-}
-
-slab_ref bucket_create(struct slab_allocator *allocator, slab_ref owner, uint32_t depth,
-                       uint8_t top)
-{
-    return bucket_make(allocator, owner, depth, top, 0);
 }
 
 void bucket_destroy(struct slab_allocator *allocator, slab_ref ref)
@@ -300,8 +293,8 @@ static slab_ref bucket_resize(struct slab_allocator *allocator, slab_ref ref, ui
     const uint8_t *from = slab_object(allocator, ref);
     uint32_t count = bucket_count(from);
     KHO_ASSERT(count <= entries);
-    slab_ref to_ref = bucket_make(allocator, slab_object_owner(from), from[BUCKET_DEPTH],
-                                  from[BUCKET_TOP], entries);
+    slab_ref to_ref = bucket_create(allocator, slab_object_owner(from), from[BUCKET_DEPTH],
+                                    from[BUCKET_TOP], entries);
     if (to_ref == 0)
         return 0;
     uint8_t *to = slab_object(allocator, to_ref);
@@ -396,11 +389,11 @@ int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t 
         (uint32_t)kho_min(count - ones + extra_capacity[0], BUCKET_ENTRIES_MAX),
         (uint32_t)kho_min(ones + extra_capacity[1], BUCKET_ENTRIES_MAX)};
     slab_ref first =
-        bucket_make(allocator, slab_object_owner(bucket), depth + 1, low, capacities[0]);
+        bucket_create(allocator, slab_object_owner(bucket), depth + 1, low, capacities[0]);
     if (first == 0)
         return KHO_EFULL;
     slab_ref second =
-        bucket_make(allocator, slab_object_owner(bucket), depth + 1, high, capacities[1]);
+        bucket_create(allocator, slab_object_owner(bucket), depth + 1, high, capacities[1]);
     if (second == 0) {
         bucket_destroy(allocator, first);
         return KHO_EFULL;

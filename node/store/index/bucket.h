@@ -71,10 +71,10 @@ static inline uint32_t bucket_count(const uint8_t *bucket)
     return bucket[BUCKET_COUNT];
 }
 
-/* Creates an empty bucket. `owner`, `depth` and `top` are the header fields described above.
- * Returns the null reference 0 if there is no memory. */
+/* Creates an empty bucket that can hold at least `entries`. `owner`, `depth` and `top` are the
+ * header fields described above. Returns the null reference 0 if there is no memory. */
 slab_ref bucket_create(struct slab_allocator *allocator, slab_ref owner, uint32_t depth,
-                       uint8_t top);
+                       uint8_t top, uint32_t entries);
 void bucket_destroy(struct slab_allocator *allocator, slab_ref ref);
 
 /* Returns the index of the entry with this fingerprint, or the bucket's count if there is none. The

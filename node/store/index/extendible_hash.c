@@ -212,7 +212,7 @@ int extendible_hash_create(struct slab_allocator *allocator, struct extendible_h
                            slab_ref table)
 {
     KHO_ASSERT(tree->root == 0 && (table & EXTENDIBLE_HASH_TABLE) != 0);
-    *tree = (struct extendible_hash){.root = bucket_create(allocator, table, 0, 0)};
+    *tree = (struct extendible_hash){.root = bucket_create(allocator, table, 0, 0, 0)};
     return tree->root != 0 ? 0 : KHO_EFULL;
 }
 
