@@ -5,16 +5,23 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <internal/proto/map.h>
-
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/topology.h"
+
+static bool is_zone(const char *zone)
+{
+    size_t len = strlen(zone);
+    for (size_t i = 0; i < len; i++)
+        if (zone[i] < 0x21 || zone[i] > 0x7E)
+            return false;
+    return len <= 32;
+}
 
 /* Explains what -EINVAL means for this kind of change. */
 static int describe_invalid(const struct kho_node_change *wanted, struct ops_error *error)
 {
     const char *name = wanted->name;
-    if (wanted->zone != NULL && !map_zone_valid(wanted->zone, strlen(wanted->zone)))
+    if (wanted->zone != NULL && !is_zone(wanted->zone))
         return ops_fail(
             error, OPS_EUSAGE,
             "invalid zone name '%s': use up to 32 printable ASCII characters, without spaces",
