@@ -49,17 +49,6 @@ static bool plan_add_collection(const struct map *map, struct member *member, ui
            !replica_mask_has_at_least(intact & placements.previous, needed);
 }
 
-static bool is_replica(const struct map *map, uint32_t node, uint32_t partition)
-{
-    uint16_t nodes[REPLICA_INDEXES_MAX];
-    struct placements placements;
-    uint32_t count = placements_nodes(map, partition, map->width, nodes, &placements);
-    for (uint32_t k = 0; k < count; k++)
-        if (nodes[k] == node)
-            return true;
-    return false;
-}
-
 /* What the change does to the node's entry in the current map. */
 struct rebuild_edit {
     uint32_t index;
@@ -91,7 +80,7 @@ void member_rebuild_plan(const struct client *client, struct member *member)
         /* The old node may have sent digests before it stopped. A new directory has none of that
          * data. */
         bool has_data = !edit.new_directory && replica_intact(&member->digest_set, self, partition);
-        if (!is_replica(map, self, partition) || has_data)
+        if (!map_is_replica_in_any_placement(map, partition, map->width, self) || has_data)
             continue;
         bool at_risk = false;
         for (uint32_t c = 0; c < map->collection_count; c++) {
