@@ -128,7 +128,7 @@ static void conn_serve(int epoll, struct conn *conn, uint32_t events,
 }
 
 void conns_run(struct conn *conns, size_t count, size_t (*parse_input)(struct conn *conn),
-               bool (*has_requests_in_flight)(const void *owner))
+               const size_t *in_flight)
 {
     struct epoll_event events[EVENTS];
     int epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -136,7 +136,7 @@ void conns_run(struct conn *conns, size_t count, size_t (*parse_input)(struct co
         conn_flush(&conns[i]);
         conn_watch(epoll, &conns[i], EPOLL_CTL_ADD);
     }
-    while (has_requests_in_flight(conns[0].owner)) {
+    while (*in_flight > 0) {
         int n = epoll_wait(epoll, events, EVENTS, -1);
         for (int i = 0; i < n; i++)
             conn_serve(epoll, events[i].data.ptr, events[i].events, parse_input);

@@ -21,9 +21,9 @@ void conn_close(struct conn *conn);
 char *conn_reserve(struct conn *conn, size_t len);
 void conn_put(struct conn *conn, const void *bytes, size_t len);
 
-/* Serves all connections until `has_requests_in_flight` returns false. `parse_input` parses a
- * connection's received bytes and returns how many it has consumed. */
+/* Serves all connections until no request is in flight. `parse_input` parses a connection's
+ * received bytes, updates `*in_flight`, and returns how many bytes it has consumed. */
 void conns_run(struct conn *conns, size_t count, size_t (*parse_input)(struct conn *conn),
-               bool (*has_requests_in_flight)(const void *owner));
+               const size_t *in_flight);
 
 #endif

@@ -316,11 +316,6 @@ static size_t parse_input(struct conn *conn)
     return (size_t)taken;
 }
 
-static bool has_requests_in_flight(const void *owner)
-{
-    return ((const struct etcd *)owner)->in_flight > 0;
-}
-
 static void phase_run(struct etcd *e, enum peer_phase phase)
 {
     peer_start_phase(&e->peer, phase);
@@ -328,7 +323,7 @@ static void phase_run(struct etcd *e, enum peer_phase phase)
         call_begin(&e->calls[i], clock_ns());
     for (size_t i = 0; i < e->peer.conns; i++)
         link_flush(&e->links[i]);
-    conns_run(e->conns, e->peer.conns, parse_input, has_requests_in_flight);
+    conns_run(e->conns, e->peer.conns, parse_input, &e->in_flight);
 }
 
 static void call_open(struct etcd *e, struct call *call, struct link *link)

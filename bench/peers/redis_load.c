@@ -142,17 +142,12 @@ static size_t parse_input(struct conn *conn)
     return at;
 }
 
-static bool has_requests_in_flight(const void *owner)
-{
-    return ((const struct redis *)owner)->in_flight > 0;
-}
-
 static void phase_run(struct redis *r, enum peer_phase phase)
 {
     peer_start_phase(&r->peer, phase);
     for (size_t i = 0; i < r->peer.conns; i++)
         pipeline_begin(r, i, clock_ns());
-    conns_run(r->conns, r->peer.conns, parse_input, has_requests_in_flight);
+    conns_run(r->conns, r->peer.conns, parse_input, &r->in_flight);
 }
 
 int main(int argc, char **argv)
