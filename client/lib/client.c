@@ -28,7 +28,7 @@
 
 static const struct rpc_hooks client_hooks = {
     .session_sent = hedge_sent,
-    .session_broke = hedge_session_broke,
+    .session_broke = hedge_move_waiting,
     .session_became_unavailable = key_ops_session_unavailable,
     .session_tick = hedge_session,
     .session_deadline = hedge_deadline,

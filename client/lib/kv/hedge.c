@@ -122,9 +122,7 @@ static uint64_t hedge_after(const struct client *client, enum replica_op_kind ki
 
 /* --- Reads that wait to be sent --------------------------------------------------------------- */
 
-/* Moves the READs that are queued on the session to other replicas. A queued PROBE stays on the
- * session, and its key op probes all other replicas too. */
-static void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now)
+void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now)
 {
     struct queue moved, *link;
     queue_init(&moved);
@@ -143,11 +141,6 @@ static void hedge_move_waiting(struct client *client, struct session *session, s
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
         reader_probe_all(client, replica_op->key_op, now);
     }
-}
-
-void hedge_session_broke(struct client *client, struct session *session, struct kho_now now)
-{
-    hedge_move_waiting(client, session, now);
 }
 
 /* Returns true if reads wait to be sent on the session, and hedge_move_waiting() has not run since
