@@ -123,12 +123,6 @@ uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, stru
     return kho_min(wall_ms, skew_cautious_time(client, 2, now));
 }
 
-static void report_ended(struct client *client, struct request *request, int status,
-                         struct kho_now now)
-{
-    (void)client, (void)request, (void)status, (void)now;
-}
-
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now)
 {
@@ -144,7 +138,7 @@ void skew_report(struct client *client, struct session *session,
                                                .body = session->report_body,
                                                .body_len = sizeof session->report_body,
                                                .deadline_ns = CLIENT_NEVER,
-                                               .end = report_ended};
+                                               .end = request_ignore_end};
     session->skew_reported = true;
     request_send_on(client, &session->report_request, session, now);
 }

@@ -51,6 +51,12 @@ int request_send(struct client *client, struct request *request, uint32_t node, 
     return 0;
 }
 
+void request_ignore_end(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    (void)client, (void)request, (void)status, (void)now;
+}
+
 void request_drop(struct client *client, struct request *request)
 {
     (void)client;

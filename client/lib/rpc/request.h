@@ -77,6 +77,9 @@ int request_send(struct client *client, struct request *request, uint32_t node, 
 /* Queues a request on the given session, which may be a seed's. */
 void request_send_on(struct client *client, struct request *request, struct session *session,
                      struct kho_now now);
+/* The `end` callback of a request whose outcome does not matter. */
+void request_ignore_end(struct client *client, struct request *request, int status,
+                        struct kho_now now);
 /* Abandons a request. Its `end` callback does not run, and a response is ignored. If it was already
  * sent, the node may still execute it. It does nothing if the request is neither queued nor in
  * flight. */

@@ -502,12 +502,6 @@ void session_fetch_map(struct client *client, struct session *session, struct kh
     request_send_on(client, request, session, now);
 }
 
-static void session_epoch_probe_end(struct client *client, struct request *request, int status,
-                                    struct kho_now now)
-{
-    (void)client, (void)request, (void)status, (void)now;
-}
-
 void session_query_epoch(struct client *client, struct session *session, struct kho_now now)
 {
     struct request *request = &session->epoch_probe;
@@ -516,7 +510,7 @@ void session_query_epoch(struct client *client, struct session *session, struct 
     memset(request, 0, sizeof *request);
     request->type = WIRE_PROBE;
     request->deadline_ns = CLIENT_NEVER;
-    request->end = session_epoch_probe_end;
+    request->end = request_ignore_end;
     request_send_on(client, request, session, now);
 }
 
@@ -586,17 +580,12 @@ static bool session_buffer_input(struct session *session, const uint8_t **bytes,
     }
 }
 
-static bool session_accepts_input(const struct session *session)
-{
-    return session->state == SESSION_HELLO || session->state == SESSION_UP;
-}
-
 void session_received(struct client *client, struct session *session, const uint8_t *bytes,
                       size_t len, struct kho_now now)
 {
     session->last_received_ns = now.mono_ns;
     session->timeout_extended = false;
-    while (len > 0 && session_accepts_input(session)) {
+    while (len > 0 && session_connected(session)) {
         int error = 0;
         if (session->partial_input == NULL) {
             int need = session_message_length(session, bytes, len);

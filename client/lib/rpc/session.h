@@ -231,4 +231,9 @@ void session_received(struct client *client, struct session *session, const uint
 void session_tick(struct client *client, struct session *session, struct kho_now now);
 uint64_t session_deadline(const struct client *client, const struct session *session);
 
+static inline bool session_connected(const struct session *session)
+{
+    return session->state == SESSION_HELLO || session->state == SESSION_UP;
+}
+
 #endif

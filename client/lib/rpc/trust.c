@@ -12,11 +12,6 @@
 
 /* --- Checks ----------------------------------------------------------------------------------- */
 
-static bool session_connected(const struct session *session)
-{
-    return session->state == SESSION_HELLO || session->state == SESSION_UP;
-}
-
 static bool peer_expired(const struct session *session, struct kho_now now)
 {
     return now.wall_ms / 1000 > session->connect_op.peer.not_after_s && !KHO_MUTATION(peer_expired);
