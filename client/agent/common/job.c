@@ -20,11 +20,6 @@
 
 enum { SIGNAL_POLL_MS = 100, RECONNECT_DELAY_MS = 2000 };
 
-static uint64_t now_ms(void)
-{
-    return (uint64_t)(seconds_now() * 1000);
-}
-
 /* --- Configuration ---------------------------------------------------------------------------- */
 
 /* Collects the options from all sources. The caller calls args_fini() even if this fails. */
@@ -178,19 +173,19 @@ bool job_supervise(struct job *job)
         else
             signals_log_ignored(number);
     }
-    if (job->watchdog_ms != 0 && now_ms() >= job->next_watchdog_ms) {
+    if (job->watchdog_ms != 0 && clock_ms() >= job->next_watchdog_ms) {
         notify_send("WATCHDOG=1");
-        job->next_watchdog_ms = now_ms() + job->watchdog_ms;
+        job->next_watchdog_ms = clock_ms() + job->watchdog_ms;
     }
     return true;
 }
 
 bool job_sleep(struct job *job, uint64_t ms)
 {
-    uint64_t end_ms = now_ms() + ms;
+    uint64_t end_ms = clock_ms() + ms;
     unsigned reloads = job->reloads;
     while (job_supervise(job)) {
-        uint64_t now = now_ms();
+        uint64_t now = clock_ms();
         if (now >= end_ms || job->reloads != reloads)
             return true;
         uint32_t step_ms = (uint32_t)kho_min(end_ms - now, SIGNAL_POLL_MS);

@@ -45,11 +45,6 @@ struct monitor {
     struct http http;
 };
 
-static uint64_t now_ms(void)
-{
-    return (uint64_t)(seconds_now() * 1000);
-}
-
 static bool configure(struct job *job, const struct args *args)
 {
     struct monitor *monitor = job->state;
@@ -99,7 +94,7 @@ static void reload_https(struct https *https)
 
 static void refresh(struct monitor *monitor)
 {
-    uint64_t begun_ms = now_ms();
+    uint64_t begun_ms = clock_ms();
     struct snapshot *before = monitor->snapshot;
     struct snapshot *after =
         collect_snapshot(&monitor->target, &monitor->connection, &monitor->options,
@@ -111,7 +106,7 @@ static void refresh(struct monitor *monitor)
     json_t *derived =
         json_pack("{s:o, s:o, s:O}", "history", history_json(&monitor->history), "capacity",
                   forecast_json(&monitor->forecast, after), "events", monitor->events);
-    site_publish(&monitor->site, after, derived, now_ms());
+    site_publish(&monitor->site, after, derived, clock_ms());
     snapshot_destroy(before);
     monitor->snapshot = after;
     monitor->snapshot_ms = begun_ms;
@@ -129,7 +124,7 @@ static void serve(struct job *job, struct monitor *monitor)
         unsigned reloads = job->reloads;
         reload_https(monitor->http.https);
         refresh(monitor);
-        uint64_t spent_ms = now_ms() - monitor->snapshot_ms;
+        uint64_t spent_ms = clock_ms() - monitor->snapshot_ms;
         if (!job_sleep(job, monitor->interval_ms - kho_min(spent_ms, monitor->interval_ms)))
             break;
         if (job->reloads != reloads)
@@ -144,7 +139,7 @@ static void serve(struct job *job, struct monitor *monitor)
 
 static unsigned respond(const char *path, FILE *out, const char **ret_type, void *site)
 {
-    return site_respond(site, path, now_ms(), out, ret_type);
+    return site_respond(site, path, clock_ms(), out, ret_type);
 }
 
 static int run(struct job *job, struct ops_error *error)
@@ -160,7 +155,7 @@ static int run(struct job *job, struct ops_error *error)
     };
     if (job_target(job, &monitor->target, error) != 0)
         return error->status;
-    site_init(&monitor->site, now_ms());
+    site_init(&monitor->site, clock_ms());
     apply_options(monitor);
     int rc = http_start(&monitor->http, &options, respond, &monitor->site, error);
     if (rc == 0) {

@@ -12,10 +12,15 @@ static inline uint64_t clock_read_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-/* These two return the time of the monotonic clock. */
+/* These return the time of the monotonic clock. */
 static inline uint64_t clock_ns(void)
 {
     return clock_read_ns(CLOCK_MONOTONIC);
+}
+
+static inline uint64_t clock_ms(void)
+{
+    return clock_ns() / 1000000u;
 }
 
 static inline double seconds_now(void)
