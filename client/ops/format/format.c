@@ -14,6 +14,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include <internal/base/base.h>
 #include <kho/error.h>
 
 /* Allowance for the terminators after a value: "\r\n", plus an empty line for deb822. */
@@ -373,11 +374,6 @@ static bool feed(struct splitter *s, const void *bytes, size_t len)
     return true;
 }
 
-static bool same_bytes(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len)
-{
-    return a_len == b_len && (a_len == 0 || memcmp(a, b, a_len) == 0);
-}
-
 enum format_fit format_fit(struct splitter *s, const struct format_record *record)
 {
     splitter_reset(s);
@@ -397,12 +393,12 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
     struct format_record got;
     if (splitter_next(s, &got) != 1)
         return FORMAT_INVALID;
-    if (!same_bytes(got.value, got.value_len, record->value, record->value_len))
+    if (!kho_bytes_equal(got.value, got.value_len, record->value, record->value_len))
         return FORMAT_INVALID;
     if (s->options.format == &format_lines)
         return FORMAT_FITS; /* this format stores no keys, so there is no key to compare */
-    return same_bytes(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
-                                                                          : FORMAT_OTHER_KEY;
+    return kho_bytes_equal(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
+                                                                               : FORMAT_OTHER_KEY;
 }
 
 uint8_t csv_delimiter_parse(const char *text)

@@ -47,6 +47,12 @@ static inline uint64_t kho_round_up(uint64_t n, uint64_t power_of_two)
     return (n + power_of_two - 1) & ~(power_of_two - 1);
 }
 
+/* A pointer may be NULL if its length is 0. */
+static inline bool kho_bytes_equal(const void *a, size_t a_len, const void *b, size_t b_len)
+{
+    return a_len == b_len && (a_len == 0 || memcmp(a, b, a_len) == 0);
+}
+
 /* Prefetches a cache line; the address need not be valid. gcc treats a function that only
  * prefetches as having no effect, and removes calls to it. The empty asm statement prevents
  * that. */

@@ -25,7 +25,7 @@ struct crypto_bytes {
 
 static inline bool crypto_bytes_equal(struct crypto_bytes a, struct crypto_bytes b)
 {
-    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+    return kho_bytes_equal(a.data, a.len, b.data, b.len);
 }
 
 struct crypto {

@@ -79,26 +79,21 @@ static struct kho_verify_values_result *values_result(struct values *values)
 
 /* --- Comparing -------------------------------------------------------------------------------- */
 
-static bool bytes_equal(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len)
-{
-    return a_len == b_len && (a_len == 0 || memcmp(a, b, a_len) == 0);
-}
-
-/* Returns 1 if an application would see a difference between two intact records, 0 if not, or
- * -ENOMEM. Values are compared uncompressed, because a retry may compress a value differently. */
+/* Returns 1 if two intact records differ for an application, 0 if not, or -ENOMEM. A write that was
+ * retried with a token may have compressed the same value in another way. */
 static int records_differ(struct client *client, const struct record *a, const struct record *b)
 {
     if (a->flags != b->flags || a->raw_len != b->raw_len || a->expires_s != b->expires_s ||
-        !bytes_equal(a->key, a->key_len, b->key, b->key_len) ||
+        !kho_bytes_equal(a->key, a->key_len, b->key, b->key_len) ||
         memcmp(a->lineage, b->lineage, KHO_LINEAGE_SIZE) != 0)
         return 1;
-    if (a->codec == b->codec && bytes_equal(a->value, a->stored_len, b->value, b->stored_len))
+    if (a->codec == b->codec && kho_bytes_equal(a->value, a->stored_len, b->value, b->stored_len))
         return 0;
     uint8_t *raw = client_allocate(client, 2 * (size_t)a->raw_len);
     if (raw == NULL)
         return -ENOMEM;
     bool equal = value_unpack(a, raw) == 0 && value_unpack(b, raw + a->raw_len) == 0 &&
-                 bytes_equal(raw, a->raw_len, raw + a->raw_len, a->raw_len);
+                 kho_bytes_equal(raw, a->raw_len, raw + a->raw_len, a->raw_len);
     client_release(client, raw);
     return !equal;
 }
