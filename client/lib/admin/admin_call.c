@@ -37,6 +37,12 @@ static void admin_call_wake(struct client *client, struct map_update *change)
     admin_call_set_timer(client, change->owner);
 }
 
+void admin_call_end_with_change(struct client *client, struct map_update *change, int status,
+                                struct kho_now now)
+{
+    admin_call_end(client, change->owner, status, now);
+}
+
 void admin_call_prepare_change(struct admin_call *admin, struct map_update *change,
                                map_update_edit_fn edit, map_update_end_fn end)
 {

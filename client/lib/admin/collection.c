@@ -173,12 +173,6 @@ static int collection_edit_drop(struct client *client, struct map_update *change
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void collection_update_ended(struct client *client, struct map_update *change, int status,
-                                    struct kho_now now)
-{
-    admin_call_end(client, change->owner, status, now);
-}
-
 /* The collection may be newer than the client's map. If the map lacks it, this function queries the
  * nodes once for a newer map, and returns true while that query is in flight. */
 static bool collection_awaits_map(struct client *client, struct collection *collection,
@@ -201,7 +195,8 @@ static void collection_start(struct client *client, struct admin_call *base, str
         return;
     }
     collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
-    admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
+    admin_call_prepare_change(base, &collection->change, collection->edit,
+                              admin_call_end_with_change);
     int rc = map_update_start(client, &collection->change, now);
     /* A service may not create collections, but often tries to whenever it starts. If the
      * collection exists, report that instead of the denial, as a cluster without security would. */

@@ -171,12 +171,6 @@ static int security_edit(struct client *client, struct map_update *change,
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void security_update_ended(struct client *client, struct map_update *change, int status,
-                                  struct kho_now now)
-{
-    admin_call_end(client, change->owner, status, now);
-}
-
 static void security_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct security *security = security_of(base);
@@ -186,7 +180,7 @@ static void security_start(struct client *client, struct admin_call *base, struc
         admin_call_end(client, base, -EALREADY, now);
         return;
     }
-    admin_call_prepare_change(base, &security->change, security_edit, security_update_ended);
+    admin_call_prepare_change(base, &security->change, security_edit, admin_call_end_with_change);
     security->change.unconfirmed = security->wanted.force != 0;
     int rc = map_update_start(client, &security->change, now);
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
