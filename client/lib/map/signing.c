@@ -228,13 +228,9 @@ static bool parts_have_directory(const struct map_parts *parts, const uint8_t in
 /* Returns true if a node of the map is a replica of some partition, in either placement. */
 static bool map_node_is_replica(const struct map *map, uint32_t node)
 {
-    for (uint32_t p = 0; p < map->partitions; p++) {
-        const uint8_t *previous = map_previous(map, p);
-        for (uint32_t k = 0; k < map->width; k++)
-            if (map_replica(map, p, k) == node ||
-                (previous != NULL && map_row_replica(previous, k) == node))
-                return true;
-    }
+    for (uint32_t p = 0; p < map->partitions; p++)
+        if (map_is_replica_in_any_placement(map, p, map->width, node))
+            return true;
     return false;
 }
 
