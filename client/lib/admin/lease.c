@@ -18,7 +18,6 @@ struct lease {
     struct wire_lease_request query;
     uint32_t skipped_nodes; /* number of nodes skipped so far, counted from the map authority */
     struct request request;
-    bool requested;
     uint8_t body[WIRE_LEASE_REQUEST];
     bool response_valid;
     struct wire_lease_response response;
@@ -33,9 +32,7 @@ static struct lease *lease_of(struct admin_call *base)
 static void lease_stop(struct client *client, struct admin_call *base)
 {
     struct lease *lease = lease_of(base);
-    if (lease->requested)
-        request_drop(client, &lease->request);
-    lease->requested = false;
+    request_drop(client, &lease->request);
 }
 
 static void lease_finish(struct client *client, struct admin_call *base, int status,
@@ -82,7 +79,6 @@ static void lease_responded(struct client *client, struct request *request, int 
                             struct kho_now now)
 {
     struct lease *lease = request->owner;
-    lease->requested = false;
     if (status == -ENOMEM) {
         admin_call_end(client, &lease->base, status, now);
     } else if (status == KHO_EEPOCHOLD) {
@@ -113,7 +109,6 @@ static void lease_send(struct client *client, struct lease *lease, struct kho_no
         .owner = lease,
     };
     int rc = request_send(client, &lease->request, lease_current_node(client, lease), 0, now);
-    lease->requested = rc == 0;
     if (rc != 0)
         admin_call_end(client, &lease->base, rc, now);
 }

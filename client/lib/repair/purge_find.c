@@ -23,7 +23,6 @@ struct find_report {
 struct find_shard {
     struct repair *repair;
     struct request request;
-    bool requested;
     uint32_t node, shard;
     uint32_t next; /* the next partition to query */
     uint32_t partitions[KHO_TOMBSTONES_ENTRIES_MAX];
@@ -44,8 +43,7 @@ void purge_find_stop(struct client *client, struct repair *repair)
     if (search == NULL)
         return;
     for (uint32_t i = 0; i < search->shard_query_count; i++)
-        if (search->shard_queries[i].requested)
-            request_drop(client, &search->shard_queries[i].request);
+        request_drop(client, &search->shard_queries[i].request);
     client_release(client, search->shard_queries);
     client_release(client, search->reported);
     client_release(client, search);
@@ -121,9 +119,9 @@ static void find_send(struct client *client, struct find_shard *shard_query, str
         .end = find_ended,
         .owner = shard_query,
     };
-    shard_query->requested = request_send(client, &shard_query->request, shard_query->node,
-                                          shard_query->shard, now) == 0;
-    repair->purge_find->waiting += shard_query->requested;
+    int rc =
+        request_send(client, &shard_query->request, shard_query->node, shard_query->shard, now);
+    repair->purge_find->waiting += rc == 0;
 }
 
 static void find_ended(struct client *client, struct request *request, int status,
@@ -131,7 +129,6 @@ static void find_ended(struct client *client, struct request *request, int statu
 {
     struct find_shard *shard_query = request->owner;
     struct repair *repair = shard_query->repair;
-    shard_query->requested = false;
     repair->purge_find->waiting--;
     if (repair_handle_interruption(client, repair, status, now))
         return;

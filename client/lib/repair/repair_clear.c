@@ -25,9 +25,7 @@ void repair_clear_stop(struct client *client, struct repair *repair)
     fence_stop(client, &repair->fence);
     for (uint32_t i = 0; i < repair->node_count; i++) {
         struct repair_node *node = &repair->nodes[i];
-        if (node->requested)
-            request_drop(client, &node->request);
-        node->requested = false;
+        request_drop(client, &node->request);
         client_release(client, node->body);
         node->body = NULL;
     }
@@ -73,7 +71,6 @@ static void clear_ended(struct client *client, struct request *request, int stat
     struct repair_node *node = request->owner;
     struct repair *repair = node->repair;
     uint32_t index = (uint32_t)(node - repair->nodes);
-    node->requested = false;
     repair->waiting--;
     client_release(client, node->body);
     node->body = NULL;
@@ -145,7 +142,6 @@ static void clear_send(struct client *client, struct repair *repair, uint32_t in
         repair_end(client, repair, -ENOMEM);
         return;
     }
-    node->requested = true;
     repair->waiting++;
 }
 

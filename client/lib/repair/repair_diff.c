@@ -19,8 +19,7 @@
 void repair_diff_stop(struct client *client, struct repair *repair)
 {
     for (uint32_t i = 0; i < repair->marker_query_count; i++)
-        if (repair->marker_queries[i].requested)
-            request_drop(client, &repair->marker_queries[i].request);
+        request_drop(client, &repair->marker_queries[i].request);
     client_release(client, repair->marker_queries);
     repair->marker_queries = NULL;
     repair->marker_query_count = 0;
@@ -79,7 +78,6 @@ static void repair_markers_ended(struct client *client, struct request *request,
 {
     struct repair_marker_query *query = request->owner;
     struct repair *repair = query->repair;
-    query->requested = false;
     if (repair_handle_interruption(client, repair, status, now))
         return;
     if (status != 0)
@@ -100,7 +98,6 @@ static int repair_markers_send(struct client *client, struct repair *repair,
         .owner = query,
     };
     int rc = request_send(client, &query->request, query->node, query->shard, now);
-    query->requested = rc == 0;
     repair->waiting += rc == 0;
     return rc;
 }

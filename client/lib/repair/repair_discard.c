@@ -31,9 +31,7 @@ void repair_discard_stop(struct client *client, struct repair_unit *unit)
 {
     for (uint32_t k = 0; k < REPLICA_INDEXES_MAX; k++) {
         struct repair_discard *discard = &unit->discards[k];
-        if (discard->requested)
-            request_drop(client, &discard->request);
-        discard->requested = false;
+        request_drop(client, &discard->request);
         client_release(client, discard->body);
         discard->body = NULL;
     }
@@ -90,7 +88,6 @@ static void discard_ended(struct client *client, struct request *request, int st
     struct repair_discard *discard = request->owner;
     struct repair_unit *unit = discard->unit;
     struct repair *repair = unit->repair;
-    discard->requested = false;
     client_release(client, discard->body);
     discard->body = NULL;
     if (repair_handle_interruption(client, repair, status, now))
@@ -144,7 +141,6 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
     };
     uint32_t shard = routing_shard(client, merge->nodes[k], unit->partition);
     int rc = request_send(client, &discard->request, merge->nodes[k], shard, now);
-    discard->requested = rc == 0;
     unit->discards_waiting += rc == 0;
     return rc;
 }

@@ -56,7 +56,6 @@ struct repair_node {
     /* The request that clears damage markers, and the position at which the next one begins. */
     struct request request;
     struct repair *repair;
-    bool requested;
     uint8_t *body;
     uint32_t clear_marker, clear_partition;
     uint32_t responded;
@@ -68,7 +67,6 @@ struct repair_node {
 struct repair_discard {
     struct repair_unit *unit;
     struct request request;
-    bool requested;
     uint8_t *body;
 };
 
@@ -119,8 +117,7 @@ struct repair_marker_query { /* the query for the damage markers of one shard */
     struct repair *repair;
     struct request request;
     uint32_t node, shard;
-    bool requested;
-    /* When the shard responded, and its last durable commit then. Its digests are queried later. */
+    /* When the shard responded, and its durable sequence at that time. Both precede the digests. */
     uint64_t responded_ns, durable;
 };
 

@@ -29,9 +29,7 @@ static struct member *member_of(struct admin_call *base)
 
 static void member_disconnect(struct client *client, struct member *member, struct kho_now now)
 {
-    if (member->requested)
-        request_drop(client, &member->request);
-    member->requested = false;
+    request_drop(client, &member->request);
     if (member->adhoc != NULL)
         routing_adhoc_close(client, member->adhoc, now);
     member->adhoc = NULL;
@@ -41,9 +39,7 @@ static void member_disconnect(struct client *client, struct member *member, stru
 static void member_stop(struct client *client, struct admin_call *base)
 {
     struct member *member = member_of(base);
-    if (member->requested)
-        request_drop(client, &member->request);
-    member->requested = false;
+    request_drop(client, &member->request);
     digest_set_stop(client, &member->digest_set);
     map_update_stop(client, &member->change);
 }
@@ -155,7 +151,6 @@ static void member_contacted(struct client *client, struct request *request, int
 {
     struct member *member = request->owner;
     const struct session *session = member->adhoc->sessions[0];
-    member->requested = false;
     if (!session->hello_known) {
         bool no_response = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
         member_end(client, member, no_response ? session_down_cause(session) : status, now);
@@ -195,7 +190,6 @@ static void member_contact(struct client *client, struct member *member, struct 
         .owner = member,
     };
     request_send_on(client, &member->request, member->adhoc->sessions[0], now);
-    member->requested = true;
 }
 
 /* --- The call --------------------------------------------------------------------------------- */

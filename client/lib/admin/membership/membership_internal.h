@@ -23,7 +23,7 @@ struct member {
      * `hello`. */
     struct endpoint *adhoc;
     struct request request;
-    bool requested, identified;
+    bool identified;
     bool loopback; /* the address resolves to loopback */
     struct wire_hello_node hello;
     struct principal peer; /* the certificate of the node at the new address */

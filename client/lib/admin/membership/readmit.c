@@ -33,7 +33,6 @@ struct admin {
     bool committed;    /* the map update is committed, and only the push remains */
     /* Used only by a readmit. */
     struct request request;
-    bool requested;
     uint32_t node;
     struct wire_hello_node hello;
     int new_authority; /* the next map authority, if the readmitted node had that role */
@@ -47,9 +46,7 @@ static struct admin *admin_of(struct admin_call *base)
 static void admin_stop(struct client *client, struct admin_call *base)
 {
     struct admin *admin = admin_of(base);
-    if (admin->requested)
-        request_drop(client, &admin->request);
-    admin->requested = false;
+    request_drop(client, &admin->request);
     map_update_stop(client, &admin->change);
     map_push_stop(client, &admin->push);
 }
@@ -253,7 +250,6 @@ static void readmit_contacted(struct client *client, struct request *request, in
 {
     struct admin *admin = request->owner;
     int index = map_node_by_name(&client->map, admin->name);
-    admin->requested = false;
     struct session *session = index >= 0 ? routing_session(client, (uint32_t)index, 0, now) : NULL;
     if (session == NULL)
         admin_call_end(client, &admin->base, index < 0 ? -ENOENT : -ENOMEM, now);
@@ -283,7 +279,6 @@ static void readmit_contact(struct client *client, struct admin *admin, struct k
         .owner = admin,
     };
     int rc = request_send(client, &admin->request, admin->node, 0, now);
-    admin->requested = rc == 0;
     if (rc != 0)
         admin_call_end(client, &admin->base, rc, now);
 }
