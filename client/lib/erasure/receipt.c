@@ -143,9 +143,8 @@ static void view_init(struct receipt *receipt, const uint8_t *bytes, size_t len)
         view->before_ms =
             kho_min(view->before_ms, claim->keys[i].version.counter >> KHO_COUNTER_TIME_BITS);
     struct map_collection collection;
-    if (map_find_collection(&receipt->map, claim->scheme.collection, &collection)) {
+    if (map_find_collection(&receipt->map, claim->scheme.collection, &collection))
         memcpy(receipt->current_name, collection.name, sizeof receipt->current_name);
-    }
 }
 
 int receipt_decode(const struct kho_heap *heap, const uint8_t *bytes, size_t len,
