@@ -105,11 +105,10 @@ static json_t *collect(const struct args *args, const struct target *target,
     struct kho_map map;
     *ret_snapshot = collect_snapshot(target, &connection, &options, NULL, NULL);
     bool has_map = connection != NULL && topology_map(connection->client, &map);
-    json_t *bundle =
-        json_pack("{s:i, s:o, s:s, s:o, s:o, s:o?}", "format", BUNDLE_FORMAT, "versions",
-                  versions_json(*ret_snapshot), "seeds", target->seeds, "configuration",
-                  configuration_json(args), "status", status_json(*ret_snapshot), "map",
-                  has_map ? map_json(&map) : NULL);
+    json_t *bundle = json_pack("{s:i, s:o, s:s, s:o, s:o, s:o?}", "format", BUNDLE_FORMAT,
+                               "versions", versions_json(*ret_snapshot), "seeds", target->seeds,
+                               "configuration", configuration_json(args), "status",
+                               status_json(*ret_snapshot), "map", has_map ? map_json(&map) : NULL);
     connection_close(connection);
     return abort_if_null(bundle);
 }

@@ -361,7 +361,7 @@ static void purge_phase_done(struct client *client, struct repair *repair, struc
     repair_update_map(client, repair, watermark_edit, watermark_raised, now);
 }
 
-/* Assigns the next partitions to idle units. */
+/* Starts work on the next partitions, up to PURGE_UNITS at a time. */
 void repair_purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
 {
     struct repair_purge *purge = repair->purge;

@@ -117,7 +117,7 @@ struct repair_marker_query { /* the query for the damage markers of one shard */
     struct repair *repair;
     struct request request;
     uint32_t node, shard;
-    /* When the shard responded, and its durable sequence at that time. Both precede the digests. */
+    /* When the shard responded, and its last durable commit then. Its digests are queried later. */
     uint64_t responded_ns, durable;
 };
 

@@ -23,8 +23,8 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
 /* Prefetches the hash bucket that log_lookup() reads first. */
 void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
                   struct key_fingerprint fingerprint);
-/* Prevents the records in flight of a collection and partition from being applied. Either may be
- * KHO_ALL. */
+/* Discards the records in flight of a collection and partition, so that they never enter the index.
+ * Either may be KHO_ALL. */
 void log_discard(struct log *log, uint32_t collection, uint32_t partition);
 
 /* Makes the commit's next entry, which the caller is about to add for this key, the head of its

@@ -79,8 +79,8 @@ static struct kho_verify_values_result *values_result(struct values *values)
 
 /* --- Comparing -------------------------------------------------------------------------------- */
 
-/* Returns 1 if two intact records differ for an application, 0 if not, or -ENOMEM. A write that was
- * retried with a token may have compressed the same value in another way. */
+/* Returns 1 if an application would see a difference between two intact records, 0 if not, or
+ * -ENOMEM. Values are compared uncompressed, because a retry may compress a value differently. */
 static int records_differ(struct client *client, const struct record *a, const struct record *b)
 {
     if (a->flags != b->flags || a->raw_len != b->raw_len || a->expires_s != b->expires_s ||
