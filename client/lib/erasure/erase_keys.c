@@ -180,6 +180,10 @@ bool erasure_groups_are_fenced(const struct client *client, const struct erasure
     return true;
 }
 
+/* An honest node's promises lead the erasure's time by at most 30 s (R11.7), and 10 s more after a
+ * restart (R8.3). A higher report is cut to this, so that a lying node cannot block an erasure. */
+enum { PROMISE_LEAD_MAX_MS = 45000 };
+
 /* Returns true if a replica that has not listed its groups may hold an earlier write whose version
  * is not below the erasure's time. That write would later be taken for a new one (R14.10). */
 static bool time_is_too_early(struct erasure_call *call)
@@ -198,8 +202,8 @@ static bool time_is_too_early(struct erasure_call *call)
                 promised_ms = kho_max(promised_ms, call->shards[i].promised_ms);
         }
     }
-    if (call->promised_ms == 0) /* the limit keeps a lying node from blocking the erasure */
-        call->promised_ms = kho_min(promised_ms, claim->time_ms + KHO_CLOCK_SKEW_MAX_MS);
+    if (call->promised_ms == 0)
+        call->promised_ms = kho_min(promised_ms, claim->time_ms + PROMISE_LEAD_MAX_MS);
     return absent && claim->time_ms <= call->promised_ms;
 }
 
