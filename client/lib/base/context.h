@@ -158,6 +158,7 @@ struct client {
     char purpose[KHO_PURPOSE_MAX + 1];
     char *seed_list;         /* a copy of options.cluster */
     struct endpoint **seeds; /* NULL unless the seeds are being queried */
+    uint64_t seeds_until_ns; /* after the first map, slower seeds may respond until this time */
     uint32_t seed_count;
     struct endpoint *adhoc_endpoints;
     struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */

@@ -276,7 +276,7 @@ void key_op_fail(struct client *client, struct key_op *key_op, int status, struc
 {
     const struct kv_call *call = key_op->call;
     bool revived = false;
-    /* All nodes have the same grants, so waiting for another one cannot cure a denial. */
+    /* A denial is reported at once, because a slow node has the same grants as the others. */
     bool waits = !call->is_catch_up && key_op_precise_status(client, key_op, status) != KHO_EDENIED;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->session->unavailable && waits)

@@ -277,8 +277,8 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
     /* Calls would fail while the client waits for more nodes to get the newer map, if our map lists
      * another incarnation of the sender, or removed nodes, which never get that map. Adopt it at
      * once, unless the client has already adopted it and gone back. */
-    if ((session->incarnation_mismatch || epoch_map_removes_node(client, &map)) &&
-        !client->newer_map.reverted)
+    bool removes = client->newer_map.hash == map.hash && epoch_map_removes_node(client, &map);
+    if ((session->incarnation_mismatch || removes) && !client->newer_map.reverted)
         return epoch_adopt_saved(client, now);
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);

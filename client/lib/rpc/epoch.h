@@ -5,7 +5,8 @@
  * other nodes would reject its requests. Reads and writes therefore use the epoch that most
  * reachable nodes serve. A client saves a newer map without using it until enough nodes have it,
  * and returns to the older map if it has adopted one too early. Nodes of another epoch count as
- * unreachable meanwhile. Admin calls always use the newest map.
+ * unreachable meanwhile. Admin calls always use the newest map. A client also adopts a map at once
+ * if it comes from a seed, or is committed and removes a node.
  *
  * Returning to the older map is safe, because the client is then like any client that has not seen
  * the change. Each response counts only in its own epoch, and no partition has a quorum in both

@@ -157,7 +157,8 @@ void routing_tick(struct client *client, struct kho_now now)
     if (!client_has_map(client) || client->seed_list == NULL)
         return;
     bool lost = routing_most_nodes_failing(client);
-    if (client->seeds != NULL ? lost || !routing_seeds_unusable(client) : !lost)
+    bool awaited = now.mono_ns < client->seeds_until_ns && !routing_seeds_unusable(client);
+    if (client->seeds != NULL ? lost || awaited : !lost)
         return;
     /* If memory runs out, a later tick tries again. The reconnection timers of the failing sessions
      * guarantee such a tick. */
@@ -298,6 +299,8 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     struct endpoint **old = client->endpoints;
     uint32_t old_count = client->endpoint_count;
     uint8_t *old_bytes = client->map_bytes;
+    if (old_bytes == NULL)
+        client->seeds_until_ns = now.mono_ns + client->unavailable_after_ns;
     client->hooks->map_changing(client);
     client->map = *map;
     client->map_bytes = bytes;

@@ -51,7 +51,7 @@ int routing_open(struct client *client, const char *seeds, struct kho_now now);
  * nothing to add to the client's map. */
 bool routing_seeds_unusable(const struct client *client);
 /* Queries the seeds again while most nodes of the map are failing. Otherwise it disconnects the
- * seeds once each has responded or failed. */
+ * seeds once each has responded, failed or been silent for too long. */
 void routing_tick(struct client *client, struct kho_now now);
 /* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
  * authority is unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true

@@ -228,6 +228,25 @@ static void test_fastest_seed_is_removed(void **state)
     story_end(s);
 }
 
+/* Two seeds accept the connection and never respond. The client does not keep its seeds open. */
+static void test_silent_seeds_are_closed(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(6);
+    sim_client_crash(s->client);
+    for (unsigned node = 4; node < 6; node++) {
+        s->nodes[node].accepts_paused = true;
+        node_pause(&s->nodes[node], 600 * SIM_S);
+    }
+    sim_client_start(s->client);
+    while (client_map(s->client->client) == NULL)
+        story_run_ms(s, 1);
+    assert_non_null(s->client->client->seeds);
+    story_run_ms(s, s->client->client->unavailable_after_ns / SIM_MS + 2000);
+    assert_null(s->client->client->seeds);
+    story_end(s);
+}
+
 static void test_progress(void **state)
 {
     (void)state;
@@ -344,6 +363,7 @@ int main(void)
         cmocka_unit_test(test_first_map_from_removed_node),
         cmocka_unit_test(test_two_removed_seeds),
         cmocka_unit_test(test_fastest_seed_is_removed),
+        cmocka_unit_test(test_silent_seeds_are_closed),
         cmocka_unit_test(test_progress),
         cmocka_unit_test(test_blocked),
         cmocka_unit_test(test_damaged),
