@@ -211,7 +211,7 @@ static void source_advanced(struct source *source, const struct kho_audit_result
     /* Lower the goal if the shard has lost unwritten blocks in a crash. */
     source->goal = kho_min(source->goal, result->next);
     source->due_s = seconds_now() + (progressed && source->cursor < result->next ? 0 : POLL_S);
-    /* Do not test the cursor here, because it also moves past blocks that were skipped. */
+    /* Compare the last archived block with the goal. The cursor also counts skipped blocks. */
     if (chain->sequence + 1 >= source->goal && !source->rewound) {
         chain->collected_ms = source->goal_ms;
         source->goal = 0;
@@ -233,7 +233,7 @@ static void response_cb(struct kho *client, int status, const struct kho_audit_r
     map_follow(collector); /* a new map may list the node key that signed these blocks */
     if (collector->error != 0 || collector->finishing || chain_of(source)->departed)
         return;
-    /* Count failed reads instead of elapsed time, so that a node's downtime causes no skip. */
+    /* Count failed reads, not time, so that no block is skipped just because its node was down. */
     if (status == KHO_EDAMAGED && !source->skipping) {
         source->skipping = source->unreadable >= collector->skip_after_s / RETRY_S;
         if (source->skipping)
@@ -428,7 +428,7 @@ static int volumes_expire(struct collector *collector)
     struct utc_text time;
     uint32_t before = writer->head.first_volume;
     uint64_t cluster_ms = collector->retention_s != 0 ? cluster_time_ms(collector->connection) : 0;
-    if (collector->error != 0) /* archiving a response may have failed during that wait */
+    if (collector->error != 0) /* response_cb() may have failed in cluster_time_ms() */
         return collector->error;
     writer->now_ms = wall_clock_ms();
     int status = writer_expire(writer, collector->retention_s, cluster_ms);

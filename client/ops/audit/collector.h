@@ -31,7 +31,7 @@ struct collector {
     uint64_t blocks, bytes;
     uint64_t breaks; /* see archive_breaks() */
     int shard_error; /* the latest error of a shard */
-    bool damaged;    /* the last volume was missing or truncated */
+    bool damaged;    /* the archive's last volume was missing or truncated */
     bool retryable;  /* the failure may be temporary, such as a full disk */
 
     /* Private. */

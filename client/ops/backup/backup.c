@@ -139,8 +139,8 @@ static int write_point(struct backup *backup, struct point *point, struct ops_er
     return rc == 0 ? catalog_sync(&backup->catalog, error) : rc;
 }
 
-/* Makes `point` an incremental one if the chain that ends with `last` can continue. Returns 0, 1 if
- * the collection needs no point yet, or an error. */
+/* Makes `point` incremental if the chain that ends with `last` can be continued. Returns 0 if a
+ * backup is due, 1 if none is due yet, or an error. */
 static int continue_chain(const struct backup *backup, const struct catalog_entry *last,
                           struct point *point, struct ops_error *error)
 {

@@ -7,7 +7,7 @@ enum ops_status {
     OPS_EUSAGE = -2001,     /* an option or an argument is invalid */
     OPS_ENONODE = -2002,    /* there is no node of that name */
     OPS_ENOLOCAL = -2003,   /* the directory holds no local cluster */
-    OPS_EUNHEALTHY = -2004, /* the cluster is degraded, or a node has a condition */
+    OPS_EUNHEALTHY = -2004, /* the cluster is degraded, or a node is unhealthy */
     OPS_EOPEN = -2011,      /* a receipt is still open */
     OPS_EFAILED = -2005     /* a failure without a more specific code */
 };

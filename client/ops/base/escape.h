@@ -24,7 +24,7 @@ const char *key_escape(const void *key, size_t len, struct key_text *text);
 enum { UUID_SIZE = 16, UUID_TEXT_LEN = 36 };
 /* Formats UUID_SIZE bytes, in order, as lower-case hex digits in groups of 8-4-4-4-12. */
 const char *uuid_format(const uint8_t *bytes, struct key_text *text);
-/* Parses that form, in either case, into UUID_SIZE bytes. Returns false for any other text. */
+/* Parses the form of uuid_format(), in upper or lower case. Returns false for any other text. */
 bool uuid_parse(const char *text, uint8_t *ret_bytes);
 /* Formats a key as one shell word. Sets *ret_escaped if the word needs --escaped. */
 const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);

@@ -6,7 +6,7 @@
 
 /* Returns `memory`, the result of an allocation. Aborts the process if it is NULL. */
 void *abort_if_null(void *memory) __attribute__((returns_nonnull));
-/* Sets a function that runs before that abort, so that the program can end in its own way. */
+/* Sets a function that runs before an abort for lack of memory. It may exit the program instead. */
 void ops_on_out_of_memory(void (*handler)(void));
 
 /* Returns a copy of `len` bytes, for the caller to free. If `len` is 0, `bytes` may be NULL. */

@@ -7,8 +7,7 @@
 struct ops_progress {
     const char *what; /* a label, such as "repair" */
     uint64_t records, bytes;
-    uint64_t done,
-        total; /* the finished part and the whole, in any unit; `total` is 0 if unknown */
+    uint64_t done, total; /* `done` of `total` units are finished; `total` is 0 if unknown */
 };
 
 /* Either callback may be NULL, and so may a pointer to an observer. The arguments of a callback are

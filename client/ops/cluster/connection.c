@@ -108,7 +108,7 @@ static void connection_free(struct connection *connection)
 }
 
 /* Frees the connections that have finished closing in the meantime, for example after a slow name
- * lookup. Otherwise the daemon would run out of file descriptors. */
+ * lookup. Otherwise a long-running program would run out of file descriptors. */
 static void free_closed_connections(void)
 {
     for (struct connection **at = &closing_connections, *connection; (connection = *at) != NULL;) {

@@ -5,7 +5,7 @@
 
 #include "client/ops/cluster/connection.h"
 
-/* The cause and the remedy if KHO_EDENIED comes from etcd. */
+/* The error message, with its remedy, for a KHO_EDENIED that comes from etcd. */
 #define ETCD_DENIED                                                                                \
     "etcd denied access; check the user, the password, the user's permissions and the client "     \
     "certificate"

@@ -10,7 +10,7 @@ struct pages {
     struct kho_request request;
     struct kho_feed_cursor cursor; /* the position after the last page that was returned */
     uint64_t tag;                  /* the tag of the page request in flight, or 0 */
-    double requested_s;            /* when that page was requested */
+    double requested_s;            /* when the page in flight was requested */
 };
 
 struct page {

@@ -54,7 +54,7 @@ struct encrypted_writer {
     enum encrypted_order order;
     int error;
     uint64_t number; /* the number of the chunk that is being filled */
-    size_t len;      /* the bytes of contents in that chunk so far */
+    size_t len;      /* how many bytes of contents the current chunk has so far */
     bool rewound;    /* after a seek: writes overwrite chunk 0 at the offset `rewound_len` */
     size_t rewound_len;
     uint8_t chunk[ENCRYPTED_CHUNK];

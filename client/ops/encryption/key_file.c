@@ -43,7 +43,7 @@ static int write_error(const char *path, int status, struct ops_error *error)
                     status == -EBUSY ? "another program is writing it" : strerror(-status));
 }
 
-/* Reads the old keys, of which there are none if the file does not exist. */
+/* Reads the file's keys into change->old. When a key is added, a missing file counts as empty. */
 static int old_keys_read(const char *path, struct change *change)
 {
     struct stat info;
@@ -124,7 +124,7 @@ static int parent_sync(const char *path)
 static int change_apply(const char *path, struct change *change)
 {
     struct atomic_file file;
-    /* Read once before locking, to refuse a pipe or device before atomic_file_open() opens it. */
+    /* Read the keys before locking too: this rejects a pipe or a device before it is opened. */
     int status = old_keys_read(path, change);
     if (status != 0)
         return status;

@@ -177,9 +177,9 @@ static void add_conditional(struct erase *erase, const void *key, size_t len,
     item->version = version;
 }
 
-/* Repeats an erasure in a copy of the collection. A key is erased if it is older than its tombstone
- * in the receipt. The copy may have further keys in the receipt's groups, and those are erased if
- * they are older than the receipt. */
+/* Repeats an erasure in a copy of the collection. A record is erased if it is older than the
+ * tombstone that the receipt lists for its key. Any other record in one of the receipt's groups is
+ * erased if it is older than the receipt. */
 static int repeat_receipt(struct erase *erase, const struct receipt_file *file, int separator)
 {
     enum { COUNTER_TIME_SHIFT = 20 }; /* see struct kho_version */

@@ -42,10 +42,10 @@ static void add_entries(struct erased *erased, const struct kho_receipt *receipt
             (struct erased_entry){keys[i].key, keys[i].key_len, receipt};
 }
 
-/* Warns of a receipt that repeats an earlier erasure of keys. Its tombstones may be much newer than
- * that erasure, so it also matches records that were written in between. The receipt is still used,
- * because a restore that has left out too much can be repeated, whereas an erased record would be
- * on the disks again. */
+/* Warns about a receipt that repeats an earlier erasure of keys. Its tombstones may be much newer
+ * than that erasure, so it also matches records that were written in between. The receipt is still
+ * used: if a restore omits too much, it can be run again, but if it omits too little, an erased
+ * record is back on the disks. */
 static void warn_if_repeated(const struct receipt_file *file, const struct ops_observer *observer)
 {
     const struct kho_receipt *receipt = file->receipt;

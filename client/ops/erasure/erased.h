@@ -10,7 +10,7 @@
 #include "client/ops/base/observer.h"
 #include "client/ops/erasure/receipt_files.h"
 
-/* The collection whose receipts are used. It matches by name, or by cluster and id. */
+/* Selects the receipts to use: those with this collection name, or with this cluster and id. */
 struct erased_collection {
     const char *name;
     const uint8_t *cluster; /* the cluster's 16-byte id, or NULL if both ids are unknown */

@@ -8,7 +8,7 @@
 
 /* The result of a call. It starts zeroed, and may be reused for the next call. */
 struct receipt_call {
-    /* A copy of the latest receipt, or NULL. A call without a receipt leaves it unchanged. */
+    /* A copy of the latest receipt, or NULL. A call that returns no receipt leaves it as it is. */
     struct kho_receipt *receipt;
     struct kho_receipt_node *nodes;
     bool updated; /* the latest call has replaced the receipt */

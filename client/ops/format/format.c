@@ -286,8 +286,8 @@ bool format_is_blank(const uint8_t *from, const uint8_t *to)
     return from == to;
 }
 
-/* Discards the buffered part of a record that has exceeded the limit. If it is only white space, it
- * may still turn out not to be a record. */
+/* Discards the buffered part of a record that is too long. White space alone does not count as the
+ * start of a record. */
 static void discard_overlong_part(struct splitter *s)
 {
     if (!s->overlong) {
@@ -304,9 +304,9 @@ static void discard_overlong_part(struct splitter *s)
     splitter_skip(s, to);
 }
 
-/* Returns true if the record that ends at `to` exceeds the size limit. It checks the length both
- * without and with the line ends. splitter_next() limits the latter for incomplete records, and the
- * result must not depend on how the input was divided into chunks. */
+/* Returns true if the record that ends at `to` is too long, either without or with its line ends.
+ * splitter_next() applies the second limit to incomplete records. Applying it here too makes the
+ * result independent of how the input was divided into chunks. */
 static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
 {
     return s->overlong || value_len > record_max(s) ||

@@ -139,7 +139,7 @@ struct json_scan {
     bool multiline;      /* the record contains a line end */
     bool unclosed_array; /* the file has ended inside the top-level array */
     size_t restarts;     /* how many lines of the record, after its first, start with '{' */
-    size_t restart;      /* where the last of those lines starts, relative to the record */
+    size_t restart;      /* the offset in the record of the last line counted in `restarts` */
 };
 
 /* Where the JSON scanner is in the file. */

@@ -104,7 +104,7 @@ const char *detect_utf16(const uint8_t *sample, size_t len)
 
 bool detect_binary(const uint8_t *sample, size_t len)
 {
-    /* The last three bytes of the sample may be part of a character. */
+    /* The sample may end in the middle of a character, so its last three bytes may be invalid. */
     bool utf8 = detect_utf8_prefix(sample, len) + 3 >= len;
     return !utf8 && has_unusual_control(sample, len);
 }

@@ -75,7 +75,7 @@ static bool starts_record(struct splitter *s, size_t at)
     return false;
 }
 
-/* Handles a byte of a record outside strings. Returns true if the record has ended. */
+/* Handles a byte that is in a record but not in a string. Returns true if the record has ended. */
 static bool scan_structure(struct splitter *s, size_t at)
 {
     struct json_scan *json = &s->json;

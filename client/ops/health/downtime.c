@@ -36,9 +36,9 @@ static uint64_t down_since(struct sighting earlier, uint64_t now_ms)
     return earlier.down ? kho_min(earlier.since_ms, now_ms) : now_ms;
 }
 
-/* Returns when a node went down, based on this process's observation and the one stored in the
- * cluster. The later time wins, because either may have missed that the node was briefly up. An
- * observation of the node as up is ignored if it is older than the outage that the other saw. */
+/* Returns when a node went down, from this process's observation (`own`) and the one in the cluster
+ * (`stored`). The later time wins, because either may have missed that the node was briefly up. If
+ * one saw the node up before the outage that the other reports, it is ignored. */
 static uint64_t latest_start(struct sighting own, struct sighting stored, uint64_t now_ms)
 {
     uint64_t own_ms = down_since(own, now_ms), stored_ms = down_since(stored, now_ms);

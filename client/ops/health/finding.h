@@ -29,7 +29,7 @@ struct finding {
     };
     size_t others; /* how many more nodes, certificates or grants have the same warning */
     struct {
-        const char *code; /* the status page's key for translating the text; NULL without advice */
+        const char *code; /* selects the translation on the status page; NULL without advice */
         char *text;
         char *command;    /* may be NULL */
         uint64_t seconds; /* how long the advised step takes, or 0 if that is unknown */

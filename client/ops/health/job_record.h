@@ -27,7 +27,7 @@ struct repair_record {
     uint64_t finished_at_ms; /* when the last repair that found work ended, or 0 */
     /* The last expiry pass that succeeded: when it ended, or 0, and how many records it deleted. */
     uint64_t expiry_at_ms, records_expired;
-    uint64_t expiry_failures; /* the passes that have failed since then */
+    uint64_t expiry_failures; /* the expiry passes that have failed since `expiry_at_ms` */
 };
 
 /* The latest complete backup of a collection. */

@@ -322,7 +322,7 @@ static void add_problems(struct snapshot *snapshot)
 static int urgency(const struct snapshot *snapshot, const struct finding *problem)
 {
     enum failure failure = failure_of(problem->node);
-    /* Either no node responds, or the probe has failed, which another problem usually explains. */
+    /* A problem without a node is a total outage, or a failed probe (usually just a symptom). */
     if (problem->node == NULL)
         return snapshot_nodes_responding(snapshot) == 0 ? 5 : 0;
     if (failure == MOVED)

@@ -61,7 +61,7 @@ struct snapshot_rebalance {
     bool measured; /* a rebalance is in progress, and the other members describe it */
     struct kho_rebalance_status status; /* its string pointers are NULL */
     double measured_s;                  /* seconds_now() when `status` was measured */
-    /* These compare two measurements, and are zero without an earlier one. */
+    /* The next three compare this measurement with an earlier one, and are zero without one. */
     bool idle; /* nothing was copied */
     double seconds_left;
     uint64_t bytes_per_second;
@@ -127,7 +127,7 @@ struct snapshot {
     const struct snapshot_node *authority; /* NULL if etcd is the map authority */
     unsigned partitions, replicas, zones, partitions_sharing_zone, partitions_rebalancing;
     struct topology_warning topology;
-    struct kho_health_report availability; /* without its nodes */
+    struct kho_health_report availability; /* its list of nodes is not kept */
     /* The zones with a node that is not safe to stop. A node without a zone is listed by name. */
     LIST_OF(const char *) critical_zones;
     LIST_OF(struct snapshot_node) nodes;
@@ -165,7 +165,7 @@ size_t snapshot_nodes_responding(const struct snapshot *snapshot);
 /* These return the sum and the maximum of a statistic over the nodes that responded. */
 uint64_t snapshot_sum(const struct snapshot *snapshot, enum wire_stat stat);
 uint64_t snapshot_max(const struct snapshot *snapshot, enum wire_stat stat);
-/* Counts the corrupt blocks of the nodes that await a repair. */
+/* Returns the total number of corrupt blocks on those nodes that still need a repair. */
 uint64_t snapshot_corrupt_blocks(const struct snapshot *snapshot);
 /* Counts a partition once for each collection in which its replicas differ. */
 uint64_t snapshot_partitions_differing(const struct snapshot *snapshot);

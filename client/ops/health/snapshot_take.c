@@ -155,8 +155,8 @@ static void probe(struct collector *collector)
 
 /* --- The contents of the collections ---------------------------------------------------------- */
 
-/* Stores the collections' sizes, unless they may be incomplete. They may be if a partition has no
- * working replica, or if the query missed more partitions than are known to lack a replica. */
+/* Stores the collections' sizes, unless they may be too low: if a partition has no working replica,
+ * or if the query failed to reach more partitions than are known to lack a replica. */
 static void digests_cb(struct kho *client, int status, const struct kho_verify_result *results,
                        size_t count, void *arg)
 {
@@ -198,7 +198,7 @@ static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *pre
 
 /* --- The reserved records --------------------------------------------------------------------- */
 
-/* The order of the keys that are read. Each collection then has a backup key and a mirror key. */
+/* The positions of the first keys in the get. A backup and a mirror key per collection follow. */
 enum { KEY_DOWN, KEY_REPAIR, KEYS_FIXED };
 
 static size_t record_len(const struct kho_result *result)
@@ -261,7 +261,7 @@ static void exchange_records(struct collector *collector)
         snapshot->own_writes++;
 }
 
-/* Runs steps 2 to 6 of the list at the top of this file. */
+/* Runs steps 2 to 6 of taking a snapshot, which are listed at the top of this file. */
 static void measure(struct collector *collector)
 {
     const struct snapshot_options *options = collector->options;

@@ -8,8 +8,8 @@
 enum { SNAPSHOT_PATIENCE_MS = 400 };
 
 struct snapshot_options {
-    /* Write and read the probe keys, and record since when nodes are down. If it is false, the
-     * snapshot writes nothing to the cluster. */
+    /* If set, the snapshot writes and reads the probe keys, and stores when each unreachable node
+     * went down. Otherwise it writes nothing to the cluster. */
     bool probe;
     /* How long to wait for a node that the cluster can do without, as in struct kho_health_options.
      * 0 waits until the connection's deadline. */

@@ -12,7 +12,7 @@ enum {
     CERTIFICATE_LIFE_PARTS = 5,
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
-    /* This is low because one shard may fill its share of the limit long before the others. */
+    /* Audit backlog, in percent of its limit. Low, because one shard may fill its share early. */
     AUDIT_BACKLOG_PERCENT = 25
 };
 
@@ -153,7 +153,7 @@ static void warn_scrub_overdue(struct snapshot *snapshot)
     }
 }
 
-/* Warns if new versions are ahead of real time. There is no remedy: they never go back (R15). */
+/* Warns if new versions are ahead of real time. It has no advice: versions never decrease (R15). */
 static void warn_version_lead(struct snapshot *snapshot)
 {
     uint64_t lead_ms = snapshot_max(snapshot, STAT_version_lead_ms);

@@ -4,7 +4,7 @@
 
 #include "client/ops/health/snapshot.h"
 
-/* Lists the snapshot's warnings, most urgent first. */
+/* Adds the warnings to snapshot->warnings, most urgent first. */
 void warnings_add(struct snapshot *snapshot);
 
 #endif

@@ -172,8 +172,8 @@ static bool describe_lost_authority(struct kho *client, struct ops_error *error)
     return found;
 }
 
-/* Explains that the change failed because the map authority has another data directory. Returns
- * false if that is not so. */
+/* Explains that the change failed because the map authority's data directory is not the one that
+ * the map names. Returns false if that is not the cause. */
 static bool describe_refused_authority(struct kho *client, struct ops_error *error)
 {
     struct kho_cluster_info info;
@@ -191,8 +191,8 @@ static bool describe_refused_authority(struct kho *client, struct ops_error *err
     return refused;
 }
 
-/* Explains why a replacement that keeps the name was refused or is incomplete. Returns false
- * if describe_status() explains the status. */
+/* Explains why replacing a node with one of the same name was refused or is incomplete. Returns
+ * false for any other error, which describe_status() handles. */
 static bool describe_rebuild_failure(const struct rebalance *rebalance,
                                      const struct kho_node_change *wanted, int rc,
                                      struct ops_error *error)

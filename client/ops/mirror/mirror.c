@@ -40,7 +40,7 @@ struct mirror {
     struct ops_error *error;
     struct side source, target;
     struct mirror_claim claim;
-    bool holding;                        /* the stored state names this process as its owner */
+    bool holding;                        /* the stored state names this process as its holder */
     struct kho_collection_info settings; /* the settings of the source collection */
     uint32_t named_id;           /* id of the target's collection with the mirrored name, or 0 */
     uint32_t empty_id;           /* id of the staging collection while it is known to be empty */
@@ -75,8 +75,8 @@ static int refuse(struct mirror *mirror, int status, const char *cause)
                     mirror->options->target.seeds, cause);
 }
 
-/* Reports a failure unless it repeats the last one, and pauses. Returns false if the mirror must
- * end instead. With --once, somebody is waiting, so the mirror does not try for long. */
+/* Reports a failure unless it equals the previous one, and pauses before a retry. Returns false if
+ * the mirror must end instead. With --once a user is waiting, so it gives up sooner. */
 static bool recover(struct mirror *mirror, int status)
 {
     const struct side *side = mirror->calling;
@@ -162,7 +162,7 @@ static int inspect_source(struct mirror *mirror)
     if (rc != 0 || found.id == 0)
         return rc != 0 ? rc : KHO_ENOCOLLECTION;
     if (found.id != mirror->settings.id)
-        mirror->empty_id = 0; /* staging has the settings of the previous source collection */
+        mirror->empty_id = 0; /* the staging collection has the old source's settings */
     mirror->settings = mirror->claim.state.settings = found;
     return 0;
 }
@@ -193,8 +193,8 @@ static int inspect_target(struct mirror *mirror)
     return 0;
 }
 
-/* Writes address the copy by its name, so this inspects the target again whenever its map has
- * changed. Returns KHO_ECOLLECTIONGONE if the copy was dropped or renamed. */
+/* Inspects the target again if its map has changed, because writes go to whichever collection has
+ * the copy's name. Returns KHO_ECOLLECTIONGONE if the copy was dropped or renamed. */
 static int check_target(struct mirror *mirror)
 {
     uint64_t epoch = 0;
@@ -260,9 +260,8 @@ static int publish_staging(struct mirror *mirror)
     if (rc != 0 || state->staging[0] == '\0')
         return rc;
     rc = remote_rename(&mirror->target.remote, state->staging, mirror->name, replaced_id != 0);
-    /* The client that writes the pages did not make the rename. Until it has the new map, nodes
-     * that also lack that map would accept its writes to the name, and store them in the old copy.
-     */
+    /* The queue that writes the pages has its own client, which must fetch the map with the rename.
+     * Otherwise, nodes that still have the old map would store its writes in the old copy. */
     if (rc == 0)
         rc = inspect_target(mirror);
     if (rc != 0 || state->staging[0] != '\0')
@@ -273,9 +272,8 @@ static int publish_staging(struct mirror *mirror)
 
 /* --- Following the feed ----------------------------------------------------------------------- */
 
-/* Saves the mirror's state and rereads the source's settings, if they are due. It runs before every
- * write to the copy, so that this process stops soon after another one has taken over the
- * mirror. */
+/* If they are due, saves the state, reports the lag and rereads the source's settings. It runs
+ * before every write to the copy, so that this process soon notices if another has taken over. */
 static int heartbeat(struct mirror *mirror)
 {
     int rc = supervise(mirror);
@@ -326,8 +324,8 @@ static int finish_page(struct mirror *mirror, const struct kho_completion *page)
     return 0;
 }
 
-/* Copies pages. Returns 0 at the end of a round if --once is given, and otherwise only an error
- * that repeating the call cannot overcome. */
+/* Copies pages of the feed. With --once, returns 0 at the end of a round. Otherwise it returns only
+ * after an error that a retry of the same call cannot fix. */
 static int copy_pages(struct mirror *mirror, struct pages *pages)
 {
     struct page page = {.requested_s = 0};
@@ -361,10 +359,9 @@ static int connect_side(struct mirror *mirror, struct side *side)
     return remote->connection != NULL ? 0 : remote_init(remote, side->target, mirror->error);
 }
 
-/* Returns true if the mirror can continue at its cursor, and false if it must start a new copy. An
- * existing staging collection with a zero cursor is reused only if it is known to be empty, because
- * it could hold a page of a source that has since been replaced.
- */
+/* Returns true if the mirror can continue at its cursor, and false if it must start a new copy.
+ * With a zero cursor, an existing staging collection must be known to be empty. Otherwise it might
+ * hold records of an earlier source collection with the same name. */
 static bool can_resume(const struct mirror *mirror)
 {
     const struct mirror_state *state = &mirror->claim.state;
@@ -426,7 +423,7 @@ static int follow(struct mirror *mirror)
             announce(mirror, (struct mirror_event){MIRROR_RESTARTED, .status = rc});
             rc = plan_staging(mirror);
         }
-        /* Reopen the feed if another collection has taken a name, or if a page was too old. */
+        /* Reopen the feed if a collection was dropped or replaced, or if a page was too old. */
         bool reopen = rc == KHO_ECOLLECTIONGONE || rc == -ETIME;
         if (rc != 0 && !reopen && !recover(mirror, rc))
             break;

@@ -15,9 +15,9 @@ enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
 struct mirror_state {
     char holder[MIRROR_HOLDER_SIZE]; /* "HOST:PID:NONCE"; empty after a clean stop */
     uint8_t source[16];              /* the id of the source cluster */
-    /* The mirror may write to or replace the named collection only if it has this id; 0 if none. */
+    /* The id of the target collection that the mirror may write to or replace; 0 if none. */
     uint32_t named_id;
-    /* That collection has every write from before this time; 0 if it is not a complete copy. */
+    /* Collection `named_id` has every write from before this time; 0 if it is incomplete. */
     uint64_t copied_until_ms;
     /* The collection that is being filled and will take over the name, or an empty string. The name
      * is stored before the collection is created, and the id afterwards. */
@@ -54,8 +54,9 @@ int mirror_claim_save(struct mirror_claim *claim);
 int mirror_claim_release(struct mirror_claim *claim);
 int mirror_claim_delete(struct mirror_claim *claim);
 
-/* Updates the state after a rename or a drop. `named_id` is the id of the collection
- * that has the name, or 0. Returns false if that collection is not the mirror's. */
+/* Updates the state after a rename or a drop in the target. `named_id` is the id of the collection
+ * that now has the mirrored name, or 0. Returns false if the mirror does not own that
+ * collection. */
 bool mirror_state_adopt(struct mirror_state *state, uint32_t named_id);
 
 #endif

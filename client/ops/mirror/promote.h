@@ -1,4 +1,4 @@
-/* promote.h: ends a mirror, in its target or in its source. */
+/* promote.h: the commands that retire a mirror, in its target cluster or in its source cluster. */
 #ifndef KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 #define KHO_CLIENT_OPS_MIRROR_PROMOTE_H
 

@@ -311,7 +311,7 @@ int ca_list_copies(const char *directory, enum kho_role role, const char *name,
     return list_entries(directory, CA_ISSUED, pattern, copies, error);
 }
 
-/* Checks that a renewal does not create a principal, as a mistyped name would. */
+/* Checks that the party to renew has had a certificate before. This catches a mistyped name. */
 static int check_issued_before(const struct ca *ca, const struct ca_request *request,
                                struct ops_error *error)
 {
@@ -452,8 +452,8 @@ static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_
     return certificate;
 }
 
-/* A renewal also generates a new key. A revocation names a key, and lasts until one certificate
- * expires, so it would not cover a later certificate for the same key. */
+/* A renewal also generates a new key. A revocation ends when the revoked certificate expires, so it
+ * would not cover a later certificate with the same key. */
 int ca_issue(const struct ca *ca, const struct ca_request *request,
              const struct ops_observer *observer, struct ca_issued *ret_issued,
              struct ops_error *error)
@@ -565,7 +565,7 @@ int ca_drop_old(struct ca *ca, struct ops_error *error)
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
-    /* Save the old roots. An admin needs them while the map is still signed under one of them. */
+    /* Keep the old roots: an admin needs them as long as one has issued the map's signer. */
     const struct cert_file old = {.name = CA_OLD_ROOTS, .bundle = ca->roots};
     if (sk_X509_num(ca->roots) > 0)
         status = cert_files_write(ca->directory, &old, 1, error);

@@ -15,7 +15,7 @@ struct issuer {
 
 /* Generates an Ed25519 key. */
 EVP_PKEY *x509_generate_key(void);
-/* Makes the self-signed certificate of a CA, which may not have CAs below it. */
+/* Makes the self-signed certificate of a root CA. It does not allow intermediate CAs. */
 X509 *x509_make_root(EVP_PKEY *key, const char *domain, uint64_t now_s, uint32_t lifetime_s);
 /* Makes a party's certificate. Only the public half of `key` is used. */
 X509 *x509_make_certificate(const struct issuer *issuer, const struct certificate_name *name,

@@ -10,7 +10,7 @@
 #include "client/ops/cluster/connection.h"
 #include "client/ops/cluster/rules.h"
 
-/* The cause and the remedy if a command needs a signed map. */
+/* The error message, with its remedy, for a command that needs a signed map but has none. */
 #define POLICY_NOT_SECURED                                                                         \
     "the cluster is not secured; only 'kho cluster init' with --certs creates a secured cluster"
 

@@ -10,7 +10,7 @@
 
 struct expiry_result {
     int status;           /* 0, or the first error */
-    char collection[65];  /* where that error occurred */
+    char collection[65];  /* the collection in which the error in `status` occurred */
     uint32_t collections; /* collections that were examined */
     uint64_t records;     /* records that were read */
     uint64_t bytes;       /* the size of their keys and values */
@@ -36,7 +36,7 @@ struct expiry {
     /* Private to expiry.c. */
     struct connection *connection;
     uv_timer_t timer; /* starts the next page */
-    uint64_t time_ms; /* the nodes' time when the pass began */
+    uint64_t time_ms; /* the cluster time when the pass began */
     uint64_t begun_ms, page_begun_ms, page_bytes;
     uint32_t collection; /* the id of the current collection; ids are visited in ascending order */
     char name[65];

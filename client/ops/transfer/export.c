@@ -20,7 +20,7 @@ struct exporting {
     const struct format *format;
     struct splitter validator; /* parses each value as an import would, to check it */
     struct csv_layout layout;  /* what to write for csv and tsv */
-    char key_column[24];       /* the validator's key field for csv and tsv */
+    char key_column[24];       /* csv, tsv: the key's column, as text for `validator` */
     FILE *out;
     struct kho_scan *scan;    /* NULL if a listing is used instead */
     struct kho_cursor cursor; /* where the listing continues */

@@ -32,9 +32,9 @@ struct export_counts {
     uint64_t other_keys;     /* records that an import would store under a different key */
 };
 
-/* Returns 0 if the output was kept. If records were omitted, it is in FILE.part instead of FILE.
- * Otherwise it returns OPS_EUSAGE if the CSV options do not fit the collection, OPS_EFAILED if all
- * records for a file were omitted, the -errno of a failed write, or an error of the cluster. */
+/* Returns 0 if the output was kept. If records were omitted, that output is FILE.part, not FILE.
+ * Errors: OPS_EUSAGE if the CSV options do not fit the collection, OPS_EFAILED if an export to a
+ * file omitted all records, the -errno of a failed write, or an error of the cluster. */
 int export_run(struct connection *connection, const struct export_options *options,
                struct export_counts *ret_counts, struct ops_error *error);
 

@@ -61,7 +61,7 @@ struct import {
     bool finished;
     double begun;
     double throttle_begun; /* start of the rate measurement; reset after a stall to avoid a burst */
-    uint64_t throttled_records; /* records added to batches since then */
+    uint64_t throttled_records; /* records added to batches since `throttle_begun` */
     bool uses_poll;             /* the input is a pipe, a terminal or a socket */
     bool polling;
     bool readable;  /* the poll has fired since the last read */
@@ -290,7 +290,7 @@ static size_t batch_capacity(const struct import *im)
     return (size_t)capacity;
 }
 
-/* Returns true, and counts the current record, if a receipt has erased it. */
+/* Returns true if a receipt erases the current record, and then counts it as erased. */
 static bool skip_erased(struct import *im)
 {
     bool erased = im->options->is_erased != NULL &&

@@ -1,10 +1,10 @@
 /* access.c: decides which entries belong to one access (access.h).
  *
  * A request has no id that is the same on all nodes, so entries are matched by their client, their
- * key and their time. A get leaves a read on one replica and probes (lookups of the version) on
- * others. A put leaves a probe or a prepare, and then a put, on each replica. The first pass joins
- * the replicas' entries with the same action. The second adds each prepare to the nearest write,
- * and each probe to the nearest access that has none from its shard.
+ * key and their time. A get logs a read on one replica and probes (lookups of the version) on
+ * others. A put logs a probe or a prepare, and then a put, on each replica. The first pass joins
+ * the replicas' entries with the same action. The second adds each prepare to the write nearest in
+ * time, and each probe to the nearest access that has no lookup from the probe's shard yet.
  *
  * If a match is uncertain, the entries stay separate. Two reads are never merged, and neither is a
  * denial with a request that was served. A wrong match can therefore only misplace a probe. */
@@ -87,8 +87,8 @@ static bool is_same_step(const struct access *access, const struct access *entry
            distance <= (action_stores(entry->action) ? SAME_ACTIVITY_MS : SAME_ACCESS_MS);
 }
 
-/* Returns true if the probe or prepare `entry` may be a step of `access`. A write prepares again if
- * its first ballot is refused. */
+/* Returns true if the probe or prepare `entry` may be a step of `access`. One shard may log several
+ * prepares for a write, because a write prepares again if its first ballot is refused. */
 static bool is_query_of(const struct access *access, const struct access *entry)
 {
     if (is_query(access) || distance_ms(access, entry->time_ms) > SAME_ACCESS_MS)

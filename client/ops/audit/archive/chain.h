@@ -33,8 +33,8 @@ static inline bool chain_is_uncollected(const struct chain *chain)
 {
     return chain->departed && chain->sequence == 0;
 }
-/* Stores the gap of an uncollected chain. Returns false for any other chain, and if the retention
- * period would have removed all of its entries. */
+/* If the chain is uncollected, stores its gap in *ret_gap and returns true. Returns false for any
+ * other chain, and if the gap ended before the last expired volume did. */
 bool gap_of_chain(const struct checkpoint *head, const struct chain *chain, struct gap *ret_gap);
 /* Returns the stable name of the gap's most serious flaw, such as "hole". */
 const char *gap_kind(const struct gap *gap);

@@ -32,8 +32,8 @@ int archive_read_head(const char *dir, const struct crypto *crypto, struct check
 int archive_read_maps(const char *dir, const struct checkpoint *head, const struct crypto *crypto,
                       struct maps *maps);
 
-/* The auditor that signed the head. The next two functions may read the head again. Unless `owner`
- * is NULL, they accept the new head only if the same auditor has signed it. */
+/* The auditor that signed the file `head`. The next two functions may reread that file. Unless
+ * `owner` is NULL, they accept its new contents only if the same auditor has signed them. */
 struct archive_owner {
     const struct crypto *crypto;
     const char *name;

@@ -95,7 +95,7 @@ static bool row_matches(const struct index_row *row, const struct search_target 
         row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
     if (row->bucket != BUCKET_WIDE && row->bucket != target->partition)
         return false;
-    if (!row->is_range) /* Also accept other groups' rows, for other_groups_drop(). */
+    if (!row->is_range) /* other_groups_drop() needs other groups' rows too. */
         return target->is_group ? tagged || in_collection
                                 : row->key == (uint32_t)target->first.high;
     if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
@@ -389,7 +389,7 @@ static int by_fingerprint(const void *left, const void *right)
 }
 
 /* Clears `uncertain` in an entry if another entry with the same key fingerprint is certain. Drops
- * the entries outside the searched period, and any entry that was found twice. */
+ * the entries outside the searched period, and the duplicates of any entry. */
 static void entries_filter(struct search *search)
 {
     struct access *all = search->accesses, previous = {0};

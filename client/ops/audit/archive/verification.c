@@ -1,11 +1,11 @@
 /* verification.c: replays an archive, and compares it with what the collector has signed.
  *
- * Each volume is replayed from the checkpoint with which it starts. Every block is judged again,
- * and must have the flaws that its item states. At the end of the volume, the chains and the
- * volume's hash must equal the next checkpoint, which is the head for the last volume. The index
- * must equal one that is built from the volume.
+ * Each volume is replayed from its first bytes, a checkpoint. Every block is checked again, and the
+ * result must equal the FLAW_* flags stored with the block. At the end of the volume, the chains
+ * and the volume's hash must match the next volume's checkpoint, or the file `head` after the last
+ * volume. The stored index must equal one that is rebuilt from the volume.
  *
- * A difference is recorded as a change, and the replay resumes at the next checkpoint. */
+ * Each mismatch is reported as a `struct change`, and the replay resumes at the next checkpoint. */
 #include "client/ops/audit/archive/verification.h"
 
 #include <errno.h>
@@ -20,7 +20,7 @@ struct replay {
     struct maps maps;
     struct checkpoint state; /* the result of replaying the volumes so far */
     bool comparable;         /* `state` can be compared with the next checkpoint */
-    bool changed;            /* the current volume has been reported as changed */
+    bool changed;            /* a mismatch has already been reported for the current volume */
 };
 
 __attribute__((format(printf, 3, 4))) static struct change *

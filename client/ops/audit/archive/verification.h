@@ -6,7 +6,8 @@
 #include "client/ops/audit/archive/files.h"
 #include "client/ops/base/observer.h"
 
-/* The verification ends early after this many changes. It also lists only this many gaps. */
+/* Verification stops after this many `struct change` entries. The list of gaps has the same
+ * limit. */
 enum { FINDINGS_MAX = 1000 };
 
 /* A modification or corruption of the archive's files after the collector wrote them. */

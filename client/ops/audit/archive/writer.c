@@ -104,7 +104,8 @@ static bool volume_is_in_place(const struct writer *writer)
 int writer_commit(struct writer *writer)
 {
     const struct principal *self = &writer->crypto->self;
-    /* If an invalid certificate signed the head, the archive could not be opened again. */
+    /* Refuse to sign with a certificate that is not valid now: the archive could not be
+     * reopened. */
     if (writer->now_ms / 1000 < self->not_before_s || writer->now_ms / 1000 > self->not_after_s)
         return failed(writer, KHO_ECERTEXPIRED, "cannot sign the file 'head'");
     if (writer->dirty && writer->volume_fd >= 0 && fdatasync(writer->volume_fd) != 0)
@@ -377,7 +378,7 @@ static void directory_add(struct writer *writer, const struct audit_directory *d
         chain->time_ms = writer->now_ms;
 }
 
-/* Finds nodes in the block's map events that joined and left without the collector noticing. */
+/* Adds a chain for each unknown data directory that the block's map events name. */
 static void directories_add(struct writer *writer, const struct item *item)
 {
     struct audit_entry entry;

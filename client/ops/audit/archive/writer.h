@@ -22,7 +22,7 @@ struct writer {
     struct maps maps;
     int dir_fd, volume_fd; /* -1 if not open */
     uint32_t start_length; /* the size of the checkpoint with which the last volume starts */
-    uint64_t started_ms;   /* the time of that checkpoint */
+    uint64_t started_ms;   /* when the last volume was started */
     bool dirty;            /* blocks or maps wait for a commit */
     bool truncated;        /* writer_open() has found that the last volume is incomplete */
     const char *problem;   /* static text that says which step failed, such as "cannot sync ..." */
@@ -36,8 +36,8 @@ int writer_lock(const char *dir);
 int writer_open(struct writer *writer, const struct kho_id *cluster);
 void writer_close(struct writer *writer);
 
-/* Updates the archive to a signed map that the caller has verified. Each of its shards gets a
- * chain, and the other chains are marked as departed. */
+/* Adds a signed map, which the caller has verified, to the archive. Each shard in the map gets a
+ * chain, and all other chains are marked as departed. */
 int writer_add_map(struct writer *writer, const struct map *map);
 /* Checks a block and appends it to head.chains[chain], even if it has flaws. The caller has set the
  * item's `block` and `header`, and this function sets the rest. It adds a departed chain for each
