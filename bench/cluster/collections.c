@@ -80,8 +80,8 @@ static int check_within_half_capacity(const struct collections *collections, str
                 fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
 }
 
-/* Warns once if a node is down. A client that closes waits until each write has reached all
- * replicas or has timed out, and without a warning that would look like a hang. */
+/* Warns once if a node is down. A closing client waits until each write has reached all replicas or
+ * has timed out. Without a warning, the user would think that the program hangs. */
 static void warn_if_degraded(struct collections *collections, const struct node_stats *stats)
 {
     if (!collections->warned)
@@ -160,8 +160,8 @@ static int create_all(struct collections *collections, struct connection *connec
             .unaudited = !collections->audit,
             .compression = collections->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
         int error = collection_create(connection, &settings, false, NULL);
-        /* Unless the call was refused, the collection may exist even if the call failed.
-         * Count it as created, so that the cleanup drops it. */
+        /* If the call failed, for example with a timeout, the collection may still exist. Count it
+         * as created so that the cleanup drops it, unless the call was refused. */
         if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)
             collections->created++;
         if (error == 0 && collections->service != NULL)

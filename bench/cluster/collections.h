@@ -24,7 +24,7 @@ struct capacity {
 struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *certs;        /* an admin's certificate directory, or NULL; borrowed */
-    const char *service;      /* gets all rights on the collections; may be NULL; borrowed */
+    const char *service;      /* the service to grant all rights to, or NULL; borrowed */
     const char *const *names; /* collection names, starting with COLLECTIONS_PREFIX; borrowed */
     size_t count;
     bool zstd;  /* compaction uses Zstandard instead of LZ4 */
@@ -38,7 +38,7 @@ struct collections {
      * 0 if they are not known in advance. */
     uint64_t records, bytes;
 
-    size_t created;          /* The first `created` names belong to this run. Starts at 0. */
+    size_t created;          /* how many of the first `names` this run has created */
     struct capacity initial; /* the free capacity before the first write */
     bool warned;             /* A warning about an unresponsive node has been printed. */
 };

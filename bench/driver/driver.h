@@ -38,9 +38,9 @@ bool driver_start(struct driver *driver, struct collections collections, uint64_
  * Start all worker processes before calling either. */
 bool driver_connect(struct driver *driver, struct connection **ret_connection);
 bool driver_connect_admin(struct driver *driver);
-/* Reads the nodes' statistics as the admin. `cluster_ms` is the deadline, unless this run has
- * started the nodes. The run fails if a node that it started does not respond, or if it has used
- * too much of an existing cluster's free capacity. */
+/* Reads the nodes' statistics as the admin. On an existing cluster, it waits at most `cluster_ms`,
+ * and fails the run if that has used too much free capacity. With local nodes, it uses a fixed
+ * deadline, and fails the run if a node does not respond. */
 void driver_read_nodes(struct driver *driver, uint32_t cluster_ms, struct node_stats *ret_stats);
 
 /* Counts a failure with this message. */

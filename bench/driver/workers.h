@@ -13,7 +13,7 @@ enum { WORKERS_MAX = 64 + 1 }; /* the measured clients, and one process for --co
 struct workers {
     size_t count, ready_count;
     pid_t pids[WORKERS_MAX];
-    int ready[2], go[2]; /* pipes that carry one byte per worker */
+    int ready[2], go[2]; /* pipes to and from the parent; each message is one byte */
     void *shared;        /* memory for the orders and the results, which starts zeroed */
     size_t shared_bytes;
 };

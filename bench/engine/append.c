@@ -80,9 +80,9 @@ static double records_per_commit(const struct writer_figures *writer)
     return (double)writer->records / (double)kho_max(writer->commits, 1);
 }
 
-/* Measures the raw disk with synced writes to `baseline_file`. They have the same size and
- * concurrency as the engine's commits in the round that has just ended. `writer` has that round's
- * results, and `in_flight` is its number of concurrent records. With `once`, no part of the file is
+/* Measures the raw disk with synced writes to `baseline_file`. The writes have the same size and
+ * concurrency as the engine's commits in the last round. `writer` holds the results of that round,
+ * and `in_flight` is how many records it kept in flight. With `once`, no part of the file is
  * written twice. */
 static int commits_baseline(const struct testbed *testbed, struct baseline *baseline_file,
                             const struct writer_figures *writer, uint32_t in_flight, bool once,
@@ -236,8 +236,8 @@ static int value_rows_measure_all(struct engine *engine)
 
 /* --- Citizens --------------------------------------------------------------------------------- */
 
-/* The rows for one queue depth. `rate` is the throughput, or the latency at depth 1. `core` is the
- * throughput per CPU second; its name is empty if it is not measured at that depth. */
+/* The result rows for one queue depth. `rate` has the throughput or, if `depth` is 1, the latency.
+ * `core` has the throughput per CPU second; its name is empty if that is not measured. */
 struct citizens {
     uint32_t depth;
     struct engine_row rate, core;

@@ -31,7 +31,7 @@ enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTE
  * The second wait is shorter, so that a node that is down does not stall the progress lines. */
 enum { END_STATS_MS = 3000, PROGRESS_STATS_MS = 500 };
 enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2 };
-#define NEW_RECORDS 24000000 /* the number of new records that node memory must allow for */
+#define NEW_RECORDS 24000000 /* except in `get`, nodes get memory for at least this many */
 #define RATE_MAX    1e9
 
 struct worker_result {
@@ -81,8 +81,8 @@ struct client {
     struct load_figures *figures;
 };
 
-/* Runs a phase that is not measured. Large values use smaller batches, so that the writes that the
- * library buffers for a lagging replica stay within its limit (see kho.h). */
+/* Runs a phase that is not measured. If the values are large, it uses smaller batches, so that the
+ * writes retained for a lagging replica stay within the library's memory limit (see kho.h). */
 static int phase_run(struct client *c, enum work_phase phase)
 {
     static const struct load_plan one_by_one = {.batch = 1, .inflight = 1};

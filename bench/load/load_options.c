@@ -214,7 +214,7 @@ static bool options_check(const struct args *args, const struct load_options *o)
     return true;
 }
 
-/* Checks that the options allow all puts of --conditional to succeed. Set the defaults first. */
+/* Rejects options with which a put of --conditional could fail. `o` must have its defaults set. */
 static bool conditional_check(const struct args *args, const struct load_options *o)
 {
     uint64_t records_min = o->clients * (o->batch * o->inflight + LOAD_GROUP_RECORDS);

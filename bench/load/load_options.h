@@ -37,7 +37,7 @@ struct load_options {
     uint64_t first_key; /* For put without `records`, the number of the first key. */
     /* An earlier run with the same seed and values has loaded the records. */
     bool loaded;
-    /* Each put is conditional on the version of the previous one, or on the absence of the key. */
+    /* Each put requires the version that the key's previous put wrote, or else an absent key. */
     bool conditional;
     enum key_choice_kind distribution;
     const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */

@@ -65,7 +65,7 @@ static int compare_doubles(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Returns the CPU share that the hypervisor withheld in the first interval with this p99. */
+/* Returns "steal_cores" (timeline.h) of the first point whose p99 latency equals `p99`. */
 static double steal_at_p99(const json_t *points, double p99)
 {
     size_t i = 0;

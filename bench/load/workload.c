@@ -340,8 +340,8 @@ static void keep_for_readback(struct workload *w, uint64_t number, const struct 
     memcpy(kept->key, result->key, VALUE_KEY);
 }
 
-/* Records a completed insert. Reads may choose a new record only when all earlier inserts have
- * completed too. */
+/* Records a completed insert. Reads may choose the inserted record only after all earlier inserts
+ * have completed too. */
 static void record_insert(struct workload *w, uint64_t number)
 {
     uint64_t before = w->inserted;

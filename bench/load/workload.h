@@ -45,8 +45,8 @@ struct work {
     bool writing;      /* OP_MODIFY has reached its write */
     size_t count;      /* number of records; for OP_SCAN, the page limit */
     uint64_t *numbers; /* record numbers; the caller allocates space for a batch */
-    /* Per record: the revision to write or, for a read, the oldest revision that it may return. The
-     * caller allocates it like `numbers`. */
+    /* One per record: the revision to write, or the oldest revision that a read may return. The
+     * caller allocates space for a batch. */
     uint32_t *revisions;
     struct kho_cursor from; /* where an OP_SCAN starts */
 };
@@ -74,7 +74,7 @@ struct workload {
     uint64_t next;                  /* records issued so far in this phase */
     struct key_choice distribution; /* chooses among the existing records */
     uint64_t inserted;  /* this client's inserts below this index are all acknowledged */
-    bool *insert_ended; /* ring: which inserts from `inserted` on have completed */
+    bool *insert_ended; /* ring buffer: true for each completed insert from `inserted` on */
     /* Per record, the last revision that this client has sent and the last that was acknowledged.
      * Both are NULL unless the workload overwrites records. A client knows only its own writes, so
      * it checks the revision of a read only if it is the record's sole writer. */

@@ -22,7 +22,7 @@ struct shard_rig {
     struct queue done;  /* completed ops not yet delivered to the core */
     uint64_t in_flight; /* ops taken from the core and not yet returned */
     struct shard_options options;
-    struct shard_env env; /* used by `store` */
+    struct shard_env env; /* the store's memory budget and I/O queue */
     struct store *store;
     struct kho_now now;
 };

@@ -28,7 +28,7 @@ struct churn_client {
     struct connection *connection;
     uint64_t count;         /* number of records that this client owns */
     uint32_t *acked, *sent; /* per record, the last revision acknowledged and the last one sent */
-    uint8_t *written_in;    /* per record: the phase of its last write plus 1, or 0 */
+    uint8_t *written_in;    /* per record: 1 + the phase of its last write; 0 if none */
     struct churn_op ops[SLOTS];
     struct rng rng;
     char *value;

@@ -131,8 +131,8 @@ static void citizens_check(struct population *p, uint64_t citizens, const char *
                                               .check = check_citizen});
 }
 
-/* Kills and restarts the first node. A new client then connects, because the old one would wait for
- * its next attempt to reconnect. */
+/* Kills and restarts the first node. It then opens a new client, because the old client would
+ * reconnect to the node only after a delay. */
 static void node_crash(struct population *p, uint64_t citizens)
 {
     connection_close(p->connection);

@@ -31,7 +31,7 @@ struct rate_search {
     double met;    /* the highest rate that has met the target, or 0 */
     double missed; /* the lowest rate that has missed it, or 0 */
     double min, max;
-    unsigned passes, failures; /* how many trials at `rate` have passed and failed */
+    unsigned passes, failures; /* numbers of passed and failed trials at `rate` */
 };
 
 /* Starts a search between the rates `min` and `max`, at the rate `first`. */

@@ -97,7 +97,7 @@ void report_reserve_stdout(struct report *report, const char *path)
     if (out == NULL) {
         if (fd >= 0)
             close(fd);
-        return; /* The report and the other output will both go to standard output. */
+        return; /* Standard output then gets both the report and the other output. */
     }
     report->out = out;
     dup2(STDERR_FILENO, STDOUT_FILENO);

@@ -47,9 +47,8 @@ static int report_failure(const char *what, const struct kho_item *item, int sta
     return 1;
 }
 
-/* Retries a write that is in doubt. With its token, the write takes effect only once. While a
- * majority of the nodes is unreachable, each retry ends in doubt immediately, so the loop
- * pauses. */
+/* Retries a write that is in doubt. The token ensures that the write takes effect only once. The
+ * loop pauses between retries, because they end at once while no majority of nodes is reachable. */
 static int retry_put(struct kho_blocking *client, const struct kho_item *item,
                      struct kho_token token)
 {

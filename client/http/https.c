@@ -42,7 +42,7 @@ struct relay {
     SSL *ssl;
     int client_fd, server_fd;
     short client_events, server_events; /* the poll() events that the relay waits for */
-    bool progressed;                    /* its last step moved bytes, so another may follow */
+    bool progressed;                    /* the last step moved bytes, so try another */
     bool request_ended;                 /* the HTTP server has stopped reading the request */
     struct buffer request, response;
 };

@@ -29,7 +29,7 @@ struct http {
     http_respond_cb respond;
     void *arg;
     bool on_loopback;
-    char url[sizeof(struct address_text) + sizeof "https:///"]; /* its URL, with the bound port */
+    char url[sizeof(struct address_text) + sizeof "https:///"]; /* the server's URL */
     /* The open connections, oldest first. Only the server's thread uses them. */
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;

@@ -1,10 +1,10 @@
-/* backup_job.c: keeps the latest point of each collection younger than an interval.
+/* backup_job.c: backs up each collection when its latest backup point reaches a given age.
  *
- * Several times per interval, the job backs up the collections that are due. The times in the
- * backup files determine the schedule, so a restart neither adds nor misses one.
+ * The job checks several times per interval which collections are due. It uses the times in the
+ * backup files, so a restart causes no extra backup and skips none.
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
- * and the next round comes early. That pause doubles while the failures last. */
+ * and the job retries after a short pause. The pause doubles while the failures last. */
 #include "client/agent/backup/backup_job.h"
 
 #include <errno.h>
@@ -64,7 +64,7 @@ static bool proceed_cb(void *job)
     return job_supervise(job);
 }
 
-/* Backs up the collections that are due. It rereads the keys, so a rotation needs no restart. */
+/* Backs up the due collections. It rereads the master keys, so changing them needs no restart. */
 static void run_round(struct job *job, const struct target *target)
 {
     const struct args *args = &job->started;
@@ -114,7 +114,7 @@ static int check_keys_and_directory(const struct args *args, struct ops_error *e
         return rc;
     rc = catalog_init_locked(&catalog, args->words[0], &keyring, error);
     catalog_fini(&catalog);
-    return rc == -EBUSY ? 0 : rc; /* another backup is using the directory, but only for now */
+    return rc == -EBUSY ? 0 : rc; /* -EBUSY: another backup is using the directory for now */
 }
 
 static uint64_t next_pause_ms(struct schedule *schedule)

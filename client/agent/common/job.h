@@ -76,8 +76,8 @@ bool job_supervise(struct job *job);
 /* Calls job_supervise() repeatedly for `ms` milliseconds, and returns its last result. It returns
  * early if the job must stop, and after a SIGHUP. */
 bool job_sleep(struct job *job, uint64_t ms);
-/* Like target_from_args() for job->started. Unusable certificate files give OPS_EUSAGE, so that
- * systemd does not restart the job. Other errors are kept, as a wrong clock can cause them. */
+/* Like target_from_args() for job->started. KHO_ECERTFILES becomes OPS_EUSAGE, so that systemd does
+ * not restart the job. Other errors stay unchanged, because they may be due to a wrong clock. */
 int job_target(const struct job *job, struct target *ret_target, struct ops_error *error);
 /* Connects to the cluster of job->started, and retries until a node returns the map. The caller
  * closes *ret_connection, which becomes job->connections[0]. Returns 0, or else fills in `error`

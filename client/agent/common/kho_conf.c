@@ -61,7 +61,8 @@ static bool read_file(struct settings *settings, const char *path, bool required
     };
     struct args *values = &settings->values;
     struct args file = {.program = values->program, .command = &topic, .error = values->error};
-    /* Skip an optional file on any error: a service often cannot enter its inherited $HOME. */
+    /* Skip an optional file that cannot be found for any reason. For example, a service often has
+     * no access to the $HOME that it has inherited. */
     if (!required && access(path, F_OK) != 0)
         return true;
     bool good = config_read(&file, path, &format);
@@ -173,7 +174,7 @@ static bool apply(struct args *args, const struct settings *settings)
     bool is_local_command = strncmp(args->command->words, "local ", 6) == 0;
     if (!choose_cluster(args, choice, is_local_command))
         return false;
-    /* A local cluster has its own etcd and CA, and must not get the settings of another. */
+    /* A local cluster has its own etcd and CA. It must not use those of another cluster. */
     bool is_local = is_local_command || (!args_flag(args, "cluster") &&
                                          (args_flag(args, "dir") || access(LOCAL_DIR, F_OK) == 0));
     if (!args_add_default(args, "etcd", is_local ? NULL : args_environment("KHO_ETCD"),

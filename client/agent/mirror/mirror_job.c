@@ -56,7 +56,7 @@ static bool configure(struct job *job, const struct args *args)
         return args_fail(args, "give the target cluster with --to");
     if (!address_list_check(args_text(args, "to"), message, sizeof message))
         return args_fail(args, "--to: %s", message);
-    /* With --take-over, a restarted daemon would replace a copy that has since been promoted. */
+    /* A daemon would repeat --take-over at each restart, and could replace a promoted copy. */
     if (args_flag(args, "take-over") && !args_flag(args, "once"))
         return args_fail(args, "--take-over requires --once");
     return true;
@@ -76,7 +76,7 @@ static int derive_target(const struct args *args, const struct target *source,
     ret_target->etcd.endpoints = args_text(args, "to-etcd");
     if (ret_target->etcd.endpoints == NULL)
         ret_target->etcd = (struct target_etcd){.user = NULL};
-    /* Check the target's options now: with invalid ones, the mirror would wait for it forever. */
+    /* Check the options now. If they were invalid, the mirror would try to connect forever. */
     int rc = target_options(ret_target, &checked, error);
     const char *problem = rc != 0 ? error->message : kho_options_error(checked);
     if (problem != NULL)

@@ -9,7 +9,7 @@
 
 #include "client/ops/health/snapshot.h"
 
-/* A node is sampled every 5 minutes. A forecast needs the samples of an hour. */
+/* Each node is sampled every 5 minutes. A forecast needs at least one hour of samples. */
 enum { FORECAST_SAMPLE_MS = 300000, FORECAST_SAMPLES_MIN = 13, FORECAST_SAMPLES_MAX = 288 };
 
 /* The samples of disk and memory use from which growth is computed. Zero it before use. */

@@ -7,7 +7,7 @@
 
 #include "client/ops/health/snapshot.h"
 
-/* A point of the history sums the intervals between snapshots until it covers HISTORY_POINT_MS. */
+/* One point combines consecutive intervals between snapshots until it covers HISTORY_POINT_MS. */
 enum { HISTORY_POINTS = 360, HISTORY_POINT_MS = 10000 };
 enum { HISTORY_WRITE, HISTORY_READ, HISTORY_COMMIT, HISTORY_LATENCIES };
 
@@ -15,7 +15,7 @@ struct history_point {
     json_int_t at_ms;     /* the wall-clock time at the end of the point */
     uint64_t end_ms;      /* history.elapsed_ms at the end of the point */
     uint64_t duration_ms; /* the length of time that the point covers */
-    uint64_t measured_ms; /* the part of that time for which a node's counters are known */
+    uint64_t measured_ms; /* the part of `duration_ms` with counters from at least one node */
     double writes, reads; /* records written and read, including the monitor's own */
     uint64_t own_writes, own_reads;
     uint64_t buckets[HISTORY_LATENCIES][KHO_LATENCY_BUCKETS];

@@ -172,7 +172,7 @@ static void add_histogram(struct scope scope, const char *name, const struct kho
     add_line(family, "_count", scope, count);
 }
 
-/* Adds one sample per finding code, with the number of such findings. They must be adjacent. */
+/* Adds a sample per code that counts its findings. Findings with equal codes must be adjacent. */
 static void add_findings(struct scope scope, const char *name, const struct finding *findings,
                          size_t count, const char *help)
 {
@@ -358,8 +358,8 @@ static void add_collection(struct scope scope, const struct snapshot *snapshot,
         "Partitions whose replicas differed at the last comparison.");
 }
 
-/* Adds a principal's metrics. The admin that signed the map gets the role "signer", as it may also
- * be listed as a client. The counts are gauges, as nodes forget disconnected principals. */
+/* Adds a principal's metrics. The map's signer gets the role "signer", because that admin may also
+ * be listed as a client. The counts are gauges, because nodes forget disconnected principals. */
 static void add_principal(struct scope scope, const struct snapshot_principal *principal)
 {
     const struct kho_principal *who = &principal->who;

@@ -22,10 +22,10 @@ enum {
     DEFAULT_PORT = 7780,
     DEFAULT_INTERVAL_MS = 5000,
     DEFAULT_DEADLINE_MS = 3000,
-    PATIENCE_MS = 2000,        /* see struct snapshot_options */
+    PATIENCE_MS = 2000,        /* how long a snapshot waits for a node that no quorum needs */
     COLLECTIONS_INTERVALS = 6, /* the collections are measured in every sixth snapshot */
-    /* Data is stale after this many intervals plus this many deadlines. A snapshot has several
-     * steps, and each may last until the deadline. */
+    /* The latest snapshot is stale after STALE_INTERVALS intervals plus STALE_DEADLINES deadlines.
+     * Taking a snapshot has several steps, and each may last until the deadline. */
     STALE_INTERVALS = 3,
     STALE_DEADLINES = 5
 };
@@ -61,9 +61,9 @@ static bool configure(struct job *job, const struct args *args)
     return true;
 }
 
-/* Applies the options at the start and after a reload. The open connection knows all nodes, whereas
- * a new one needs a running seed. The monitor therefore reconnects only if it reaches no node but a
- * seed responds, as it does after the cluster was recreated. */
+/* Applies the options at the start and after a reload. It keeps the open connection, which knows
+ * all nodes and so needs no running seed. It replaces the connection only if no node responds on it
+ * and a new one can be opened. That happens after the cluster was recreated. */
 static void apply_options(struct monitor *monitor)
 {
     struct connection *fresh;

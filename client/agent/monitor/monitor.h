@@ -4,8 +4,8 @@
 
 #include "client/agent/common/job.h"
 
-/* Takes snapshots of the cluster and serves them over HTTP. Only invalid options and an unusable
- * --listen address are errors. */
+/* Takes snapshots of the cluster and serves them over HTTP. The job fails only if an option is
+ * invalid or the --listen address cannot be used. */
 extern const struct job_type monitor_job;
 /* The options and the help texts of the monitor job. */
 extern const struct option_spec monitor_options[];

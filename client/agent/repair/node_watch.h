@@ -26,11 +26,11 @@ struct watched_node {
      * stay as they were. */
     uint32_t seen;               /* conditions found at the last check */
     uint32_t conditions;         /* conditions that have started and not ended */
-    uint32_t started, ended;     /* changes at the last check */
+    uint32_t started, ended;     /* conditions that started or ended at the last check */
     bool changed;                /* the status changed at the last check */
     uint64_t previous_status_ms; /* if `changed`: how long the previous status lasted */
     bool unhealthy; /* the node has had an error or a condition, and has not yet recovered */
-    bool recovered; /* the last check was the first to find no error and no condition again */
+    bool recovered; /* `unhealthy` became false at the last check */
     /* The result and the time of the last attempt to replace the node during its current outage.
      * Both are 0 if there was none. */
     int replace_status;
@@ -65,8 +65,8 @@ bool node_watch_update(struct node_watch *health, const struct kho_node_status *
  * power or network failure, and the zone holds too much data to move. */
 const struct watched_node *node_watch_to_replace(const struct node_watch *health,
                                                  uint64_t after_ms);
-/* Records an attempt to replace a node, so that other lost nodes are tried before it is retried.
- * After a success, all nodes can be tried again immediately. */
+/* Records an attempt to replace a node. After a failure, other lost nodes are tried before this one
+ * is tried again. After a success, all nodes can be tried again immediately. */
 void node_watch_record_replace_attempt(struct node_watch *health, const char *name, int status,
                                        uint64_t now_ms);
 void node_watch_fini(struct node_watch *health);

@@ -47,7 +47,7 @@ enum {
     RELEASE_TIMEOUT_MS = 1000,
     DEFAULT_INTERVAL_MS = 5000,
     EXPIRY_INTERVAL_MS = 3600000,
-    SETTLE_MS = 100, /* see kho_repair_options.settle_ms */
+    SETTLE_MS = 100, /* the time between comparisons of replicas that differ */
     REPLACE_RETRY_MS = 60000,
     REPLACE_MIN_INTERVALS = 6, /* minimum --auto-replace delay, in multiples of --interval */
     REPLACE_MIN_MS = 6000,
@@ -188,8 +188,8 @@ static void on_expiry(struct expiry *expiry)
     record_expiry_ended(&repaird->record, r->status, r->deleted, wall_clock_ms());
 }
 
-/* Starts an expiry pass if one is due. Call it right after a health check, which supplies the
- * nodes' time. If the pass cannot start or has nothing to do, the next check tries again. */
+/* Starts an expiry pass if one is due. Call it right after a health check, from which the client
+ * learns the cluster time. If the pass cannot start or has no work, the next check tries again. */
 static void start_expiry(struct repaird *repaird)
 {
     bool due = repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->expiry.idle &&
@@ -198,7 +198,7 @@ static void start_expiry(struct repaird *repaird)
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
 }
 
-/* Describes why a map change failed. KHO_EDENIED must come from etcd: nodes allow an admin. */
+/* Describes why a map change failed. Nodes allow an admin, so KHO_EDENIED comes from etcd. */
 static const char *map_change_error(int status)
 {
     return status == KHO_EDENIED ? ETCD_DENIED : kho_strerror(status);
@@ -479,7 +479,7 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
 {
     struct small_text time;
     char name[33], new_name[33] = "";
-    snprintf(name, sizeof name, "%s", node->name); /* copied: a status update frees `node` */
+    snprintf(name, sizeof name, "%s", node->name); /* copied: a health check frees `node` */
     int before = node->replace_status;
     if (before == 0)
         logger_event(
@@ -494,7 +494,7 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
     record_progress(&repaird->record, &(struct kho_repair_result){0});
     const char *listed = args_text(repaird->job->args, "standby");
     char *standbys =
-        listed != NULL ? abort_if_null(strdup(listed)) : NULL; /* a reload frees `listed` */
+        listed != NULL ? abort_if_null(strdup(listed)) : NULL; /* copied: a reload frees it */
     int rc = auto_replace(&repaird->rebalance, name, standbys, new_name);
     free(standbys);
     repaird->working = false;

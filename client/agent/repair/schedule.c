@@ -45,8 +45,8 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
     schedule->stuck = !progressed && (schedule_is_failure(status) || waits_for_node);
     if (schedule->stuck)
         schedule->pause_ms = clamp_pause(schedule, 2 * (uint64_t)schedule->pause_ms);
-    /* Only a repair that copied nothing and reached all nodes measures the cost of comparing the
-     * replicas. After any other repair, use the shortest pause. */
+    /* If the repair only compared the replicas, and reached all nodes, its duration determines the
+     * pause. Otherwise the duration does not show the cost of comparing, so pause briefly. */
     else if (progressed || result->nodes_unreached > 0)
         schedule->pause_ms = schedule->interval_ms;
     else

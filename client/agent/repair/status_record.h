@@ -28,7 +28,7 @@ struct record {
 
 /* Records the progress of a repair that has found work. */
 void record_progress(struct record *record, const struct kho_repair_result *result);
-/* Records the end of any repair. */
+/* Records the end of a repair, whether or not it found work. */
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
 /* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);

@@ -43,7 +43,7 @@ static void result_print(const struct verification *result)
     if (result->change_count == 0)
         print_wrapped(stdout, 0, 2, "The archive is as the auditor %s signed it at %s UTC.",
                       result->signer.name, utc_text(result->head.time_ms, &time));
-    /* After tampering, the claimed coverage may be false, so print it only to show gaps. */
+    /* If files were changed, the covered period may be false. Then print it only if it has gaps. */
     if (result->change_count == 0 || result->gap_count > 0)
         coverage_print(&result->head, result->gaps, result->gap_count, SHOWN_MAX);
     if (result->change_count > 0)

@@ -191,8 +191,8 @@ static void result_print(const struct search *search, bool group)
 
 /* --- The commands ----------------------------------------------------------------------------- */
 
-/* Parses option `name` as a UTC time or a duration before now. With `last`, it takes the last
- * millisecond of the given day, minute or second. Returns false after printing an error. */
+/* Parses option `name` as a UTC time, or as an age such as "7d". With `last`, a UTC time means the
+ * last millisecond of that day, minute or second. Returns false after printing an error. */
 static bool time_option(const struct args *args, const char *name, bool last, uint64_t *ret_ms)
 {
     static const struct {
@@ -236,7 +236,7 @@ static int targets_add(struct search *search, const struct args *args)
     int status =
         search_add(search, collection, (struct crypto_bytes){key.bytes, key.len}, group != NULL);
     input_fini(&key);
-    /* Also search for a UUID's text: only the cluster knows if the key is bytes or text. */
+    /* Also search for the UUID as text: the record's key may be the text or the 16 bytes. */
     if (status == 0 && !args_flag(args, "literal") && !args_flag(args, "escaped") &&
         uuid_parse(argument, uuid))
         status = search_add(search, collection,

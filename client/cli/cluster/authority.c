@@ -41,8 +41,8 @@ static int set_authority_with_etcd(const struct args *args, struct connection *c
     return EXIT_OK;
 }
 
-/* Returns true if making `node` the map authority involves etcd: either etcd is the authority, or
- * the command may be the repetition of an interrupted move from etcd to that node. */
+/* Returns true if etcd is needed to make `node` the map authority. That is so if etcd is the
+ * authority now, or if the user may be repeating an interrupted move from etcd to `node`. */
 static bool involves_etcd(const struct args *args, struct kho *client, const char *node)
 {
     struct kho_cluster_info info;

@@ -36,7 +36,7 @@ static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
     return true;
 }
 
-/* Parses an on|off option. Stores 1 if its value is `set_by`, and 0 if it differs or is absent. */
+/* Parses the on|off option `name`. Sets *ret_set to 1 if its value equals `set_by`, else to 0. */
 static bool parse_switch(const struct args *args, const char *name, const char *set_by,
                          int *ret_set)
 {
@@ -49,7 +49,7 @@ static bool parse_switch(const struct args *args, const char *name, const char *
     return true;
 }
 
-/* Parses the settings that `collection set` can change. *ret_which gets a flag per given one. */
+/* Parses the options of `collection set`. Sets a bit in *ret_which for each one that is given. */
 static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
                            unsigned *ret_which)
 {
@@ -272,8 +272,8 @@ static json_t *collection_json(const struct kho_collection_info *info)
     return json;
 }
 
-/* The last four columns appear only if some collection differs from the default. Without them, the
- * table fits into 80 characters. */
+/* The table of collections shows each of these columns only if some collection has a value other
+ * than the default in it. Without them, the table fits into 80 characters. */
 struct optional_columns {
     bool quota, audit, hold, compression;
 };

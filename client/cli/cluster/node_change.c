@@ -90,8 +90,8 @@ static void print_done(const struct args *args, const struct rebalance *rebalanc
            (unsigned long long)rebalance->change.epoch);
 }
 
-/* Tells the user how to resume or cancel the change, and exits. The data copied so far is
- * harmless. */
+/* Tells the user how to resume or cancel the interrupted change, and ends the process. The data
+ * that has already been copied needs no cleanup. */
 static void interrupted_cb(void *arg)
 {
     const struct kho_node_change *wanted = arg;
@@ -110,8 +110,8 @@ static void interrupted_cb(void *arg)
     raise(SIGINT);
 }
 
-/* Prints the result of a change, and the new seed list if one of the user's seeds has left the map.
- * `before` lists the addresses of all nodes before the change. */
+/* Prints the result of a change. If the change has removed one of the user's seeds, it also prints
+ * the new seed list. `before` lists the addresses of all nodes before the change. */
 static void report_done(const struct args *args, const struct rebalance *rebalance,
                         const struct kho_node_change *wanted, const char *outcome,
                         const char *before)

@@ -10,9 +10,8 @@
 void peers_save(const struct connection *connection);
 /* Stops the saved errors from being printed. Use it if the command has reported the cause. */
 void peers_suppress(void);
-/* Runs after a command has ended with the exit code `code`. If the saved errors can explain that
- * code, it prints them. Before that, it looks for moved nodes if the seeds or the errors suggest
- * that there are some. */
+/* Prints the saved errors if they can explain `code`, the exit code of the finished command. If a
+ * node may have moved to another address, it first searches for that node. */
 void peers_explain_exit_code(const struct args *args, int code);
 
 #endif

@@ -13,7 +13,7 @@ struct check {
     const struct args *args;
     bool online;                   /* --online or --now is given, and connecting has not failed */
     struct connection *connection; /* NULL until an open receipt needs the cluster */
-    bool denied_by_drop;           /* the latest denial was for a dropped collection */
+    bool denied_by_drop;           /* the latest KHO_EDENIED was for a dropped collection */
     struct receipt_report report;
 };
 

@@ -16,7 +16,7 @@ struct receipt_report {
     json_t *receipts; /* the array of receipts for the JSON result; NULL without --json */
     bool show_keys;
     size_t complete, open, invalid;
-    size_t keys; /* in all valid receipts */
+    size_t keys; /* the total number of keys in the valid receipts */
 };
 
 void receipt_report_init(struct receipt_report *report, const struct args *args);

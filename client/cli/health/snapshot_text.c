@@ -231,8 +231,8 @@ static void add_node_cells(struct table *table, const struct snapshot *snapshot,
     table_add(table, !reachable ? "-" : node->health.safe_to_stop ? "yes" : "no");
 }
 
-/* Returns true if the table of nodes fits the screen. A wider table is printed in several parts
- * that each repeat the first column, so the caller then puts the node's name first. */
+/* Returns true if the table of nodes fits the screen. If not, it is printed in several parts that
+ * each repeat the first column. The caller then makes the node's name the first column. */
 static bool table_fits(const struct snapshot *snapshot)
 {
     size_t zone = strlen("ZONE"), name = strlen("NODE"), state = strlen("STATE");
@@ -436,8 +436,8 @@ static void print_live(const struct probe_result *probe)
 
 /* --- Security --------------------------------------------------------------------------------- */
 
-/* Prints the state of the audit logs. Without `details`, it does so only if entries are missing,
- * because a backlog and the lack of an auditor have their own warnings. */
+/* Prints the state of the audit logs. Without `details`, it prints only if blocks were dropped or a
+ * collection is not audited. A backlog and a missing auditor have their own warnings. */
 static void print_audit(const struct snapshot *snapshot, bool details)
 {
     size_t auditors = snapshot->security.auditors.count, unaudited = 0;
@@ -474,7 +474,7 @@ static void print_security(const struct snapshot *snapshot, bool details)
                   plural(old));
 }
 
-/* Prints the pending erasures, and the first legal hold or all of them. */
+/* Prints the pending erasures and the first legal hold. With `all`, it prints every hold. */
 static void print_erasure(const struct snapshot *snapshot, bool all)
 {
     uint64_t pending = snapshot_sum(snapshot, STAT_erasure_pending_bytes);

@@ -68,7 +68,7 @@ static int show_once(struct observer *observer)
     return exit_code_for_status(status);
 }
 
-/* Prints one update. On a terminal it omits the last newline, so the verdict stays on screen. */
+/* Prints one update. On a terminal it omits the last newline, which could scroll the screen. */
 static void print_refresh(const struct args *args, const struct snapshot *snapshot)
 {
     struct small_text time;

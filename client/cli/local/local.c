@@ -20,7 +20,7 @@ static const char *local_dir_option(const struct args *args)
     return dir != NULL ? dir : LOCAL_DIR;
 }
 
-/* Like report_failure(), but an invalid file in the directory is not a usage error. */
+/* Like report_failure(), but returns EXIT_OTHER instead of EXIT_USAGE. */
 static int report_local(const struct ops_error *error)
 {
     int code = report_failure(error);
@@ -191,7 +191,7 @@ static int check_directory(const struct args *args, const struct local *local)
     return EXIT_USAGE;
 }
 
-/* If a kho.conf names another cluster, tells the user when commands will use that one instead. */
+/* If a kho.conf names another cluster, prints in which cases commands use that cluster. */
 static void report_other_cluster(const struct args *args)
 {
     if (args->cluster_file == NULL)

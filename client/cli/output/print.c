@@ -22,7 +22,7 @@ static struct {
     FILE *stream;   /* where the JSON is printed; NULL without --json */
     json_t *result; /* the command's JSON result, or NULL if it has set none */
     bool pretty;
-    bool record_failed;        /* a line with a record's own error code was printed */
+    bool record_failed;        /* an output line already shows a record's error code */
     int status;                /* the status of the most serious report_error(), or 0 */
     char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last
                                   report_message() */
@@ -217,7 +217,7 @@ void print_set_limit(const struct kho_limit *limit)
              limit->service, limit->service, operations, bytes);
 }
 
-/* Returns what else is known about the failure, or "". */
+/* Returns the saved text about a denial or a rate limit if it can explain `code`, else "". */
 static const char *final_detail(int code)
 {
     if (code == EXIT_DENIED)

@@ -35,9 +35,9 @@ void print_set_error(int status, const char *message);
 /* Prints that the collection does not exist, and returns EXIT_NO_TARGET. */
 int report_no_collection(const char *name);
 
-/* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, denied,
- * other, degraded, usage, no such collection or node, a false condition, no such record or
- * grant. */
+/* Returns the more serious of two exit codes. From most to least serious, they are: damage, in
+ * doubt, unavailable, denied, other, degraded, usage, no such collection or node, a false
+ * condition, no such record or grant. */
 int more_serious_exit_code(int a, int b);
 
 /* Writes to stdout, and remembers the first failure for print_flush(). */

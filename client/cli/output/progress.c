@@ -8,8 +8,8 @@
 #include "client/cli/output/terminal.h"
 
 static struct {
-    double begun; /* when the work began, from seconds_now(); 0 if there is none */
-    double drawn; /* the time of the last redraw; also updated without a terminal */
+    double begun; /* seconds_now() when the work began, or 0 before that */
+    double drawn; /* when the last redraw was due, even if stderr is no terminal */
     bool shown;   /* the line is on the screen */
 } line;
 

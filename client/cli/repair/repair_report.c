@@ -83,7 +83,7 @@ void repair_run_report(const struct repair_run *run)
                      human_count(r->records_lost, &text));
     else if (status != 0)
         report_error(status, "%s", kho_strerror(status));
-    /* Prefer the advice about a refused node: --accept-loss needs all nodes to be usable. */
+    /* If a node was refused, say how to fix that: --accept-loss works only with all nodes. */
     if (status != 0 && status != KHO_EUNAVAILABLE && run->remedy.text[0] != '\0')
         report_message("%s", run->remedy.text);
     else if (r->loss_count > 0)

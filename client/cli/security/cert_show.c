@@ -90,7 +90,8 @@ static json_t *description_json(const struct description *d)
         "fingerprint", d->fingerprint));
 }
 
-/* The functions below print, or append to `list` if that is not NULL. They return an exit code. */
+/* The show_*() functions print their results, or append them to `list` if it is not NULL. They
+ * return an exit code. */
 
 static int show_file(const char *file, json_t *list)
 {

@@ -24,7 +24,7 @@ static bool parse_service(const char *text, char ret_name[KHO_PRINCIPAL_NAME_MAX
     return true;
 }
 
-/* Parses --purpose from the command line only. A default in kho.conf is not meant for grants. */
+/* Parses --purpose. A purpose in kho.conf is ignored, because it is the client's own purpose. */
 static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_MAX + 1])
 {
     if (!args_given(args, "purpose"))
@@ -108,7 +108,7 @@ static const char *time_left_text(uint64_t until_s, struct small_text *text)
     return text->text;
 }
 
-/* Prints a note if an admin seems to give a grant or a limit to itself. */
+/* Prints a note if `service` is the admin's own name: the change does not affect the admin. */
 static void note_own_name(const struct connection *connection, const char *service)
 {
     const char *certs = target_certs(&connection->target);

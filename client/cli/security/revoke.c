@@ -1,7 +1,8 @@
 /* revoke.c: `kho cert revoke`, which adds the keys of certificates to the map's revocations.
  *
- * Each certificate is a change of its own, and one that fails does not stop the others. At the end,
- * the command names the certificates with which the same principals can still connect. */
+ * Each certificate is revoked by a separate map change, and a failure does not stop the others. At
+ * the end, the command lists other certificates with which the same principals can still
+ * connect. */
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/security/policy.h"
@@ -19,8 +20,8 @@ static void print_word(const char *word)
     fputc('\'', stderr);
 }
 
-/* Finds the unrevoked certificates of the principals whose certificates were given as arguments,
- * and prints the command that revokes them. Returns their paths as a JSON array. */
+/* The arguments name certificates. Finds other certificates of the same principals that are not yet
+ * revoked, and prints the command that revokes them. Returns their paths as a JSON array. */
 static json_t *report_remaining(const struct args *args, struct revoker *revoker)
 {
     static const char *const options[] = {"cluster", "dir", "etcd", "certs"};
