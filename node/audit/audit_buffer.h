@@ -9,7 +9,7 @@
 
 enum {
     AUDIT_BUFFER_BYTES = 1280 << 10,
-    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the most header and signature bytes in one batch */
+    AUDIT_BLOCK_OVERHEADS = 16 << 10, /* the limit on a batch's header and signature bytes */
     /* The most bytes that logging one key or range adds: a CLIENT and a KEYS or RANGE entry. */
     AUDIT_KEY_BYTES_MAX = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_RANGE_SIZE,
     AUDIT_EVENT_MAX = 2048 /* the longest text of an event; longer ones are truncated */
@@ -30,7 +30,7 @@ struct audit_buffer {
     uint16_t clients;          /* the number of CLIENT entries in the open block */
     uint16_t next_flags;       /* the flags of the next block to open */
     uint32_t entry_offset;     /* where the last entry starts */
-    uint32_t entry_end;        /* limit for extending that entry; 0 if it cannot be extended */
+    uint32_t entry_end;        /* how far that entry may grow; 0 if it cannot grow */
 };
 
 /* Returns true if entries of `bytes` in total fit, however they are divided into blocks. */

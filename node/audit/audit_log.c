@@ -21,7 +21,8 @@
 #include <stdio.h>
 
 enum {
-    /* Each write also commits the file system's journal, so a busy log should write seldom. */
+    /* The size that triggers a batch's write. It is large because every write also commits the file
+     * system's journal. */
     FLUSH_BYTES = 448 << 10,
     /* Requests leave this much of the buffer free for entries about maps, denials and notes. */
     EVENT_RESERVE_BYTES = 32 << 10,
@@ -129,7 +130,7 @@ bool audit_log_publish(struct audit_log *log, uint64_t next)
 {
     if (audit_log_next(log) >= next)
         return true;
-    /* Wait for the lowest requested sequence, as new requests could keep raising the highest. */
+    /* Await the lowest requested sequence, or new requests could delay the save forever. */
     if (log->awaited <= log->saved.next || next < log->awaited)
         log->awaited = next;
     if (!retry_failing(&log->write_retry))
@@ -312,7 +313,7 @@ bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now 
     const struct audit_batch *oldest = log->writing.len > 0 ? &log->writing : &log->buffer.batch;
     bool stalled = oldest->len > 0 && now.mono_ns >= oldest->since_ns + WINDOW_NS &&
                    !KHO_MUTATION(audit_window_ignored);
-    /* Until the state file has `running` set, a crash would look like a clean stop. */
+    /* Wait until the state file has `running` set, or a crash would look like a clean stop. */
     return log->phase == AUDIT_RUNNING && log->saved.last_file != 0 && !stalled &&
            audit_buffer_has_room(&log->buffer, keys * AUDIT_KEY_BYTES_MAX + EVENT_RESERVE_BYTES);
 }
@@ -383,8 +384,8 @@ static void map_entry_add(void *arg, const char *changes)
     audit_log_event(entries->log, AUDIT_ACTION_MAP, entries->signer, 0, text, entries->now);
 }
 
-/* Returns true if the collection was unaudited in the last map that was logged. A collection that
- * this map lacks counts as audited. */
+/* Returns true if the collection was unaudited in the last map that was logged. Returns false if
+ * that map did not have the collection. */
 static bool was_unaudited(const struct audit_log *log, uint32_t id)
 {
     struct map_collection before = {0};
@@ -498,7 +499,7 @@ static bool file_is_unnecessary(const struct audit_log *log, const struct audit_
            log->state.file_count > AUDIT_FILES_MAX / 4 * 3;
 }
 
-/* Frees an audit file. It is unlinked before the state is saved, which works on a full disk too. */
+/* Frees an audit file. It unlinks it before saving the state, so that a full disk gains space. */
 static void file_free(struct audit_log *log, uint32_t index, struct kho_now now)
 {
     struct audit_state *state = &log->state;
@@ -653,7 +654,7 @@ void audit_log_stop(struct audit_log *log, struct kho_now now)
     log->phase = AUDIT_STOPPING;
 }
 
-/* Counts the state file if it may need an old master key, even if auditing is off. */
+/* Adds 1 to old_key_files if the state file may need an old master key, even with auditing off. */
 static void encryption_stats(const struct audit_log *log, uint64_t *stats)
 {
     const struct audit_saved *saved = &log->saved;

@@ -45,7 +45,8 @@ struct audit_log {
     struct map map;
     uint8_t *map_bytes;
 
-    /* The batch being written; its signed length, next sequence to sign, and last signed hash. */
+    /* The batch that is being written, and how far signing it has got: the bytes signed so far, the
+     * sequence of the next block to sign, and the hash of the last signed block. */
     struct audit_batch writing;
     uint32_t signed_bytes;
     uint64_t signed_next;
@@ -61,11 +62,11 @@ struct audit_log {
     /* Summaries of the state file that is being written, and of the last durable one. */
     struct audit_saved {
         uint64_t next;      /* auditors may read the blocks below this sequence */
-        uint64_t last_file; /* id of the last audit file; 0 until `running` has been saved */
-        /* The master key that the state file may need, or zero. The first write sets this field at
-         * its start, because it may replace the file even if it never completes. */
+        uint64_t last_file; /* the last audit file's id; 0 until audit_state.running is durable */
+        /* The master key that the state file may need, or zero. If it is zero, a write sets it as
+         * soon as it starts, because even an incomplete write may replace the file. */
         struct kho_id key_id;
-        bool key_in_doubt; /* a write under another key has begun, so either key may be needed */
+        bool key_in_doubt; /* a write with another master key began; the file may need either key */
     } saving, saved;
     uint64_t awaited; /* an auditor waits for the blocks below this sequence */
     struct audit_retry state_retry;

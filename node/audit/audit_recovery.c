@@ -1,9 +1,9 @@
 /* audit_recovery.c: finds the newest block of the chain at startup. It changes no file.
  *
- * It reads the state file. After a crash it also syncs and reads the part of the last audit file
- * that the state file does not cover, which is all that it reads of the log. A damaged frame there
- * is a torn tail, unless a later write follows it. No auditor has seen such a frame, because
- * auditors get only what the state file covers, so its sequence may be used again.
+ * It reads the state file. After a crash it also syncs and reads the end of the last audit file,
+ * which the state file does not cover yet. A damaged frame there counts as a torn tail, unless a
+ * later write follows it. The sequence of a torn frame may be used again, because auditors get only
+ * what the state file covers, so none has seen that frame.
  *
  * If there are audit files, the shard does not start without the state file, since it could not
  * continue the chain. */
@@ -41,9 +41,9 @@ static bool found_take(struct audit_log *log, uint64_t id, uint64_t *ret_size)
     return false;
 }
 
-/* Compares the directory with the state. A listed file is missing if a crash came between freeing
- * it and saving the state. An unlisted one was being freed, or is new and still empty; it stays in
- * log->found, to be removed. The last file keeps its entry in any case. */
+/* Compares the audit files in the directory with those that the state lists. A listed file may be
+ * missing after a crash; its entry is dropped, unless it is the last one. An unlisted file was
+ * being freed, or is new and still empty. It stays in log->found, and is unlinked later. */
 static void files_match(struct audit_log *log)
 {
     struct audit_state *state = &log->state;
@@ -66,7 +66,8 @@ static void files_match(struct audit_log *log)
         }
         state->next_file = kho_max(state->next_file, stray->name.id + 1);
     }
-    log->saved.next = state->next; /* the store syncs the directory before the shard serves */
+    /* The state file counts as durable, as the store syncs the directory before it serves. */
+    log->saved.next = state->next;
     log->phase = AUDIT_SCANNING;
     log->reader.sync_first = true;
     log->search_offset = count > 0 ? state->files[state->file_count - 1].bytes : 0;
@@ -91,8 +92,9 @@ static void state_loaded(struct audit_log *log)
         files_match(log);
 }
 
-/* Adds a frame to the last file if the frame continues the chain. Blocks may be missing before a
- * frame that began a write: they were durable, so they must have been damaged since. */
+/* Adds a frame to the last file if the frame continues the chain. A gap in the sequence is accepted
+ * only before a frame with AUDIT_FRAME_FIRST. The missing blocks were durable when that frame was
+ * written, so they were damaged later and are not a torn tail. */
 static void frame_adopt(struct audit_log *log, const struct audit_frame *frame)
 {
     struct audit_state *state = &log->state;

@@ -17,7 +17,7 @@
  * audit block that records the map. Returns true if anything has changed. */
 bool audit_retention_apply_map(struct audit_state *state, const struct map_security *security,
                                uint64_t sequence, uint64_t wall_ms);
-/* Drops the auditors that left the map at least AUDIT_REMOVAL_MS ago. Returns true if any did. */
+/* Drops auditors that left the map AUDIT_REMOVAL_MS or more ago. Returns true if it dropped any. */
 bool audit_retention_expire(struct audit_state *state, uint64_t wall_ms);
 /* Records that auditor `name` has stored the blocks up to `sequence`. Ignores removed auditors. */
 void audit_retention_acknowledge(struct audit_state *state, const char *name, uint64_t sequence);

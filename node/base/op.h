@@ -56,7 +56,7 @@ enum op_owner { OP_OWNER_STORE = 1, OP_OWNER_CONN, OP_OWNER_AUDIT };
 
 enum file_kind { FILE_SEGMENT = 1, FILE_MANIFEST, FILE_MAP, FILE_AUDIT, FILE_AUDIT_STATE };
 
-/* The audit log uses the file handles below this one, and the store uses the others. */
+/* The audit log uses the file handles below this number, and the store uses the others. */
 enum { FILE_HANDLES_AUDIT = 3 };
 
 /* Identifies a file in the shard's directory. The driver builds the name: "segment-%016llx",

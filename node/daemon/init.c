@@ -64,7 +64,7 @@ static int create(const struct options *options, struct identity *ret_identity, 
     return 0;
 }
 
-/* An empty directory is not initialised, because it may be the mount point of a missing volume. */
+/* Even an empty directory is left alone, because it may be the mount point of a missing volume. */
 int init_if_requested(const struct options *options, char *error)
 {
     struct stat info;

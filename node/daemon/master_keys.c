@@ -87,7 +87,8 @@ static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *
     return found;
 }
 
-/* Adds a file's key to the survey. `found` is from file_key_id(). False means a key mismatch. */
+/* Records which master key a file needs. `found` and `id` are the results of file_key_id(). Returns
+ * false and sets survey->error if the supplied keys do not suit the file. */
 static bool survey_add(struct survey *survey, const char *file, int found, const struct kho_id *id)
 {
     const struct keyring *keyring = survey->keyring;
@@ -156,8 +157,8 @@ int master_keys_check(const struct options *options, const struct datadir *datad
 
 /* --- Reload ----------------------------------------------------------------------------------- */
 
-/* Logs a reload. If the new keys lack the key in use, that is only a warning. The next start will
- * have only the new keys, so the files must be re-encrypted with them now. */
+/* Logs a reload, and warns if the new keys lack the key in use. The reload still goes ahead: the
+ * next start will have only the new keys, so the files must be re-encrypted with them now. */
 static void reload_log(const struct keyring *old, const struct keyring *wanted)
 {
     uint32_t from = key_id_short(&old->keys[0].id), to = key_id_short(&wanted->keys[0].id);

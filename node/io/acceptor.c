@@ -24,7 +24,7 @@
 
 enum {
     HANDSHAKES_MAX = 1024,
-    SOURCE_SHARE = 64, /* at HANDSHAKES_MAX, an address with this many sockets loses its oldest */
+    SOURCE_SHARE = 64, /* if the queue is full, an address with this many sockets loses one */
     ACCEPTS_PER_STEP = 48,
     HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
     HANDSHAKE_TIMEOUT_S = 10,

@@ -327,7 +327,7 @@ static bool directory_is_empty(int parent_fd, const char *name)
 }
 
 /* Returns true if `name` is left over from an interrupted init: an empty shard directory or the
- * temporary identity file. With `remove`, it returns true only if it has also removed it. */
+ * temporary identity file. With `remove`, it also removes it, and returns false if that fails. */
 static bool is_init_leftover(int fd, const char *name, bool remove)
 {
     if (strcmp(name, IDENTITY_NAME ".new") == 0)

@@ -28,7 +28,7 @@ struct shard_dir {
     int fd;
     uint32_t alignment;           /* the alignment for direct I/O */
     bool direct;                  /* the file system supports O_DIRECT */
-    const char *file_system_name; /* the name of the file system, for log lines */
+    const char *file_system_name; /* for log lines */
     struct file_found *files;
     size_t file_count;
 };

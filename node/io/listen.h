@@ -48,7 +48,7 @@ bool listen_same_source(const struct listen_peer *a, const struct listen_peer *b
 void listen_log_refusal(struct listen_log *log, uint64_t now_ns, const struct listen_peer *peer,
                         const char *why);
 /* Sends the output of a TLS connection without blocking. Returns false if some of it remains. The
- * send buffer of a new socket always holds the node's part of a handshake. */
+ * node's part of a handshake always fits into the send buffer of a new socket. */
 bool listen_flush(int fd, struct tls *tls);
 
 #endif

@@ -58,7 +58,7 @@ struct driver {
     uint64_t propagation_deadline_ns; /* when to stop waiting for the other shards */
     uint64_t map_retry_ns; /* the earliest time to try again to adopt another shard's map */
     struct task wakeup;
-    bool unhealthy;      /* the last report to mailbox_report_health() */
+    bool unhealthy;      /* what this shard last reported with mailbox_report_health() */
     bool serving;        /* MAILBOX_SERVING has been reported */
     bool stop_requested; /* the stop command has arrived */
     bool stopping;       /* shard_stop() has been called */

@@ -95,7 +95,7 @@ struct sockets *sockets_create(struct io_engine *engine, struct shard *shard,
     if (sockets == NULL)
         return NULL;
     sockets->table = calloc(connections_max, sizeof *sockets->table);
-    /* `decrypted` is the second half of this buffer. Without TLS, its pages are never touched. */
+    /* The second half is for `decrypted`. Without TLS, the pages of that half are never used. */
     sockets->buffer = malloc((size_t)2 * BUFFER_BYTES);
     if (sockets->table == NULL || sockets->buffer == NULL) {
         free(sockets->table);
@@ -201,7 +201,7 @@ void sockets_tick(struct sockets *sockets)
 
 uint64_t sockets_deadline(const struct sockets *sockets)
 {
-    /* The wall clock can jump, so wake up at each full second to check for expiry. */
+    /* Check at each full second whether a certificate has expired, as the wall clock can jump. */
     if (sockets->expiry_s == UINT64_MAX)
         return UINT64_MAX;
     return sockets->now.mono_ns + (1000 - sockets->now.wall_ms % 1000) * (SECOND_NS / 1000);

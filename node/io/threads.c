@@ -39,7 +39,7 @@ struct worker {
     pthread_t thread;
     struct loop_options loop_options;
     _Atomic uint64_t due_ns; /* see loop_options; 0 until the loop runs */
-    uint64_t checked_due_ns; /* its value at the previous check */
+    uint64_t checked_due_ns; /* `due_ns` at the previous check */
     bool stall_logged;       /* the stall has been logged */
     clockid_t cpu_clock;     /* measures the thread's CPU time, if has_cpu_clock is set */
     bool has_cpu_clock;

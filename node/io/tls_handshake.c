@@ -136,8 +136,7 @@ static void waiting_remove(struct tls_handshaker *handshaker, struct pending *pe
     handshaker->waiting_count--;
 }
 
-/* Queues a socket. If there is no room, returns the socket to drop, which may be the new one.
- * Otherwise returns NULL. */
+/* Queues a socket. Returns NULL, or the socket to drop if there is no room (maybe the new one). */
 static struct pending *waiting_add(struct tls_handshaker *handshaker, struct pending *pending)
 {
     struct source *longest = pending->source = source_get(handshaker, &pending->peer);
@@ -171,7 +170,7 @@ static struct source *source_next(const struct tls_handshaker *handshaker)
     return next;
 }
 
-/* Returns true if the source may start a handshake, if necessary by replacing the oldest one. */
+/* Returns true if the source may start a handshake, possibly in place of the oldest running one. */
 static bool source_has_room(const struct tls_handshaker *handshaker, const struct source *source)
 {
     if (handshaker->started_count < STARTED_MAX)
@@ -230,7 +229,7 @@ static void failure_report(struct tls_handshaker *handshaker, const struct pendi
     listen_log_refusal(&handshaker->logs[cause], clock_ns(), &pending->peer, why);
 }
 
-/* Closes a socket whose handshake has started, and reports `error` unless it failed earlier. */
+/* Closes a socket whose handshake has started. Reports `error`, unless one was reported before. */
 static void started_drop(struct tls_handshaker *handshaker, struct pending *pending, int error,
                          const char *detail)
 {
@@ -312,9 +311,9 @@ static void started_receive(struct tls_handshaker *handshaker, struct pending *p
 
 /* --- The thread ------------------------------------------------------------------------------- */
 
-/* Drops the handshakes that have timed out, and starts as many as there is room for. A socket is
- * read at least once, however long it has waited. Otherwise a long queue would make all of its
- * clients start again, and none would finish. */
+/* Drops the handshakes that have timed out, and starts as many as there is room for. A socket
+ * cannot time out before it has been read once. Otherwise, with a long queue, every client would
+ * time out and reconnect, and none would ever finish. */
 static void handshakes_schedule(struct tls_handshaker *handshaker)
 {
     uint64_t now_ns = clock_ns();

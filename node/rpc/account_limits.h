@@ -67,8 +67,8 @@ static inline void account_charge(const struct accounts *accounts, struct accoun
     if (account->limited)
         account_charge_limited(accounts, account, operations, bytes, now_ns);
 }
-/* Returns true if the account is in debt, so that its work must pause. The pause is then counted,
- * and accounts->resume_ns is no later than its end. */
+/* Returns true if the account is in debt, so that its work must pause. It then adds the pause to
+ * the statistics, and lowers accounts->resume_ns to the end of the pause if that is earlier. */
 bool account_throttled(struct accounts *accounts, struct account *account, uint64_t now_ns);
 
 #endif

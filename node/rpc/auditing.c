@@ -3,10 +3,10 @@
  * An audited request waits while the log is slow, so that a crash loses at most AUDIT_WINDOW_MS of
  * entries. A frame of keys waits even if its collections turn out to be unaudited.
  *
- * It is refused with KHO_EAUDIT while the log is failing or short of space. The last eighth of the
- * space is for admins and auditors. Before the rest is used up, the principals that have used the
- * most are refused, so that one of them cannot lock out the others. Maps are never refused, because
- * a new map may be the remedy. */
+ * A request is refused with KHO_EAUDIT while the log is failing or short of space. The last eighth
+ * of the space is for admins and auditors. As the rest fills up, the principals that have used the
+ * most are refused first, so that one of them cannot lock out the others. Maps are never refused,
+ * because a new map may be the remedy. */
 #include "node/rpc/auditing.h"
 
 #include <stdio.h>
@@ -89,7 +89,7 @@ static bool is_refused(const struct audit_log *log, const struct account *accoun
         return true;
     if (KHO_MUTATION(audit_fails_open))
         return false;
-    /* Admins may use the reserved space. So may an auditor, unless its denials fill log space. */
+    /* An admin may use the reserved space. So may an auditor that has no entries charged to it. */
     if (role == KHO_ROLE_ADMIN || (role == KHO_ROLE_AUDITOR && account->audit_bytes == 0) ||
         KHO_MUTATION(audit_no_reserve))
         return space == 0;
@@ -411,7 +411,7 @@ void auditing_job_end(struct request *request)
     if (first.partition == last.partition &&
         key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)
         return;
-    /* The cursor is exclusive, but a logged range is inclusive, so subtract one from its end. */
+    /* The cursor is past the listed keys, but a logged range includes its end. Subtract one. */
     if (last.fingerprint.low-- == 0 && last.fingerprint.high-- == 0)
         last.partition--;
     bool values =

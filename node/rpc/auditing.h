@@ -50,7 +50,7 @@ static inline struct audit_key auditing_key_of(const struct access_policy *polic
                               .group = has_key ? audit_group_tag(&policy->keys, hash) : 0};
 }
 
-/* Returns the outcome for a status. If that is 0, `state` (enum wire_state) decides. */
+/* Returns the audit outcome for `status`, or for `state` (enum wire_state) if `status` is 0. */
 static inline enum audit_outcome auditing_outcome(int status, uint8_t state)
 {
     if (status == KHO_EDENIED || state == WIRE_DENIED)
@@ -76,9 +76,9 @@ static inline int auditing_frame_status(const struct conn *conn)
 uint8_t *auditing_entry_begin(struct conn *conn, uint32_t collection, enum audit_action action,
                               enum access_kind kind);
 
-/* Logs an access to a key. `policy` must have just checked its collection for `kind`. The log names
- * the purpose of the grant that allows `kind`. Call it only if auditing_wants() is true, and at
- * most once per entry of the frame. Returns where the caller must store a write's version. */
+/* Logs an access to a key, with the purpose of the grant that allows `kind`. The caller must have
+ * just called access_policy() with `policy` and `kind`, and auditing_wants() must be true. Call it
+ * at most once per entry of the frame. Returns where the caller must store a write's version. */
 static inline uint8_t *auditing_key(struct conn *conn, const struct access_policy *policy,
                                     enum audit_action action, enum access_kind kind,
                                     struct audit_key key)

@@ -18,8 +18,8 @@ enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
  * (KHO_FRAME_COPY), which may use the store capacity that user writes must leave free. In a
  * secured cluster, only those of an admin may. */
 bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair);
-/* Returns true if this step has time for an attested request or a relayed map. Otherwise the
- * connection waits for its turn in a later step. */
+/* Returns true if this step may still check signatures, for an attested request or a relayed map.
+ * Otherwise the connection waits for its turn in a later step. */
 bool backpressure_check_signatures(struct conn *conn);
 /* Returns true if the connection is within its limits and the buffer budget has memory for the
  * response. Otherwise the connection waits. */

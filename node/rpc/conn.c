@@ -387,7 +387,8 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     if (conn->unsent_bytes == 0)
         conn->last_progress_ns = shared->now.mono_ns;
     conn->unsent_bytes += header.length;
-    /* Listings count against the rate limit per entry sent. Other entries counted on arrival. */
+    /* A listing's entries are charged to the rate limit as they are sent. The entries of other
+     * requests were charged when they arrived. */
     bool listing = header.type == WIRE_LIST || header.type == WIRE_CHANGES ||
                    header.type == WIRE_STREAM || header.type == WIRE_DIGEST;
     conn_charge(conn, listing ? header.count : 0, header.length);
@@ -586,8 +587,8 @@ static void conn_close_stalled(struct conn *conn, bool large_memory_awaited)
     /* Memory is low if the budget cannot hold one more user frame of the largest size. Stalled
      * connections then block the others. */
     bool low_memory = !buffers_available(&conn->shared->budget, RESPONSE_BUFFER_LARGE, false);
-    /* Memory is also low if a large value must wait although no other large value is using memory,
-     * because other buffers must then be filling the budget. */
+    /* Memory is also low if a large value must wait while no other one is being received, because
+     * other buffers must then be filling the budget. */
     low_memory = low_memory || (large_memory_awaited && conn->shared->budget.large_used == 0);
     const char *reason = conn_stall_reason(conn);
     uint64_t timeout_ns =

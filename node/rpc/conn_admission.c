@@ -29,7 +29,8 @@ static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
 
 /* How long a connection must have waited for memory before others are closed for it. */
 static const uint64_t RECLAIM_AFTER_NS = SECOND_NS;
-/* Connections are closed only if (largest user's memory / 2) >= waiting user's memory + this. */
+/* A principal loses connections only if it uses at least twice (this + the memory of the principal
+ * that waits). */
 enum { RECLAIM_MIN_BYTES = 1 << 20 };
 
 /* One search for a connection to evict examines at most this many connections. */
@@ -74,7 +75,8 @@ static void evict(struct server *server, struct conn *conn)
     log_limit(server);
 }
 
-/* Returns true if `conn` may be evicted to admit `claimant`. NULL skips the fairness check. */
+/* Returns true if `conn` may be evicted to admit a connection of `claimant`. If `claimant` is NULL,
+ * it does not matter which principal has more connections. */
 static bool may_evict(const struct conn *conn, const struct account *claimant, uint64_t now_ns)
 {
     if (claimant != NULL && conn->account != claimant &&
@@ -102,7 +104,7 @@ static bool evict_idle(struct server *server, const struct account *claimant)
 }
 
 /* Evicts a connection, preferably an idle one, of the non-admin principal with the most
- * connections, if more than `claimed` of them then remain. Returns true if it evicted one. */
+ * connections. That principal must keep more than `claimed`. Returns true if it evicted one. */
 static bool evict_from_largest(struct server *server, uint32_t claimed)
 {
     struct conn *victim = NULL;
@@ -186,7 +188,7 @@ bool admission_reclaim_memory(struct server *server, const struct account *claim
     const struct account *largest = largest_memory_user(&server->shared);
     if (largest == NULL || largest->memory_bytes / 2 < claimant->memory_bytes + RECLAIM_MIN_BYTES)
         return false;
-    /* Close that principal's connections of at least average size, to free 1/4 of its memory. */
+    /* Free 1/4 of that principal's memory by closing its connections of at least average size. */
     uint64_t freed = 0, average = largest->memory_bytes / largest->references;
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);

@@ -82,7 +82,7 @@ struct quota_shares {
 struct auditing {
     struct audit_log *log; /* NULL if the node has no certificate */
     bool refusing;         /* the current frame's keys in audited collections must be refused */
-    bool key_refused;      /* at least one key of the current frame was refused for that reason */
+    bool key_refused;      /* a key of the current frame was refused because of `refusing` */
     uint64_t refusals;
     uint64_t entry;            /* collection, action and access kind of the open KEYS entry, or 0 */
     struct request *job;       /* the audited listing that is running, or NULL */

@@ -23,7 +23,7 @@ struct request {
     int32_t error;          /* the error for the whole request, or 0 */
     uint32_t pending_count; /* entries (READ) or changes (admin requests) that are still pending */
     uint32_t reads_in_flight;
-    uint32_t slots_held; /* slots held: reads in flight, and results not yet written */
+    uint32_t slots_held; /* read slots: reads in flight, and results not yet written */
     uint8_t *body;       /* the request body, a large value being assembled, or a response */
     uint32_t body_len;
     uint32_t body_size; /* the allocated size of `body` */

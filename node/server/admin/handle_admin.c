@@ -259,7 +259,8 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
     if (len < WIRE_MAP_PUSH_HEADER || body[16] > KHO_PUSH_RELAY ||
         memcmp(body + 17, reserved, 7) != 0)
         return FRAME_MALFORMED;
-    /* Any client may relay a map. A check takes milliseconds, so allow only one relay per step. */
+    /* Any client may relay a map, and checking its signature takes milliseconds. Each step
+     * therefore handles at most one map from a restricted client. */
     bool takes_turn = access_restricted(conn) && !KHO_MUTATION(relays_unbounded);
     if (takes_turn && !backpressure_check_signatures(conn))
         return FRAME_WAIT;

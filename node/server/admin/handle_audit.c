@@ -8,8 +8,8 @@
  * one request in flight.
  *
  * If the disk fails, the response's `next` still counts the blocks that could not be written, so
- * that the auditor knows that its copy is incomplete. An unreadable block ends the response too. It
- * is an error only if it is the first. */
+ * that the auditor knows that its copy is incomplete. An unreadable block ends the response, which
+ * has an error only if no block precedes the unreadable one. */
 #include "node/server/admin/handle_audit.h"
 
 #include "node/audit/audit_log.h"
@@ -50,8 +50,8 @@ enum frame_result handle_audit(struct conn *conn, const struct wire_header *head
     return FRAME_DONE;
 }
 
-/* Appends a block to the response; an empty block only opens the frame. request->after and
- * request->mark are the response's `oldest` and `next`. Returns false if the connection is
+/* Appends a block to the response; an empty block only opens the frame. The response's header gets
+ * `oldest` from request->after, and `next` from request->mark. Returns false if the connection is
  * closing. */
 static bool audit_write(struct request *request, struct crypto_bytes block)
 {

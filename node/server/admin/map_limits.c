@@ -71,8 +71,9 @@ static const char *collections_refusal(const struct map *current, const struct m
     return NULL;
 }
 
-/* Refuses a map that drops a collection under a legal hold. A map that skips epochs passes unless
- * it is a proposal, because one of the skipped maps may have lifted the hold. */
+/* Refuses a map that drops a collection which is under a legal hold. If `next` skips epochs, one of
+ * the skipped maps may have lifted the hold, so `next` is then checked only if it is
+ * MAP_PROPOSED. */
 static const char *legal_hold_refusal(const struct map *current, const struct map *next,
                                       enum map_trust trust)
 {

@@ -179,7 +179,7 @@ int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof)
 {
     struct attestation_subject subject;
-    /* A copy could revive a record that a later ballot has replaced (R8.8). */
+    /* Refuse a copy, because it could revive a record that a later ballot has replaced (R8.8). */
     if (copy && !KHO_MUTATION(attested_copy))
         return KHO_EDENIED;
     int status = subject_of(conn, record, &subject);

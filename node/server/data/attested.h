@@ -30,8 +30,8 @@ int attested_check_write(struct conn *conn, const struct access_policy *policy,
  * KHO_EINCARNATION or KHO_ENODENAME. */
 int attested_check_signer(const struct server *server);
 
-/* These add and check the attestation of a CLOCK statement, and charge for it. They fail like the
- * functions above, and do nothing unless the map is signed. */
+/* These add and check the attestation of a CLOCK statement, and charge for it. They fail like
+ * attested_sign_record() and attested_check_prepare(), and do nothing unless the map is signed. */
 int attested_sign_clocks(struct conn *conn, uint8_t statement[WIRE_CLOCK_STATEMENT]);
 int attested_check_clocks(struct conn *conn, const uint8_t statement[WIRE_CLOCK_STATEMENT]);
 

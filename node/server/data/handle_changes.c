@@ -22,8 +22,8 @@ enum { CHANGES_BATCHES_MAX = 1 << 16 };
 /* A margin for the difference between this node's clock and a client's estimate of the time. */
 enum { CHANGES_LEAD_MARGIN_MS = 1000 };
 
-/* Returns the highest fence that a client may set. If the logical clock (R15) is only slightly
- * ahead, writers use the wall clock. The fence then uses it too, so as not to refuse them. */
+/* Returns the highest fence that a client may set. While the logical clock (R15) is only slightly
+ * ahead, writers use the wall clock. So must this limit, or a fence would refuse their writes. */
 static uint64_t changes_fence_limit(const struct store *store, struct kho_now now)
 {
     uint64_t time_ms = store_clock(store, LOGICAL_VERSION, now);
@@ -123,8 +123,8 @@ static void changes_write(struct request *request, const struct wire_list_entry 
     request->tally.entries += count;
 }
 
-/* Lists one batch of the partition at the cursor. Returns true if the partition has more, and has
- * then advanced the cursor's fingerprint. */
+/* Lists one batch of changes from the partition at the cursor. If the partition has more, it
+ * advances the cursor's fingerprint and returns true. */
 static bool changes_list_batch(struct server *server, struct request *request)
 {
     struct wire_list_request *cursor = &request->query;

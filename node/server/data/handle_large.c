@@ -195,9 +195,9 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
                               const uint8_t *body, uint32_t len)
 {
     struct request *request = large_find(conn, header->request);
-    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. The rate
-     * limit applies only to such frames, because pausing an accepted value would hold its
-     * memory. */
+    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. Only
+     * these ignored frames wait for the rate limit. An accepted value must not wait, because it
+     * occupies memory until it is complete. */
     if (request == NULL && !KHO_MUTATION(data_unlimited) && conn_throttled(conn))
         return backpressure_wait(conn, CONN_WAIT_RATE);
     if (request == NULL)

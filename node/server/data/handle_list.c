@@ -198,7 +198,7 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
     struct server *server = server_of(request->conn);
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
     bool wanted = request->query.mode != 0 && readable && entry->record_len <= KHO_LIST_RECORD_MAX;
-    /* Also evict cached records that are too large to list, because the client READs them next. */
+    /* Evict the record from the cache even if it is too large to list: the client READs it next. */
     if (request->query.mode == KHO_LIST_FROM_DISK)
         store_evict(server->store, request->query.collection, entry, server->disk_listing_ns);
     if (!wanted && queue_empty(&request->queued_slots)) {
@@ -278,7 +278,7 @@ static bool list_write_cached(struct request *request)
     for (uint32_t remaining = done; remaining != 0; remaining &= remaining - 1)
         store_read_end(server->store, &reads[__builtin_ctz(remaining)]);
     request->query = cursor;
-    /* Rewind the cursor, so that it reveals no entry that is neither sent nor audited (R13). */
+    /* Move the cursor back, so that it does not reveal an unsent and unaudited entry (R13). */
     if (written > 0 && written < count) {
         list_cursor_after(&entries[written - 1], &request->query.partition_from,
                           &request->query.fingerprint);

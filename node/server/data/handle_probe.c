@@ -8,14 +8,15 @@
 
 #include "node/rpc/auditing.h"
 
-/* Overrides the store's result if the collection is unknown, access is denied, or this node is not
- * a replica of the partition. It then writes the key to the audit log. */
+/* Overrides `response` if the collection is unknown, access is denied, or this node is not a
+ * replica of the partition. In an audited collection, it also logs the access to the key. */
 static void probe_check(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)
 {
     enum audit_action action = kind == ACCESS_HEADER ? AUDIT_ACTION_PROBE : AUDIT_ACTION_PREPARE;
-    /* No key has a hash of zero, so such a PROBE only tells whether this replica can vote. */
+    /* No real key has a hash of zero. A PROBE with that hash asks only whether this replica can
+     * vote, so it needs only ACCESS_OBSERVE. */
     if (query->hash.high == 0 && query->hash.low == 0 && kind == ACCESS_HEADER)
         kind = ACCESS_OBSERVE;
     int status = access_policy(conn, policy, query->collection, kind);

@@ -191,7 +191,7 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     uint64_t mark = prepare_entries(conn, header, body, responses);
-    request->tally = server->metrics.frame; /* the key lookups counted their errors there */
+    request->tally = server->metrics.frame; /* copy the errors that prepare_entries() counted */
     uint32_t bytes = header->count * prepare_response_size(request);
     int status = auditing_frame_status(conn);
     if (status == 0)

@@ -109,7 +109,7 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
         size_t value = response->record_len - header;
         if (value > 0)
             memcpy(to + offset + header, record->value, value);
-        /* Hide the content hash, with which the client could confirm a guess of the value. */
+        /* Without the right to read, the content hash is hidden: it could confirm a guess. */
         else if (!access_permits(conn, record->collection, ACCESS_READ) &&
                  !KHO_MUTATION(erase_sees_hash))
             memset(to + offset + RECORD_HASH_OFFSET, 0, sizeof record->hash);

@@ -23,7 +23,7 @@ enum { STREAM_UNITS = 1024 };
 static const uint64_t STREAM_TURN_NS = 2ull * 1000 * 1000 * 1000;
 
 /* Restricts `wanted` to the data of which this node is a replica, because the node may still have
- * old data of other partitions. wanted[p] selects the collections that have more than that many
+ * old data of other partitions. Partition p is read for the collections with more than wanted[p]
  * replicas (see STREAM in wire.h). `replica_index` is the node's position among the partition's
  * replicas, from 0, so the node holds only the collections with more than `replica_index` replicas.
  *

@@ -66,10 +66,9 @@ static int write_decode(struct server *server, const struct wire_header *header,
 }
 
 /* Checks a put or delete in a collection under a legal hold: it must not replace a live record. A
- * read may have to write an existing value again under a new version. Such a rewrite has an origin
- * below its version, but a client can forge that. So it is exempt only if the client is
- * unrestricted, and could bypass the hold anyway. Other clients' rewrites use attestations
- * instead. */
+ * rewrite of the same value is harmless, but a client can make any write look like a rewrite.
+ * Rewrites are therefore exempt only for an unrestricted client, which could bypass the hold
+ * anyway. A restricted client must send its rewrites with attestations. */
 static int check_legal_hold(struct conn *conn, const struct store_entry *entry)
 {
     const struct record *record = &entry->record;

@@ -12,7 +12,7 @@
  * add a key to the index. */
 #include "node/server/data/quota.h"
 
-/* A rewrite of an existing value is accepted until usage reaches 2 * max(shard's quota, this). */
+/* Rewrites may continue up to twice the shard's quota. A smaller quota counts as this size. */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
 /* However small its quota is, a collection may have this many bytes of tombstones per shard. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };

@@ -2,7 +2,7 @@
  * proto/erasure.h has the formats.
  *
  * PROGRESS is answered at once. For a BOUNDARY, the keys are checked when the request arrives, and
- * the statement has the generation of that moment. The request then waits in
+ * the statement has the erasure generation of that moment. The request then waits in
  * server->awaiting_boundary until the store has made the boundary durable.
  *
  * Nothing is signed if this shard may lack a key's tombstone, if the collection is under a legal
@@ -29,8 +29,9 @@ static struct erase *erase_of(const struct request *request)
     return (struct erase *)(void *)request->body;
 }
 
-/* Returns 0 if this shard can never again store an older version of any of the keys. It audits the
- * checked keys. A collection that the map lacks has been dropped, so its keys count as deleted. */
+/* Returns 0 if this shard can never again store a version older than a key's tombstone, for all
+ * `keys`. It logs the checked keys in the audit log. If the map lacks the collection, the
+ * collection has been dropped, so its keys count as deleted. */
 static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
 {
     struct server *server = server_of(conn);
@@ -101,8 +102,8 @@ static void erase_finish(struct request *request, int status)
     request_end(request);
 }
 
-/* Writes a request that starts or schedules a segment rewrite to the audit log, even for an
- * unaudited collection. Returns 0 or KHO_EAUDIT. */
+/* Adds an audit event if the request starts or schedules a segment rewrite, even if its collection
+ * is unaudited. Returns 0 or KHO_EAUDIT. */
 static int log_request(const struct request *request, const struct erasure_request *asked)
 {
     struct server *server = server_of(request->conn);
