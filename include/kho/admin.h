@@ -152,7 +152,7 @@ enum kho_request_result {
 /* The requests of one kind that a node has finished since it started. */
 struct kho_operation_stats {
     const char *name; /* static: "write", "read", "probe", "list", "stream" or "admin" */
-    uint64_t requests[KHO_REQUEST_RESULTS]; /* counts, by the worst result in each request */
+    uint64_t requests[KHO_REQUEST_RESULTS]; /* each request counts under its worst result */
     uint64_t entries;                       /* the records or keys in those requests */
     struct kho_latency latency;             /* from receiving a request to its last response */
 };
@@ -200,7 +200,7 @@ enum kho_verdict {
 
 /* What one node contributes to the cluster's availability. */
 struct kho_node_health {
-    int can_read;  /* 1 if it counts for read quorums and has values in all its partitions */
+    int can_read;  /* 1 if the node can vote and supply values in all its partitions */
     int can_write; /* 1 if the node acknowledges new records in all its partitions */
     /* 1 if every partition of this node can be read and written, both now and without the node. For
      * a node that is already down, it is 1 unless one of its partitions is unavailable. */
@@ -208,11 +208,11 @@ struct kho_node_health {
     uint32_t partitions; /* partitions of which the node is a replica, in either placement */
 };
 
-/* The counts of partitions apply the quorum rules (R2 to R5) to what each shard has reported. A
+/* The cluster's health, computed from the shards' reports by the quorum rules (R2 to R5). A
  * partition is readable if a get of an existing record succeeds, and writable if a put of a new key
- * does. This must hold for every collection, and for a new one with the cluster's number of
- * replicas. A partition is also unreadable if every replica that could supply its values is
- * damaged, because some of its records may then have no intact copy. */
+ * does. That must be true for every collection, and for a future one with the default replica
+ * count. A partition is also unreadable if every replica that could supply its values is damaged,
+ * because some of its records may then have no intact copy. */
 struct kho_health_report {
     enum kho_verdict verdict;
     uint64_t epoch;
@@ -234,9 +234,9 @@ struct kho_health_report {
     uint32_t partitions_lost_if_stopped;
     /* Partitions that would have only one intact copy if the nodes in options.stopping stopped. */
     uint32_t partitions_single_if_stopped;
-    /* Partitions that have a quorum, but are unreadable because no replica is undamaged. */
+    /* Partitions that have a quorum, but are unreadable because they lack an intact replica. */
     uint32_t partitions_damaged;
-    /* The partitions in `partitions_short` with the worst `copies_min` and `copies_wanted`. */
+    /* Partitions that should have `copies_wanted` working replicas, but have only `copies_min`. */
     uint32_t partitions_worst;
     size_t node_count;
     const struct kho_node_status *nodes;       /* as kho_status reports them */
@@ -304,7 +304,7 @@ struct kho_replica_check {
     char node[33];
     int status;       /* 0 if all records were checked, or the reason why they were not */
     uint64_t records; /* records that were checked, including tombstones and corrupt ones */
-    uint64_t bytes;   /* their uncompressed size, without those that are damaged */
+    uint64_t bytes;   /* the uncompressed size of the checked records, except damaged ones */
     /* Records that the node cannot read. It has set a damage marker; kho_repair restores them. */
     uint64_t records_damaged;
     /* Records that the node considers intact, but that do not match their content hashes or keys.
@@ -323,7 +323,7 @@ typedef void (*kho_verify_deep_cb)(struct kho *client, int status,
 struct kho_verify_deep_options {
     size_t struct_size;
     const char *collection; /* NULL for all collections */
-    /* The maximum rate over all nodes. 0 selects 64 MiB per second; see also KHO_RATE_UNLIMITED. */
+    /* The maximum total read rate. 0 selects 64 MiB per second; see also KHO_RATE_UNLIMITED. */
     uint64_t bytes_per_second;
 };
 /* Reads every live record from the disk of every replica. The nodes check the blocks' checksums,
@@ -381,7 +381,7 @@ struct kho_loss {
     unsigned replicas;
     unsigned replicas_damaged;
     uint64_t records; /* records that are still known and will be kept */
-    /* Records that are not in `records`, because no replica can supply their newest value. */
+    /* Records whose newest value no replica can supply. `records` does not count them. */
     uint64_t records_lost;
     /* The oldest and newest version among the lost records. */
     struct kho_version lost_first, lost_last;
@@ -404,7 +404,7 @@ struct kho_repair_result {
     uint64_t nodes_unreached;
     uint64_t epoch;
     uint32_t partitions_rebalancing; /* partitions that are still rebalancing */
-    uint32_t partitions_rebalanced;  /* those among them whose new replicas have all records */
+    uint32_t partitions_rebalanced;  /* rebalancing partitions that are fully copied */
     uint64_t rebalances_finished;    /* rebalancing rounds that this repair completed */
     /* Set in the final result: the partitions that had too few intact replicas to be repaired. The
      * array is valid during the callback. */
@@ -574,7 +574,7 @@ enum kho_node_verb {
     KHO_NODE_REMOVE,        /* remove `name`, which holds no partitions, from the map */
     KHO_NODE_SET,           /* set the `weight` and `zone` of `name` */
     KHO_NODE_SET_AUTHORITY, /* make `name` the map authority */
-    KHO_NODE_REBALANCE,     /* change no node; only begin the next round */
+    KHO_NODE_REBALANCE,     /* begin the next rebalancing round, and change no node */
     /* Set the `address` of `name`, and readmit it if its data directory is new. */
     KHO_NODE_SET_ADDRESS
 };
@@ -604,10 +604,10 @@ struct kho_node_change {
     uint8_t erased[16];
 };
 struct kho_node_change_result {
-    uint64_t epoch;           /* the epoch of the committed map, or of the current one */
+    uint64_t epoch;           /* the epoch of the client's map when the call ended */
     uint32_t partitions;      /* partitions whose replica sets change in this round */
     uint32_t partitions_left; /* partitions whose replica sets change in later rounds */
-    uint64_t replicas;        /* new replicas to populate, over all rounds */
+    uint64_t replicas;        /* new replicas to fill, in this and all later rounds */
     /* With `plan`: partitions with a current replica that is unreachable. */
     uint64_t partitions_at_risk;
     uint64_t records, bytes; /* with `plan`: the uncompressed data that the new replicas need */
@@ -666,18 +666,18 @@ KHO_API void kho_map_lost_directory(const struct kho_map *map, uint32_t index,
                                     struct kho_lost_directory *ret_lost);
 
 enum kho_security_action {
-    /* Records the keys of the connected nodes, and signs the map with this client's certificate. */
+    /* Adds the connected nodes' key ids to the map, and signs it with this client's key. */
     KHO_SECURITY_SIGN = 1,
     KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end time */
     KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; an empty purpose matches every purpose */
     KHO_SECURITY_LIMIT,        /* sets `limit`; removes it if both of its rates are 0 */
     KHO_SECURITY_REVOKE,       /* adds `revocation` */
-    /* Signs the map again if one of these holds: the signer's certificate is invalid; it is in the
-     * last third of its life and expires before this client's; this client's certificate has been
-     * renewed; or the map is dated over a day ahead. Otherwise, or if the map is unsigned, the call
-     * sends nothing and ends with -EALREADY. */
+    /* Signs the map again if one of these holds: the signer's certificate is invalid; that
+     * certificate is in the last third of its validity and expires before this client's; this
+     * client's certificate has been renewed; or the map is dated over a day ahead. Otherwise, or if
+     * the map is unsigned, the call sends nothing and ends with -EALREADY. */
     KHO_SECURITY_RENEW,
-    /* Lists `auditor`, so that the nodes keep their audit logs until it has collected them. */
+    /* Adds `auditor` to the map. Nodes then keep their audit logs until it has collected them. */
     KHO_SECURITY_ADD_AUDITOR,
     KHO_SECURITY_REMOVE_AUDITOR,
     /* Declares that the lost data directory `incarnation` has been destroyed, and removes its
@@ -690,9 +690,9 @@ struct kho_security_change {
     struct kho_grant grant;
     struct kho_limit limit;
     struct kho_revocation revocation;
-    /* If the certificate that signed the current map has expired, the map could be forged, so a
-     * majority of the nodes must hold it. With `force` 1, KHO_SECURITY_SIGN skips that check.
-     * `force` must be 0 for the other actions. */
+    /* If the certificate that signed the current map has expired, that map could be forged. A
+     * change therefore requires that a majority of the nodes holds that map. With `force` 1,
+     * KHO_SECURITY_SIGN skips that check. `force` must be 0 for the other actions. */
     int force;
     int reserved;                             /* must be 0 */
     char auditor[KHO_PRINCIPAL_NAME_MAX + 1]; /* the name in an auditor's certificate */
@@ -716,13 +716,14 @@ struct kho_security_change {
 KHO_API int kho_security_change(struct kho *client, const struct kho_security_change *change,
                                 uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* A party whose certificate is in use, summed over all nodes that respond. */
+/* A party whose certificate is in use. Its counters are totals over all nodes that respond. */
 struct kho_principal {
     enum kho_role role; /* one entry with KHO_ROLE_NONE covers all plaintext connections */
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     int is_signer; /* 1 if this entry describes the certificate that signed the client's map */
-    /* The validity of its certificate, in seconds since 1970. If it uses several, this is the one
-     * that expires first. A CA that expires earlier shortens the period. */
+    /* The validity of its certificate, in seconds since 1970. If the party uses several
+     * certificates, this describes the one that expires first. A CA that expires earlier shortens
+     * the period. */
     uint64_t not_before_s, not_after_s;
     uint64_t connections;
     uint64_t denials;
@@ -771,7 +772,7 @@ KHO_API int kho_set_authority(struct kho *client, const struct kho_set_authority
 /* The reason why rebalancing is blocked. The fields named here are those of struct
  * kho_rebalance_status. */
 enum kho_rebalance_cause {
-    KHO_REBALANCE_NOT_BLOCKED = 0, /* Nothing blocks it. It only needs a running repair. */
+    KHO_REBALANCE_NOT_BLOCKED = 0, /* rebalancing only needs a repair to run */
     /* `node` does not respond, and fewer than a quorum of the old replicas remain. */
     KHO_REBALANCE_SOURCE_UNREACHABLE,
     /* `node` has a damage marker in the partition. kho_repair clears it. */
@@ -792,9 +793,9 @@ struct kho_rebalance_status {
     uint64_t records, bytes;
     uint64_t records_left, bytes_left;
     enum kho_rebalance_cause cause;
-    /* Where `cause` applies. If nothing is blocked, these describe the first new replica that lacks
-     * records; if it makes no progress, kho_status shows why. `node` is NULL if no replica lacks
-     * records. */
+    /* The partition, node and record to which `cause` refers. If nothing is blocked, they describe
+     * the first new replica that lacks records; if it makes no progress, kho_status shows why.
+     * `node` is NULL if no replica lacks records. */
     uint32_t partition;
     const char *node, *collection; /* valid during the callback */
     struct kho_version version;
@@ -842,7 +843,8 @@ KHO_API int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_m
                                 char *ret_message, size_t message_size);
 /* Computes the share of all records, from 0 to 1, that each of `count` nodes holds once the cluster
  * is balanced. Only a node's zone, weight and state matter, and the nodes need not be those of a
- * map. Returns 0, -EINVAL if `replicas` is invalid or fewer nodes accept records, or -ENOMEM. */
+ * map. Returns 0, -ENOMEM, or -EINVAL if `replicas` is invalid or exceeds the number of nodes that
+ * accept records. */
 KHO_API int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned replicas,
                             double *ret_shares);
 

@@ -27,7 +27,7 @@ struct kho_audit_request {
 
 struct kho_audit_result {
     uint64_t oldest; /* the sequence of the first block that the shard still has */
-    uint64_t next;   /* the sequence after its last block, even if a disk fault delays that block */
+    uint64_t next; /* 1 + the sequence of the shard's last block, even if that is not on disk yet */
     /* `count` whole blocks, one after the other, with `len` bytes in all. That is at most about
      * 4 MiB, so ask again if the last block is not the one before `next`. */
     const uint8_t *blocks;

@@ -28,7 +28,7 @@ KHO_API int kho_blocking_open(const struct kho_options *options, struct kho_bloc
  * client may be in flight or follow. NULL is allowed. */
 KHO_API void kho_blocking_close(struct kho_blocking *client);
 
-/* Explains the calling thread's latest blocking call, including kho_blocking_open, if it failed.
+/* Returns why the calling thread's latest blocking call, which may be kho_blocking_open, failed.
  * The text names the nodes or the option that caused the failure, and is empty if there is nothing
  * to add to kho_strerror. It is valid until the thread's next blocking call. */
 KHO_API const char *kho_blocking_detail(void);
@@ -73,7 +73,7 @@ KHO_API int kho_blocking_list_group(struct kho_blocking *client, const char *col
 
 struct kho_blocking_scan;
 
-/* Works like kho_scan_open. Close the scan with kho_blocking_scan_close before its client. */
+/* Works like kho_scan_open. Call kho_blocking_scan_close before you close the client. */
 KHO_API int kho_blocking_scan_open(struct kho_blocking *client, const char *collection,
                                    size_t memory_max, struct kho_blocking_scan **ret_scan);
 /* Fetches the next page, sets ret->records and ret->done, and returns like kho_blocking_list. After
@@ -86,8 +86,7 @@ KHO_API void kho_blocking_scan_close(struct kho_blocking_scan *scan);
 
 struct kho_blocking_feed;
 
-/* Works like kho_feed_open (feed.h). Close the feed with kho_blocking_feed_close before its
- * client. */
+/* Works like kho_feed_open (feed.h). Call kho_blocking_feed_close before you close the client. */
 KHO_API int kho_blocking_feed_open(struct kho_blocking *client, const char *collection,
                                    const struct kho_feed_cursor *from,
                                    struct kho_blocking_feed **ret_feed);

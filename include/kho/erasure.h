@@ -49,11 +49,11 @@ enum kho_receipt_state {
     KHO_RECEIPT_COMPLETE = 2    /* no file of any node holds an erased value */
 };
 
-/* What a receipt still needs from a node. It is the highest value among the node's shards. */
+/* What a receipt still needs from a node. If its shards differ, the highest value applies. */
 enum kho_erasure_wait {
     KHO_WAIT_NOTHING = 0,
     KHO_WAIT_REWRITE = 1,   /* the node has not finished its rewrite, which starts at `due_ms` */
-    KHO_WAIT_STATEMENT = 2, /* a statement is missing or outdated; `cause` is 0 or says why */
+    KHO_WAIT_STATEMENT = 2, /* a statement is missing or outdated; `cause` may give the reason */
     KHO_WAIT_DELETION = 3,  /* the node may lack a tombstone, until a repair has run */
     KHO_WAIT_UNREACHABLE = 4,
     KHO_WAIT_LOST_DIRECTORY = 5 /* an admin must declare a former data directory destroyed */
@@ -63,7 +63,7 @@ struct kho_receipt_node {
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
     uint8_t incarnation[16];
     enum kho_erasure_wait wait;
-    int cause;        /* the error of the latest request, or 0; no signature covers it */
+    int cause;        /* the error of the latest request to the node, or 0; it is not signed */
     uint64_t due_ms;  /* for KHO_WAIT_REWRITE, in milliseconds since 1970; it may have passed */
     uint64_t time_ms; /* when the node signed its latest statement, or 0 */
     uint64_t reserved[2];
@@ -75,7 +75,7 @@ struct kho_receipt_key {
     /* The version of the key's tombstone. All lower versions are erased. It is zero for a group. */
     struct kho_version version;
     /* 1 if the key has no tombstone, because its record is newer than the erasure and was kept.
-     * `version` is then just below that record's. */
+     * `version` is then just below the version of that record. */
     int superseded;
     /* 1 if the key was deleted only on the condition that its record was older than the erasure.
      * `version` may then exceed the versions of records that were written after the erasure, for
@@ -109,9 +109,9 @@ struct kho_receipt {
     size_t group_count;
     uint16_t part, parts;
     uint64_t epoch;     /* the epoch of the cluster map in the receipt */
-    const char *signer; /* the admin who has signed that map; empty if it is unverified */
-    /* The nodes of that map, and then its lost data directories. There are none if the receipt is
-     * unverified. */
+    const char *signer; /* the admin who signed the receipt's map; empty in an unverified receipt */
+    /* The nodes of the receipt's map, and then its lost data directories. There are none if the
+     * receipt is unverified. */
     const struct kho_receipt_node *nodes;
     size_t node_count;
 };
@@ -166,10 +166,10 @@ KHO_API int kho_receipt_read(const void *bytes, size_t len, const char *ca_file,
 /* Frees a receipt from kho_receipt_read. NULL is allowed. */
 KHO_API void kho_receipt_free(struct kho_receipt *receipt);
 
-/* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. That is a
- * lower version of one of its keys, or a record of one of its groups from before `time_ms`. Pass
- * the version zero if it is unknown. A receipt without groups may also match later writes of a key
- * that has `conditional` set. */
+/* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. A receipt
+ * erases the versions of its keys that are below their tombstones, and the records of its groups
+ * from before `time_ms`. Pass the version zero if it is unknown. A receipt without groups may also
+ * match later writes of a key that has `conditional` set. */
 KHO_API int kho_receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
                                struct kho_version version);
 

@@ -31,7 +31,8 @@ enum kho_error_class {
     KHO_CLASS_UNAVAILABLE = 5,
     /* The write may be stored. Retry it with its token, and never repeat it as a new write. */
     KHO_CLASS_IN_DOUBT = 6,
-    /* Later writes hide whether the write was applied. Read the record and decide by its value. */
+    /* Later writes make it impossible to tell whether this write was applied. Read the record, and
+     * decide from its value. */
     KHO_CLASS_UNDECIDABLE = 7,
     /* The program has cancelled the call or closed the client. Stop the work. */
     KHO_CLASS_CANCELED = 8,

@@ -28,11 +28,11 @@ struct kho_feed_cursor {
 
 enum kho_feed_start {
     KHO_FEED_FROM_START = 0, /* all records, and then the changes */
-    KHO_FEED_FROM_NOW = 1    /* the writes that begin after the first page, and some just before */
+    KHO_FEED_FROM_NOW = 1    /* all writes that begin after the first page, and some earlier ones */
 };
 
-/* Makes the first cursor of a consumer. The collection is divided into `parts` (1 to 1,024) without
- * overlap, and the consumer follows number `part`, counted from 0. Returns 0 or -EINVAL. */
+/* Makes a consumer's first cursor. The collection is divided into `parts` disjoint parts (1 to
+ * 1,024). The consumer reads the one with the index `part`, from 0. Returns 0 or -EINVAL. */
 KHO_API int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
                                  struct kho_feed_cursor *ret_cursor);
 /* Returns the time, in milliseconds since 1970 by the nodes' clocks, up to which everything has

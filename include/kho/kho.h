@@ -74,10 +74,10 @@ enum kho_outcome {
  * condition. It may complete the first attempt, but never applies the write twice. It reports that
  * the write was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or
  * KHO_EUNDECIDABLE if it stays permanently in doubt. Retry promptly, because the outcome cannot be
- * found after two later writes of the key. A single write that could not read the previous record,
- * a purge of tombstones or an accepted loss of data can have the same effect. A token identifies
- * its collection only by name, so do not use it after that name has passed to another
- * collection. */
+ * found after two later writes of the key. The outcome can also be hidden by a purge of tombstones,
+ * by an accepted loss of data, or by one later write that could not read the record that it
+ * replaced. A token identifies its collection only by name, so do not use it after that name has
+ * passed to another collection. */
 struct kho_token {
     uint8_t bytes[64];
 };
@@ -89,9 +89,9 @@ enum kho_condition {
     KHO_ALWAYS = 0,
     KHO_IF_VERSION = 1, /* the key has a record whose version equals the item's */
     KHO_IF_ABSENT = 2,  /* the key has no record; this is true again after a delete */
-    /* For copying another collection. The record, or its deletion, keeps the item's version, and is
-     * written only if the key's latest write has a lower one. Such writes may be repeated in any
-     * order. Do not mix them with other writes to the same collection. */
+    /* For copying another collection. The put or delete is stored with the item's version, and only
+     * if that is higher than the key's current version. Such writes may be repeated in any order.
+     * Do not mix them with other writes to the same collection. */
     KHO_IF_NEWER = 3
 };
 
@@ -167,7 +167,8 @@ KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, 
                      void *arg, struct kho **ret_client);
 
 /* Reads the certificate files now, for example after SIGHUP. An event reports the result. A client
- * also finds changed files by itself, within a second. It does nothing without the option certs. */
+ * also finds changed files by itself, within a second. This call does nothing unless the option
+ * certs is set. */
 KHO_API void kho_reload_certs(struct kho *client);
 
 /* Returns a sentence that names the client and the right or role that it lacks, for the latest
@@ -183,7 +184,7 @@ KHO_API const char *kho_denial(struct kho *client);
  * has run. A NULL client is allowed. */
 KHO_API void kho_close(struct kho *client, kho_done_cb closed, void *arg);
 
-/* Cancels a call. Records that have ended keep their results. A write that a replica may have
+/* Cancels a call. Items that are finished keep their results. A write that a replica may have
  * stored ends with KHO_EINDOUBT, and everything else with KHO_ECANCELED. Cancelling a call that has
  * ended has no effect. */
 KHO_API void kho_cancel(struct kho *client, kho_call_id call);
@@ -223,7 +224,7 @@ KHO_API int kho_append(struct kho *client, const char *collection, const struct 
                        kho_call_id *ret_call);
 /* Reads the newest value of each key, and verifies it against the content hash that its writer
  * computed. If the replicas disagree, the call first rewrites the record (R8.7), so it can fail if
- * they refuse writes. With KHO_ENOTFOUND, the result may have the version of a deletion. */
+ * they refuse writes. After KHO_ENOTFOUND, the result may have the version of a tombstone. */
 KHO_API int kho_get(struct kho *client, const char *collection, const struct kho_item *items,
                     size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                     kho_call_id *ret_call);
@@ -393,10 +394,10 @@ struct kho_peer_error {
     char found_at[KHO_ADDRESS_SIZE]; /* where kho_locate found the node instead; otherwise empty */
 };
 
-/* Explains a failed open, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EINDOUBT, KHO_EAUTHORITYUNREACHABLE
- * or KHO_EETCDUNREACHABLE: lists the peers whose latest connection failed or is overdue. Seeds are
- * listed only while the client has no map. Writes up to `capacity` entries and returns how many
- * there are, which may be more. It does no I/O and may be called in a callback. */
+/* Lists the peers whose latest connection failed or is overdue. Use it to explain a failed open,
+ * KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EINDOUBT, KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE.
+ * Seeds are listed only while the client has no map. Writes up to `capacity` entries and returns
+ * how many there are, which may be more. It does no I/O and may be called in a callback. */
 KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
                                size_t capacity);
 

@@ -80,7 +80,7 @@ enum kho_operation {
 enum kho_request_flag {
     KHO_REQUEST_WITH_VALUES = 1,
     /* If the request does not fit, kho_queue_submit blocks until it does, and never returns
-     * KHO_QUEUE_WAITING. The wait ends even if no thread is taking completions. */
+     * KHO_QUEUE_WAITING. Memory becomes free even if no thread is taking completions. */
     KHO_REQUEST_BLOCK = 2,
     /* The completion goes to kho_queue_wait, and not to kho_queue_take. */
     KHO_REQUEST_PRIVATE = 4
@@ -91,7 +91,7 @@ struct kho_request {
     uint64_t tag;         /* a nonzero id, unique until its completion has been taken */
     int operation;        /* enum kho_operation */
     unsigned flags;       /* enum kho_request_flag */
-    uint32_t deadline_ms; /* includes any wait to be accepted; 0: the option deadline_ms */
+    uint32_t deadline_ms; /* includes waiting for memory; 0 selects the option deadline_ms */
     unsigned replicas;
     const char *collection;
     const struct kho_item *items;
@@ -126,7 +126,7 @@ struct kho_completion {
         const struct kho_counter *counters;            /* KHO_OP_COUNTERS */
         const struct kho_event *event;                 /* KHO_OP_EVENT */
     };
-    const char *detail;     /* if `status` is negative: like kho_result.detail, so possibly NULL */
+    const char *detail;     /* the nodes that caused a negative `status`, as text, or NULL */
     struct kho_cursor next; /* for a listing: the cursor of the next page */
     int done;               /* a listing or scan has ended, or a feed has caught up */
     void *memory;           /* private to the library */
@@ -165,8 +165,8 @@ KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
 /* Returns a non-blocking file descriptor that is readable whenever kho_queue_take has a completion
- * or KHO_ECLOSED to return. Only poll the descriptor, because the queue reads it and closes it. In
- * a forked child, this function returns KHO_ECLOSED. */
+ * or KHO_ECLOSED to return. The caller may poll the descriptor, but must not read or close it. In a
+ * forked child, this function returns KHO_ECLOSED. */
 KHO_API int kho_queue_fd(struct kho_queue *queue);
 /* Takes up to `capacity` completions, and returns their number. If there is none, it waits for at
  * most `timeout_ms` (without limit if that is negative), and may then return 0. After a shutdown,

@@ -38,7 +38,7 @@ enum kho_role {
     KHO_ROLE_NONE = 0, /* a connection without TLS */
     KHO_ROLE_NODE,     /* serves records, and may not connect as a client */
     KHO_ROLE_SERVICE,  /* may do what its grants allow */
-    KHO_ROLE_MONITOR,  /* sees statistics and digests, and reads and writes kho.health */
+    KHO_ROLE_MONITOR,  /* sees statistics and digests, and may use the collection kho.health */
     KHO_ROLE_AUDITOR,  /* sees statistics, digests and the audit log */
     KHO_ROLE_ADMIN,    /* may do everything but read the audit log, and signs maps */
     KHO_ROLES
@@ -79,7 +79,7 @@ struct kho_grant {
 /* The rates at which each node serves all connections of one service; 0 means no limit. */
 struct kho_limit {
     char service[KHO_PRINCIPAL_NAME_MAX + 1];
-    uint64_t operations; /* keys and records per second; a signature counts as 100 */
+    uint64_t operations; /* per second; a key or a record counts as 1, and a signature as 100 */
     uint64_t bytes;      /* bytes received and sent per second */
 };
 

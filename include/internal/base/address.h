@@ -315,7 +315,7 @@ struct address_list {
 };
 
 /* Advances to the next item. Returns false at the end. A trailing comma is ignored. Two adjacent
- * commas enclose an empty item, which the parser rejects: it is usually an unset shell variable. */
+ * commas give an empty item. The parser rejects it, as it usually means an unset shell variable. */
 static inline bool address_list_next(struct address_list *list)
 {
     KHO_ASSERT(list->rest != NULL);

@@ -9,7 +9,8 @@
 #ifndef KHO_MUTATION
 /* Evaluates to true if the mutation `name` is enabled. */
 #define KHO_MUTATION(name) 0
-/* If `name` is enabled, runs its function in tests/mutation. True if that changed the behaviour. */
+/* If the mutation `name` is enabled, this calls its function in tests/mutation. It evaluates to
+ * true if that function changed the behaviour. */
 #define KHO_MUTATION_RUN(name, ...) 0
 #endif
 

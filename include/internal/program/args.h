@@ -50,7 +50,7 @@ struct args_default {
 struct args {
     const struct program *program;
     const struct command *command;
-    char *error; /* if not NULL, ARGS_ERROR_MAX bytes that receive an error instead of stderr */
+    char *error; /* a buffer of ARGS_ERROR_MAX bytes for an error message; NULL prints errors */
     const char **words; /* the positional arguments, without the command's name; ends with NULL */
     size_t word_count;
     struct {
@@ -61,7 +61,7 @@ struct args {
     struct args_default defaults[ARGS_OPTIONS_MAX];
     size_t default_count;
     char *file_words;   /* the "arguments" of a configuration file, or NULL */
-    char *cluster_file; /* path of the kho.conf that selects a cluster, used or not; or NULL */
+    char *cluster_file; /* the kho.conf that names a cluster, even if overridden; or NULL */
 };
 
 /* Stores an error in args->error, or prints it. Returns false. */
@@ -101,7 +101,7 @@ const char *args_environment(const char *name);
 /* Returns true if the option is on the command line. */
 bool args_given(const struct args *args, const char *name);
 /* Returns the text that identifies the option in a message: the `source` of its default if that
- * default applies, or else "--NAME". The latter is valid until the next call. */
+ * default applies, or else "--NAME". The "--NAME" text is valid until the next call. */
 const char *args_source(const struct args *args, const char *name);
 /* Returns the last value given for an option, or else its default. Returns "" for a flag, and NULL
  * if the option is absent. */

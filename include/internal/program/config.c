@@ -42,7 +42,8 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct reader *reader, c
 }
 
 /* Reads a line and strips its indentation, which inih would treat as a continuation of the previous
- * value. inih would also split a long line in two, so only a comment may be longer than `size`. */
+ * value. A line that exceeds `size` is an error, because inih would split it in two. Comment lines
+ * may have any length. */
 static char *read_line(char *to, int size, void *arg)
 {
     struct reader *reader = arg;

@@ -1,4 +1,4 @@
-/* signals.h: how the programs treat signals, so that none ends a daemon without a log line.
+/* signals.h: how the programs treat signals, so that no signal ends a daemon silently.
  *
  * SIGTERM and SIGINT request a clean stop. The signals that report a crash, and SIGQUIT, end the
  * process after one log line. SIGPIPE and SIGXFSZ are ignored, because the system call that raises

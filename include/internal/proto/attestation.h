@@ -38,11 +38,11 @@
 #define ATTESTATIONS_PER_FRAME_MAX 32u
 
 enum attestation_kind {
-    ATTESTATION_RECORD = 1,          /* the signer stores this record under this version */
-    ATTESTATION_PROMISE = 2,         /* the signer has promised this ballot for only this record */
-    ATTESTATION_SUSPECT_PROMISE = 3, /* the same, but the signer is suspect (R3) */
-    /* The signer, which may be any node, has these logical clocks (R15). Their times take the place
-       of the key's hash, and the rest of the subject is zero. */
+    ATTESTATION_RECORD = 1,  /* the signer stores this record under this version */
+    ATTESTATION_PROMISE = 2, /* the signer has promised the ballot, to rewrite this record */
+    ATTESTATION_SUSPECT_PROMISE = 3, /* like ATTESTATION_PROMISE, but the signer is suspect (R3) */
+    /* The signer, which may be any node, reports the times of its logical clocks (R15). The times
+     * are stored in the subject's key hash, and the rest of the subject is zero. */
     ATTESTATION_CLOCK = 4
 };
 

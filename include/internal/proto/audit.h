@@ -87,21 +87,21 @@ enum {
 
 enum audit_kind { AUDIT_CLIENT = 1, AUDIT_KEYS, AUDIT_RANGE, AUDIT_EVENT };
 
-/* X(name, text). The numbers are stored, so add new ones only at the end. */
+/* X(name, text). The log stores an action's position in this list, so add only at the end. */
 #define AUDIT_ACTIONS(X)                                                                           \
     X(PROBE, "probe")     /* KEYS: the version was looked up */                                    \
-    X(PREPARE, "prepare") /* KEYS: likewise, with a promise */                                     \
+    X(PREPARE, "prepare") /* KEYS: a promise was requested */                                      \
     X(STAT, "stat")       /* KEYS: the header was read */                                          \
     X(READ, "read")       /* KEYS: the value was read */                                           \
     X(PUT, "put")         /* KEYS, with versions */                                                \
     X(DELETE, "delete")   /* KEYS, with versions */                                                \
     X(COPY, "copy")       /* KEYS, with versions: a repair, a write-back or a reader's rewrite */  \
     X(ERASE, "erase")     /* KEYS: the keys of a request for an erasure boundary */                \
-    X(LIST, "list")       /* RANGE: versions or headers */                                         \
+    X(LIST, "list")       /* RANGE: a listing without values */                                    \
     X(EXPORT, "export")   /* RANGE: records with their values */                                   \
-    X(CHANGES, "changes") /* RANGE: the versions of a round of the feed */                         \
+    X(CHANGES, "changes") /* RANGE: versions were listed for a feed */                             \
     X(MAP, "map")         /* EVENT: what a new map changes, and who signed it */                   \
-    X(ADMIN, "admin")     /* EVENT: another request that only an admin may send */                 \
+    X(ADMIN, "admin")     /* EVENT: an admin-only request, other than a new map */                 \
     X(DENIED, "denied") /* EVENT: a refused connection or request, or a count of unlogged ones */  \
     X(NOTE, "note")     /* EVENT: a note about the log itself, such as dropped blocks */
 
@@ -117,7 +117,7 @@ enum audit_outcome {
     AUDIT_OK = 1, /* the record exists, or the write or the listing was accepted */
     AUDIT_ABSENT, /* the key has no record, or a tombstone */
     AUDIT_DENIED, /* the client lacks the right */
-    AUDIT_FAILED, /* the request was refused for another reason, or the state is unknown */
+    AUDIT_FAILED, /* refused, but not for lack of a right; or the key's state is unknown */
     AUDIT_OUTCOME_END
 };
 

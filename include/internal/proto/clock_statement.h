@@ -1,4 +1,4 @@
-/* clock_statement.h: the attestation in a shard's statement of its logical clocks (R15, wire.h). */
+/* clock_statement.h: verifies a shard's signed report of its logical clocks (R15, wire.h). */
 #ifndef KHO_INTERNAL_PROTO_CLOCK_STATEMENT_H
 #define KHO_INTERNAL_PROTO_CLOCK_STATEMENT_H
 

@@ -43,7 +43,7 @@
 #include <internal/proto/version.h>
 #include <kho/error.h>
 
-/* An erasure is overdue if the segments are not rewritten this long after BOUNDARY was signed. */
+/* A shard should rewrite its old segments within this time after it signs a BOUNDARY statement. */
 #define ERASURE_DEADLINE_MS (UINT64_C(72) * 3600 * 1000)
 
 enum {

@@ -419,7 +419,8 @@ static inline uint64_t map_node_replica_since(const struct map *m, uint32_t part
             return map_row_since(m, row, k);
     return 0;
 }
-/* Checks the host name tails. The caller has checked that they lie within the map. */
+/* Validates the tails: the parts of host names that do not fit in the nodes' entries. The caller
+ * has checked that they lie within the map. */
 static inline int map_check_host_tails(const struct map *m)
 {
     size_t size = map_host_tails_size(m, m->node_count);

@@ -17,7 +17,7 @@ struct changes {
     char *text;
     size_t len;
     uint32_t omitted;
-    map_changes_part_cb cb; /* if not NULL, it receives the text whenever that is full */
+    map_changes_part_cb cb; /* receives `text` each time that buffer is full; may be NULL */
     void *arg;
 };
 
@@ -197,7 +197,8 @@ static void grants_compare(struct changes *changes)
             grant_describe(changes, changes->before, i, "removed");
 }
 
-/* Reports each rate limit in `s` that `other` lacks, comparing the first `key_size` bytes. */
+/* Reports each rate limit in `s` that `other` lacks. Two encoded limits count as equal if their
+ * first `key_size` bytes are. */
 static void limits_compare(struct changes *changes, const struct map_security *s,
                            const struct map_security *other, size_t key_size, const char *verb)
 {
@@ -310,7 +311,7 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
                  plural(changes.omitted));
 }
 
-/* Lists the unaudited collections, because a crash may have lost the audit entries about them. */
+/* Lists the unaudited collections. A crash may have lost the entry that turned their audit off. */
 static void unaudited_list(struct changes *changes)
 {
     add(changes, "the map in use, without a previous one to compare with");
@@ -322,7 +323,8 @@ static void unaudited_list(struct changes *changes)
     }
 }
 
-/* Lists the new data directories, so that an auditor learns of their logs even without this map. */
+/* Lists the data directories that are new in the map. An auditor that never sees this map thus
+ * still learns that they have audit logs. */
 static void directories_list(struct changes *changes)
 {
     for (uint32_t i = 0; i < changes->after->node_count; i++) {

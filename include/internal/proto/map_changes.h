@@ -15,7 +15,7 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
 typedef void (*map_changes_part_cb)(void *arg, const char *text);
 /* Like map_changes_describe(), but it leaves nothing out, and divides the list into one or more
  * parts. If `before` is NULL, it lists the collections that are not audited. It also names each
- * data directory that `before` lacks (proto/audit_directory.h). */
+ * data directory that is new in `after` (proto/audit_directory.h). */
 void map_changes_describe_all(const struct map *before, const struct map *after,
                               map_changes_part_cb cb, void *arg);
 

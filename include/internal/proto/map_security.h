@@ -55,12 +55,12 @@
 #define MAP_GRANT_KEY 84u
 #define MAP_LIMIT_KEY 32u
 
-/* A view of the section, which borrows the map's bytes. All is zero if the map is not signed. */
+/* A view of the section, which borrows the map's bytes. It is zeroed if the map is not signed. */
 struct map_security {
     uint8_t level; /* enum kho_security */
     uint16_t grant_count, limit_count, revocation_count, auditor_count, lost_count;
     uint16_t chain_len, signature_len;
-    const uint8_t *grants, *limits, *revocations, *auditors, *lost, *chain; /* encoded as above */
+    const uint8_t *grants, *limits, *revocations, *auditors, *lost, *chain; /* still encoded */
 };
 
 static inline void map_get_text(char *to, const uint8_t *from, size_t len)

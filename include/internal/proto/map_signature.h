@@ -65,7 +65,7 @@ static inline int map_signer(const struct crypto *crypto, const struct map *map,
 
 /* How far the time of a signed map may be ahead of a node's clock. */
 #define MAP_TIME_AHEAD_S 86400u
-/* A client passes this as `now_s`, so that it accepts a map signed with an expired certificate. */
+/* As `now_s`, this skips the checks against the clock, such as expiry. Clients pass it. */
 #define MAP_NO_CLOCK UINT64_MAX
 
 static inline bool map_is_signed(const struct map *map)
@@ -161,7 +161,7 @@ struct map_judgement {
 
 /* Decides whether a party that holds the map `held`, which is NULL if it has none, may replace it
  * with `next`. `now_s` is a node's time, or MAP_NO_CLOCK. A client may also move to a map that is
- * not newer (R5), and only the signer and time of such a map are checked.
+ * not newer (R5). For such a map, this checks only the signer and the time.
  *
  * Returns 0, -ENOMEM, KHO_EUNSIGNED (no valid admin has signed `next`) or KHO_EMAPLIMIT (`next`
  * drops a revocation, is dated too far ahead, or its signer's certificate expired before the time

@@ -103,7 +103,7 @@ static inline uint32_t value_chunk_pack(const uint8_t *raw, uint32_t raw_len, ui
 }
 
 /* Compresses a non-empty value into `to`, which has value_packed_max(raw_len) bytes. Returns the
- * bytes written, or 0 if that would not save an eighth; the contents of `to` are then undefined. */
+ * bytes written, or 0 if compression saves less than 1/8; `to` then has undefined contents. */
 static inline uint32_t value_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to)
 {
     uint32_t capacity = value_packed_max(raw_len), used = 0, at = 0;

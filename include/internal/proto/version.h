@@ -27,8 +27,8 @@
 /* The writer id that marks an unprepared ballot. An append uses such a ballot to write in one round
  * trip, without first asking for promises (R8.10). No node promises such a ballot. */
 #define KHO_WRITER_UNPREPARED (UINT32_MAX - 1)
-/* A ballot is outdated if it is this far behind the nodes' time. Its record would look old, and a
- * retention period would end too early. */
+/* A ballot that is more than this far behind the nodes' time is outdated. A record written under it
+ * would look older than it is, so its retention period would end too early. */
 #define KHO_BALLOT_AGE_MAX_MS 60000u
 
 struct version {

@@ -387,7 +387,7 @@
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
-#define KHO_CLIENT_ADMIN   2u /* asks for a reserved connection; a secured node ignores it */
+#define KHO_CLIENT_ADMIN   2u /* asks for a connection slot kept for admins; ignored if secured */
 
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
@@ -461,12 +461,12 @@ enum wire_state {
 /* Why a PREPARE got no promise. */
 enum wire_refusal {
     WIRE_PROMISED = 0,        /* not a refusal */
-    WIRE_REFUSED_BALLOT = 1,  /* the ballot is too low for the promise, version or watermark */
+    WIRE_REFUSED_BALLOT = 1,  /* the ballot is not above the key's promise, version or watermark */
     WIRE_REFUSED_WAIT = 2,    /* the key is being written, or is reserved for another ballot */
     WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
     WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
-    WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the shard
-                                 cannot write to its disk, or the entry is a release */
+    WIRE_REFUSED_UNABLE = 5, /* the key's state is unknown (R2), the shard cannot write to its disk,
+                                or the request only releases a hold */
     WIRE_REFUSAL_END
 };
 
@@ -702,7 +702,7 @@ struct wire_stream_request {
     struct wire_stream_position from;
     uint32_t limit;
     uint32_t frame;
-    /* These two are derived from the request's `wanted` array and its optional collection. */
+    /* The next two members summarise the request's `wanted` array and optional collection id. */
     bool all_partitions; /* `wanted` is 0 for every partition, so it excludes nothing */
     uint32_t collection; /* 0 for all collections */
 };

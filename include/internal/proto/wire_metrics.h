@@ -6,7 +6,7 @@
 #include <internal/proto/wire.h>
 #include <kho/admin.h>
 
-/* The groups in which requests are counted, in the order of the wire. Add only at the end. */
+/* The groups in which requests are counted, in their order in STATUS. Add only at the end. */
 enum wire_operation {
     WIRE_OPERATION_WRITE,
     WIRE_OPERATION_READ,

@@ -161,8 +161,8 @@ X509_STORE *certificate_store_create(const STACK_OF(X509) * cas)
     return NULL;
 }
 
-/* Makes OpenSSL ignore validity periods, which certificate_verify() checks last. So a certificate
- * is reported as expired only if it has no other fault, and only after its last second. */
+/* Makes OpenSSL ignore validity periods, which certificate_verify() checks last. Any other fault is
+ * thus reported before expiry, and a certificate is still valid during its last second. */
 static int defer_period_check(int valid, X509_STORE_CTX *context)
 {
     int error = X509_STORE_CTX_get_error(context);

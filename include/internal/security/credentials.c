@@ -246,8 +246,8 @@ static int verify_self(struct credentials *credentials, const char *path, uint64
                      format_time(self->not_after_s, when));
 }
 
-/* Sets all TLS options that kho relies on, because a new context follows the system's openssl.cnf.
- * Resumption is off, so every connection's certificate is checked against the current CAs. */
+/* Sets all TLS options that kho relies on, because openssl.cnf may change the defaults. Resumption
+ * is off, so every connection's certificate is checked against the current CAs. */
 static bool configure_tls(SSL_CTX *context, const struct credentials *credentials)
 {
     if (SSL_CTX_get_security_level(context) < CERTIFICATE_SECURITY_LEVEL)
@@ -432,8 +432,8 @@ int credentials_principal(const struct credentials *credentials, const STACK_OF(
     return leave(certificate_principal(chain, credentials->name.domain, ret_principal));
 }
 
-/* Checks that a trusted CA has issued the first certificate of `chain`, whether or not it is valid
- * now. The chain may lack its intermediate CAs if they are those of `credentials`. */
+/* Checks that a trusted CA has issued the first certificate of `chain`, even an expired one.
+ * Intermediate CAs that the chain lacks are taken from the chain of `credentials`. */
 static int check_issued(const struct credentials *credentials, STACK_OF(X509) * chain,
                         const char *path, char *ret_error)
 {

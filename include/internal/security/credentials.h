@@ -54,7 +54,7 @@ int credentials_principal(const struct credentials *credentials, const STACK_OF(
                           struct principal *ret_principal);
 
 /* Reads the principal of the first certificate in a file, or in the cert.pem of a directory. It
- * verifies nothing, and the period is that of this certificate alone. Returns 0, -ENOMEM,
+ * verifies nothing, and the validity period ignores the certificate's CAs. Returns 0, -ENOMEM,
  * KHO_ECERTFILES or KHO_ECERTNAME, and describes an error as credentials_load() does. */
 int credentials_read_principal(const char *path, struct principal *ret_principal,
                                char ret_error[CREDENTIALS_ERROR_SIZE]);

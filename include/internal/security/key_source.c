@@ -117,7 +117,7 @@ static int command_spawn(const char *command, int output_fd, pid_t *ret_pid)
     sigset_t none, all;
     sigemptyset(&none);
     sigfillset(&all);
-    /* Of these calls, only those that add an action allocate memory and can fail. */
+    /* Only the posix_spawn_file_actions_add*() calls allocate, so no other setup call can fail. */
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attributes);
     posix_spawnattr_setsigmask(&attributes, &none);

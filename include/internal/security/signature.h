@@ -1,4 +1,4 @@
-/* signature.h: signatures of a fixed size, from which nobody can derive another valid one.
+/* signature.h: fixed-size signatures that cannot be altered without becoming invalid.
  *
  * A map's hash covers its signature. Whoever could alter a signature and keep it valid could thus
  * present two different maps of one epoch, both signed by an admin.

@@ -423,7 +423,7 @@ int tls_receive(struct tls *tls, struct crypto_bytes *input, uint8_t *plain, siz
     if (tls->established)
         len = decrypt(tls, plain, capacity);
     tls->input = NULL;
-    /* Return what the peer sent before it closed. That data is valid, and may give the reason. */
+    /* Return the data that the peer sent before it closed. It may say why the peer closed. */
     if (tls->error == -ECONNRESET && len > 0) {
         input->data += input->len;
         input->len = 0;
