@@ -71,8 +71,8 @@ void client_received(struct client *client, int32_t conn, const uint8_t *bytes, 
                      struct kho_now now);
 /* Reports that the connection was closed or has broken. The core then queues CLIENT_OP_CLOSE. */
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
-/* Replaces options.crypto after a reload. The old object is not used after the call. From the next
- * step on, the core renews its connections (rpc/trust.h). */
+/* Replaces options.crypto after the certificate files were reloaded. The old object is not used
+ * after the call. From the next step on, the core renews its connections (rpc/trust.h). */
 void client_set_crypto(struct client *client, const struct crypto *crypto);
 /* Runs the timers that are due. */
 void client_tick(struct client *client, struct kho_now now);

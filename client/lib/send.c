@@ -8,9 +8,9 @@
  *
  * On a large cluster, the PREPAREs of a call finish over many steps, and each step would send a few
  * writes to most nodes. A send costs as much CPU time as several records, and each one causes a
- * commit. A session therefore defers a call's writes until its last query has finished. The call
- * could not have ended before that anyway. A call that has backed off is exempt, because two calls
- * that compete for promises could wait for each other (ballot.c).
+ * commit. A session therefore defers a call's writes until all of the call's PREPAREs have
+ * finished. The call could not have ended before that anyway. A call that has backed off is exempt,
+ * because two calls that compete for promises could wait for each other (ballot.c).
  *
  * The only possible failure is lack of memory. The session then breaks, and queued work stays
  * queued. */
@@ -245,8 +245,8 @@ static bool send_has_compression_batch(const struct client *client, const struct
 }
 
 /* Returns true if the session's waiting writes should wait for the rest of their call, and starts
- * the timer that limits the wait. Only the first write is examined. If the session was full when
- * the writes behind it became due, they may wait for that timer too. */
+ * the timer that limits the wait. Only the first write is examined. The writes behind it may have
+ * to wait too, if the session was too busy to send them when they became due. */
 static bool send_defer_writes(struct client *client, const struct session *session,
                               struct kho_now now)
 {

@@ -62,7 +62,7 @@ static int call_reject(int status, struct kho_completion *ret)
     return status;
 }
 
-/* Performs a request. Returns its status, or the status of its only record if `single` is set. */
+/* Performs a request. Returns its status or, if `single` is set, the status of its one record. */
 static int call(struct kho_blocking *client, struct kho_request request, bool single,
                 struct kho_completion *ret)
 {

@@ -79,7 +79,7 @@ static struct job **table_find(const struct kho_queue *q, uint64_t tag)
     return at;
 }
 
-/* Replaces the buckets with 2^bits new ones. Returns false, and keeps them, if memory runs out. */
+/* Resizes the table to 2^bits buckets. Returns false, with nothing changed, if memory runs out. */
 static bool table_resize(struct kho_queue *q, unsigned bits)
 {
     struct job **old = q->buckets;
@@ -214,7 +214,7 @@ static void line_leave(struct kho_queue *q, struct job *job, int status)
         q->bytes -= job->cost;
     job->completion.status = status;
     if (job->state == JOB_RESERVED)
-        job_destroy(q, job); /* the caller has already taken the job's only completion */
+        job_destroy(q, job); /* the caller has taken KHO_EBUSY, and expects no other completion */
     else
         job_announce(q, job, JOB_ENDED);
 }

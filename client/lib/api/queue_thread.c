@@ -250,7 +250,8 @@ static int counters_store(struct job *job, struct kho *client)
 
 /* --- Starting a job --------------------------------------------------------------------------- */
 
-/* Starts a call directly in the core, because the public function returns no call id to cancel. */
+/* Submits the job's call directly to the core. The public functions for these operations return no
+ * call id, and the job needs one to be cancelled. */
 static int job_submit_to_core(struct job *job, struct kho *client, uint32_t deadline_ms,
                               struct kho_now now)
 {
@@ -441,9 +442,9 @@ static int thread_create(struct kho_queue *q)
     return -error;
 }
 
-/* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if the
- * first loop finds no descriptors for a global pipe, and if a loop closes one of the descriptors 0
- * to 2, which a daemon may have left free. Duplicates of `any_fd` occupy 0 to 2 while the loop is
+/* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if no
+ * descriptors are free for its global pipe, and if it closes one of the descriptors 0 to 2. A loop
+ * can get those if a daemon has closed them. Duplicates of `any_fd` occupy 0 to 2 while the loop is
  * created. The check for free descriptors can still race with other threads. */
 static int loop_init(uv_loop_t *loop, int any_fd)
 {

@@ -110,13 +110,13 @@ struct client {
     uint64_t ballot_serial; /* makes our ballots unique (kv/ballot.c) */
     struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
         struct logical_clock latest[LOGICAL_CLOCKS];
-        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* `latest` as received */
+        uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* `latest`, as signed */
         uint64_t serial; /* counts the changes of `statements` */
         uint64_t next_relay_ns;
         uint64_t wall_ms; /* the nodes' time when the current relay started */
         bool answered;    /* a node has reported a clock in the current relay */
     } clocks;
-    bool has_written;           /* this client has started the write phase of at least one write */
+    bool has_written;           /* this client has proposed a write at least once */
     uint64_t change_serial;     /* identifies the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;
@@ -129,7 +129,7 @@ struct client {
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
-    uint32_t linger_ms; /* at close, the wait for lagging replicas; 0: until the deadlines */
+    uint32_t linger_ms; /* how long closing waits for lagging replicas; 0 means no limit */
     uint32_t compress_min;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;

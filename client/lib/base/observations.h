@@ -49,7 +49,7 @@ struct verb_observations {
 
 struct feed_observations {
     uint64_t rounds;
-    uint64_t changes; /* results that pages have returned */
+    uint64_t changes; /* records that the feed's pages have returned */
     uint64_t settled; /* listed keys that had to be read from a quorum */
     uint64_t failed_pages;
 };

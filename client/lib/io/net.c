@@ -36,7 +36,7 @@ enum {
     CONNS_MAX = 1 << 20,
     ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
     LOOP_HANDLES = 4,             /* the timer and the prepare, check and idle hooks */
-    SLOW_POLL_NS = 50000000,      /* a slower poll defers the tick (net_may_tick()) */
+    SLOW_POLL_NS = 50000000,      /* handling a poll for longer than this postpones the tick */
     TICKS_DEFERRED_MAX = 3,
     /* The most calls of net_round() in one step. Further work waits for the next step, which
      * follows a non-blocking poll. */

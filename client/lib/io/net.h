@@ -55,7 +55,7 @@ struct net {
     unsigned ticks_deferred; /* consecutive ticks postponed after a slow poll (net_may_tick()) */
     unsigned
         open_handles; /* how many of `timer`, `prepare`, `check` and `idle` are not closed yet */
-    bool step_due;    /* there is work, so the next hook runs a step */
+    bool step_due;    /* there is work, so a step runs before or after the poll */
     bool in_step, closing;
 };
 

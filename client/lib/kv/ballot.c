@@ -32,11 +32,11 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
-/* The cap on the mean pause after a lost ballot, in round trips. The pause halves after each tenth
- * of the time from the first loss to the deadline, and at least every BALLOT_BACKOFF_HALVING_NS. */
+/* The mean pause after a lost ballot is at most this many round trips. It halves after a tenth of
+ * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
-/* If a replica refuses a proposal, the key op waits this much longer for those that promised. */
+/* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
 #define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
 /* How far a non-admin client's ballot may be ahead of a node's clock (R11.7). */
 #define BALLOT_READER_LEAD_MS 15000u
@@ -59,7 +59,7 @@ static bool ballot_was_overtaken(int status)
     return status == KHO_EPROMISED || status == KHO_ESTALE;
 }
 
-/* Returns true if a replica's response is worth waiting for, although another one has refused. A
+/* Returns true if this replica's response is worth waiting for after another replica has refused. A
  * replica that has promised will most likely accept the proposal, however slow its disk is. Without
  * its response, the write would be in doubt, and later writes could hide its outcome. */
 static bool ballot_expects(const struct client *client, const struct replica_op *replica_op,
@@ -70,7 +70,7 @@ static bool ballot_expects(const struct client *client, const struct replica_op 
     uint64_t wait_ns = CAS_PATIENCE_ROUND_TRIPS * proposer->round_trip_ns;
     if (!proposer->rewriting && (key_op->responded & replica_op_bit(replica_op)) != 0)
         wait_ns += BALLOT_COMMIT_WAIT_NS;
-    if (key_op->call->is_catch_up) /* a catch-up needs all replicas; each loss doubles its wait */
+    if (key_op->call->is_catch_up) /* it needs all replicas, so each lost ballot doubles the wait */
         wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - proposer->losses);
     /* Half of the call's remaining time is kept for another ballot. */
     wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - proposer->drawn_ns) / 2);
@@ -117,14 +117,14 @@ static void ballot_fail(struct client *client, struct key_op *key_op, struct kho
 /* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
  * reported their time recently. A minority of wrong clocks cannot move it in either direction.
  *
- * An outdated report may be wrong, because the clock may have been set since. It still takes part,
- * so that it can outvote a slow clock while its node is down. It cannot move the result outside the
- * range of the recent reports, because those are a quorum. */
+ * An old report may be wrong, because the clock may have been set since. It is still used, so that
+ * a node that is down can help to outvote a slow clock. It cannot move the result outside the range
+ * of the recent reports, because those are a quorum. */
 static uint64_t ballot_node_time(const struct client *client, const struct key_op *key_op,
                                  struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
-    /* While waiting for the nodes' times, measure a report's age at the time of our request. */
+    /* While waiting for the nodes' times, accept a report that was recent when we asked. */
     uint64_t asked_ns =
         proposer->step == PROPOSER_AWAITING_CLOCKS ? proposer->drawn_ns : now.mono_ns;
     uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
@@ -159,15 +159,15 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     struct key_condition condition = key_op_condition(key_op);
     uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
     floor = kho_max(floor, proposer->at_least.counter);
-    /* With KHO_IF_VERSION, starting above the given version only saves one refused ballot. The
-     * caller may have invented that version, so it is ignored if it is far ahead of the clock. */
+    /* With KHO_IF_VERSION, starting above the caller's version merely avoids one refused ballot.
+     * That version may be invented, so it is ignored if it is far ahead of the clock. */
     if (condition.kind == KHO_IF_NEWER ||
         condition.version.counter < version_counter_at(wall_ms + BALLOT_RECENT_MS))
         floor = kho_max(floor, condition.version.counter);
     if (proposer->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
         return floor;
-    /* A hostile reader can keep the key's promised ballot ahead of the clock. To overtake it, a
-     * slow write adds `ahead_ms` to `floor` too, and not only to the clock's time. */
+    /* A hostile reader can keep the key's promised ballot ahead of the clock. To overtake that
+     * ballot, a slow write adds `ahead_ms` to `floor`, as it does to the nodes' time. */
     uint64_t limit = version_counter_at(wall_ms + BALLOT_READER_LEAD_MS + BALLOT_AHEAD_MAX_MS);
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
@@ -224,10 +224,11 @@ static struct version ballot_draw(struct client *client, uint64_t floor, uint64_
     return (struct version){floor + 1, writer};
 }
 
-/* Returns true if the ballot needs no promises (R8.10). That is so for a newly generated key, with
- * three exceptions. During a rebalance, a joining replica may still lack the fences of a feed. If
- * the write began with a read (`own_saved`), the key is under a legal hold. And a ballot ahead of
- * `wall_ms` could overrule a later delete by a client that knows only the wall clocks. */
+/* Returns true if the ballot needs no promises (R8.10). The key must be newly generated, and:
+ * - The write did not begin with a read (`own_saved`), as it does under a legal hold.
+ * - The ballot is not ahead of `wall_ms`, or it could overrule a later delete by a client that
+ *   knows only the wall clocks.
+ * - The partition is not being rebalanced, because a joining replica may lack a feed's fences. */
 static bool ballot_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
 {
     return key_op->fresh_key && !proposer_of(key_op)->own_saved &&
@@ -249,8 +250,8 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         return;
     }
     /* One replica's counter made the last ballot too high for the others. Forget that counter,
-     * because the replica may have failed before its clock was relayed. If the replica is still up,
-     * it reports the counter again. */
+     * because the replica may have failed before its logical clock was relayed. If the replica is
+     * still up, it reports the counter again. */
     if (proposer->beyond_limit)
         key_op->highest_version = proposer->rewriting ? proposer->bound : (struct version){0};
     if (proposer->step != PROPOSER_IDLE)
@@ -274,7 +275,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     if (unprepared) {
         KHO_ASSERT(!proposer->rewriting && proposer->losses == 0);
         proposer->ballot.writer = KHO_WRITER_UNPREPARED;
-        /* The record replaces any lower version, so its own ballot serves as its parent. */
+        /* The record may replace any lower version, so its parent is its own ballot (R8.10). */
         proposer->promised_version = proposer->ballot;
         cas_promised(client, key_op, now);
         return;
@@ -308,10 +309,9 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
 
 /* --- Losing ----------------------------------------------------------------------------------- */
 
-/* Returns the mean pause before the next ballot. It grows with the losses, so that competitors
- * spread out. It then shrinks with time, so that the one that has waited longest is likely to win.
- * If it shrank long before the deadline, all competitors would soon be equal, and some would
- * starve. */
+/* Returns the mean pause before the next ballot. It grows with each lost ballot, so that competing
+ * writers spread out. It shrinks with time, so that the writer that has waited longest is likely to
+ * win. It shrinks slowly, because some writers would starve if all had the shortest pause. */
 static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
 {
     const struct proposer *proposer = proposer_of(key_op);
@@ -354,8 +354,9 @@ void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_no
 /* Notes that the ballot is lost. A higher promise, such as a feed's fence, can overtake a slow
  * ballot. The next one is then drawn ahead of the clock by twice the time that this one took.
  *
- * While the logical clocks are ahead of the wall clocks, the fences of erasures follow them without
- * a lag (R15.4), and can overtake even a fast ballot. Repeated losses then double `ahead_ms`. */
+ * While the logical clocks are ahead of the wall clocks, an erasure's fence is at the current
+ * logical time (R15.4), and can overtake even a fast ballot. Repeated losses then double
+ * `ahead_ms`. */
 static void ballot_note_loss(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -397,9 +398,9 @@ static bool ballot_has_promises(const struct key_op *key_op)
                             KHO_MUTATION(promise_quorum_one) ? 1 : key_op->call->quorum);
 }
 
-/* Returns true if the responses show that the ballot was drawn from a time long past. The client's
- * monotonic clock stops while its host is suspended, so the age of a report does not always reveal
- * that. The record would look old, and a retention period would end too early. */
+/* Returns true if the nodes' time shows that the ballot is older than BALLOT_AGE_MAX_MS. That can
+ * happen after the client's host was suspended, because its monotonic clock then stops. A record
+ * with such a ballot would look old, and its retention period would end too early. */
 static bool ballot_is_outdated(const struct client *client, const struct key_op *key_op,
                                struct kho_now now)
 {
@@ -519,8 +520,9 @@ static bool ballot_note_too_far(struct client *client, struct key_op *key_op, ui
     if (counter <= ballot_counter_in(client, key_op, lead_ms, now))
         return true;
     /* `forced` is the highest counter that the ballot had to exceed. For an admin it includes the
-     * caller's version, which may come from another cluster. A ballot above `forced` + 1 is due to
-     * the caller's version or to clocks that were set back. The refusals report the new time. */
+     * caller's version, which may come from another cluster. If the ballot is higher than
+     * necessary, the clocks were set back or the caller's version is wrong. A few retries are
+     * allowed then, because the refusals have reported the nodes' current time. */
     struct key_condition condition = key_op_condition(key_op);
     uint64_t forced = key_op->highest_version.counter;
     if (condition.kind == KHO_IF_NEWER && !client_is_restricted(client))
@@ -631,14 +633,15 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
             cas_applied(client, key_op, now);
         return;
     }
-    /* Wait while a quorum is possible, or while refusals may yet prove that nothing was stored. */
+    /* Wait while a quorum of acknowledgements is possible. Also wait if the outstanding responses
+     * may all be refusals, which would prove that no replica has stored the record. */
     struct ballot_view view = ballot_summarise(client, key_op, now);
     if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited, quorum) ||
         (key_op->acks == 0 && (view.awaited & view.sent) != 0)) {
         ballot_wait(client, key_op, now);
         return;
     }
-    /* An unprepared ballot may be too far ahead because the clocks were set back. It is retried,
+    /* If an unprepared ballot was too far ahead, the clocks may have been set back. Try again,
      * because only a PREPARE shows whether the replicas would accept another ballot. */
     bool unprepared = proposer->ballot.writer == KHO_WRITER_UNPREPARED;
     if (!placements_have_quorum(key_op->placements, view.able, quorum) &&
@@ -648,7 +651,8 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
     }
     ballot_note_loss(client, key_op, now);
     if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
-        /* Read now to learn if the write was applied. After two more writes, nobody could tell. */
+        /* Read at once to learn if the write was applied. The record's lineage shows that only
+         * until the key has been written twice more. */
         key_op->sent_before = true;
         cas_attempt(client, key_op, now);
     } else {
@@ -657,8 +661,8 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
 }
 
 /* Sends the chosen record as a copy, even to a replica that has refused the write. A copy is exempt
- * from the replica's promise, which other keys may share, and from the rule that a version may be
- * at most one day ahead of the replica's clock. */
+ * from the replica's promises, which may have been made for another key, and from the rule that a
+ * version may be at most one day ahead of the replica's clock. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
     if (client_is_restricted(client))

@@ -167,7 +167,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
     bool in_doubt = key_op_in_doubt(key_op);
     KHO_ASSERT(key_op_running(key_op) && key_op->replica_ops != NULL);
     if (!kv_call_is_write(key_op->call)) {
-        /* A read whose rewrite lost leaves the key queue, so that our writes to the key can run. */
+        /* After a lost rewrite, a read leaves the key queue, so that it does not block writes. */
         if (proposer->step == PROPOSER_BACKING_OFF)
             key_queue_leave(client, key_op);
         chosen_read(client, key_op, now);
@@ -204,10 +204,10 @@ static void cas_propose(struct client *client, struct key_op *key_op, struct ver
     ballot_propose(client, key_op, now);
 }
 
-/* The promises have reported a rewritten record, so this function reads that record's origin. The
- * origin must become the new record's parent, because the earlier writer looks for it to learn
- * whether its write was applied. If no replica supplies the header in time, the record's ballot
- * serves as the parent, so that a write can still replace an unreadable record. */
+/* Reads the origin of the rewritten record that the promises have reported. The origin must become
+ * the new record's parent, because the earlier writer looks for it to learn whether its write was
+ * applied. If no replica supplies the header in time, the record's ballot serves as the parent, so
+ * that a write can still replace an unreadable record. */
 static void cas_read_parent(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
@@ -272,9 +272,9 @@ static bool cas_trace_may_be_gone(const struct client *client, const struct key_
             !KHO_MUTATION(verdict_watermark));
 }
 
-/* Decides from the record that was read whether the write in doubt was applied. A value's origin
- * (its first version) is above that of its parent (the value it replaced). So if another record has
- * a parent below the write's origin, that record has overruled the write. */
+/* Decides from the record that was read whether the write in doubt was applied. A record's parent
+ * is the value that it replaced. If another record has a parent below the write's origin, it has
+ * replaced an older value, so the write has been overruled. */
 static enum kho_outcome cas_verdict(const struct client *client, const struct key_op *key_op)
 {
     const struct record *own = &proposer_of(key_op)->own;

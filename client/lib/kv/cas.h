@@ -13,7 +13,7 @@ void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
  * write, it restores the caller's record if a read has replaced it, and sets `sent_before` if a
  * replica may have stored that record. */
 void cas_withdraw(struct key_op *key_op);
-/* Continues the key ops whose pause is over, when the call's timer expires before the deadline. */
+/* Continues the key ops whose pause (cas_sleep()) is over. The call's timer runs it. */
 void cas_timer(struct client *client, struct kv_call *call, struct kho_now now);
 
 /* Encodes the entry of a PREPARE request for one of the key op's replicas. */

@@ -78,8 +78,8 @@ static bool chosen_in_hand(const struct key_op *key_op, struct version version)
            (version_compare(key_op->version, version) == 0 || KHO_MUTATION(older_record_returned));
 }
 
-/* Returns true if some replica can both supply the record of version `view->highest` and promise a
- * ballot to rewrite that record. */
+/* Returns true if some replica can supply the record of version `view->highest`, and can also
+ * promise a ballot for rewriting it. */
 static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
@@ -169,9 +169,9 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
     struct proposer *proposer = proposer_of(key_op);
     KHO_ASSERT(proposer->overdue || key_op->call->is_catch_up);
     struct reader_view target = chosen_target(key_op, view);
-    /* Only `far_replicas` (replicas with very high promises) can have a record, and an absent key
-     * cannot be attested. So try them again. Their refusal has started a relay of the logical
-     * clocks, after which an attested ballot may exceed their promises (R15). */
+    /* The key is absent everywhere except perhaps on `far_replicas`, whose promises were too high.
+     * An absent key cannot be attested, so try those replicas again. Their refusal started a relay
+     * of the logical clocks, after which an attested ballot may exceed their promises (R15). */
     if (version_is_zero(target.highest) && proposer->far_replicas != 0) {
         proposer->far_replicas = 0;
         target = chosen_target(key_op, view);
@@ -218,7 +218,8 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
     } else {
         if (proposer->disagreed_ns == 0)
             proposer->disagreed_ns = now.mono_ns;
-        /* Wait for outstanding responses: they may end the read, and asking again discards them. */
+        /* Wait for pending responses. They may end the read, and new requests would discard
+         * them. */
         uint64_t pending_ns =
             view->pending != 0 && proposer->asks > 0 ? proposer->round_trip_ns : 0;
         cas_sleep(client, key_op, kho_max(CHOSEN_PAUSE_MIN_NS << proposer->asks, pending_ns), now);

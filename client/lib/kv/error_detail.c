@@ -50,9 +50,9 @@ static int detail_silence_cause(const struct client *client, const struct sessio
     return cause != 0 ? cause : -ETIMEDOUT;
 }
 
-/* Returns the error with which the replica failed the key op, or 0 if it did not. An outstanding
- * request counts only if the key op has `waited` for it. A key op that fails early, because other
- * replicas are unavailable, has not given this one time to respond. */
+/* Returns the error with which the replica failed the key op, or 0 if it did not. A missing
+ * response is an error only if `waited` is set. Otherwise the key op has failed early because of
+ * other replicas, and this replica has had no time to respond. */
 static int detail_replica_cause(const struct client *client, const struct replica_op *r,
                                 bool waited)
 {

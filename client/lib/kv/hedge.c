@@ -58,8 +58,8 @@ void hedge_frame_packed(struct session *session, struct request_frame *frame, st
         queue_push(&session->unhedged[frame->kind], &frame->unhedged);
 }
 
-/* Resets `sent_ns` of the frames in this send to now. The step that packed them may have been long,
- * and that time must not count as the node's latency. */
+/* Sets `sent_ns` of the frames in this send to the current time. The step that packed them may have
+ * been long, and that time must not count as the node's latency. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now)
 {
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
@@ -162,7 +162,7 @@ static bool hedge_helps(const struct replica_op *replica_op)
 }
 
 /* Hedges the entries of a frame. If `silent` is set, the node has been silent for hedge_ms, and the
- * budget is no limit. Returns false if the budget ran out before the last entry. */
+ * hedge budget is ignored. Returns false if the budget ran out before the last entry. */
 static bool hedge_frame(struct client *client, struct request_frame *frame, bool silent,
                         struct kho_now now)
 {

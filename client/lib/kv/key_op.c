@@ -208,9 +208,9 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     key_op_ended(client, key_op);
 }
 
-/* Replaces a general `status`, such as KHO_EUNAVAILABLE, with its cause where possible. The cause
- * is a replica's denial, or refused connections (cause.h) and failed audit logs if they alone
- * prevent a quorum. If there is no such cause, it returns `status`. */
+/* Returns a more specific error than `status` (such as KHO_EUNAVAILABLE) if there is one. That is
+ * KHO_EDENIED if any replica has denied access. It is KHO_EAUDIT or a certificate or signature
+ * error if the replicas with such errors are enough to prevent a quorum. */
 static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
                                  int status)
 {

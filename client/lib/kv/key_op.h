@@ -4,10 +4,10 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* A call that stores records runs only a window of its key ops at a time. Otherwise the ballots of
- * a large batch would evict each other from the nodes' tables of promises. The client does not know
- * the size of those tables, so the window shrinks by KEY_OP_WINDOW_STEP if a promise makes a
- * replica refuse a write, and grows by one with each applied write. */
+/* A call that stores records runs a limited number of key ops at a time (its window). Otherwise the
+ * ballots of a large batch would evict each other from the nodes' tables of promises. The client
+ * does not know the size of those tables, so the window shrinks by KEY_OP_WINDOW_STEP if a promise
+ * makes a replica refuse a write, and grows by one with each applied write. */
 enum { KEY_OP_WINDOW_MIN = 256, KEY_OP_WINDOW_MAX = 4096, KEY_OP_WINDOW_STEP = 16 };
 
 /* Notes that a session has become unavailable (session_unavailable()). Each key op that uses it
@@ -30,8 +30,8 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status);
  * write that some replica may have stored ends in doubt. It does nothing if the key op has already
  * ended. */
 void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now);
-/* Handles a key op that the available replicas cannot complete. If the client has given up on a
- * slow replica, the key op continues with that one. Otherwise it is aborted with `status`. */
+/* Handles a key op that the available replicas cannot complete. If a replica is unavailable only
+ * because it is slow, the key op waits for it. Otherwise the key op is aborted with `status`. */
 void key_op_fail(struct client *client, struct key_op *key_op, int status, struct kho_now now);
 /* Stops sending an applied write to its lagging replicas. */
 void key_op_retained_end(struct client *client, struct key_op *key_op);
@@ -66,7 +66,7 @@ static inline void key_op_set_phase(struct client *client, struct key_op *key_op
     call->running_count -= was_running;
     if (!was_running || key_op_running(key_op))
         return;
-    /* Wake two waiting key ops: one replaces this one, and another fits if `call->window` grew. */
+    /* Wake two waiting key ops: one takes this one's place, and `call->window` may have grown. */
     for (int i = 0; i < 2 && !queue_empty(&call->waiters); i++)
         queue_push(&client->ready_key_ops, queue_pop(&call->waiters));
 }
@@ -88,7 +88,7 @@ static inline bool key_op_held(const struct key_op *key_op, bool live)
  * response. With thousands of writes in flight, most visits would miss the CPU's cache. Loops over
  * writes therefore prefetch a later one. Reads end too soon to gain from this. */
 enum {
-    PREFETCH_WRITES_MIN = 256, /* with fewer writes in flight, their state stays in the cache */
+    PREFETCH_WRITES_MIN = 256, /* with fewer writes in flight, their state fits in the CPU cache */
     PREFETCH_DISTANCE = 12,    /* how many key ops a loop looks ahead */
     PREFETCH_LINE_BYTES = 64
 };

@@ -520,7 +520,8 @@ static bool kv_call_may_follow_name(const struct client *client, const struct ke
     return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->has_token);
 }
 
-/* Moves the unfinished key ops of a call to the collection that now has its name. */
+/* Restarts the call's unfinished key ops in `collection`, which has taken over the name of the
+ * call's original collection. */
 static void kv_call_follow_name(struct client *client, struct kv_call *call,
                                 const struct map_collection *collection, struct kho_now now)
 {

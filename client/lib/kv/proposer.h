@@ -20,7 +20,7 @@ struct reader_view;
 #define CAS_PATIENCE_ROUND_TRIPS UINT64_C(4)
 /* The cap on a measured round trip, so that one stalled response does not inflate later waits. */
 #define CAS_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
-#define BALLOT_LOSSES_MAX     8u /* the cap on `losses`, the count of lost ballots */
+#define BALLOT_LOSSES_MAX     8u /* the count of a key op's lost ballots stops at this value */
 
 /* This bit of a ballot's writer id marks a rewrite. It tells the next writer that the record's
  * origin may differ from its ballot, so that the origin must be read. */
@@ -48,7 +48,7 @@ struct proposer {
     bool contended : 1;     /* a replica has refused this ballot, but may accept a later one */
     bool overtaken : 1;     /* a replica has refused the ballot because of a higher promise */
     bool beyond_limit : 1;  /* the ballot was too far ahead for a restricted client (R11.7) */
-    bool insist : 1;        /* PREPARE asks replicas to allow a ballot over a day ahead (wire.h) */
+    bool insist : 1;        /* PREPARE asks replicas to accept a ballot that is over a day ahead */
     /* The write. */
     bool must_read : 1; /* the next attempt begins with a read */
     bool has_base : 1;  /* a read showed that the record of version `bound` meets the condition */
@@ -62,9 +62,9 @@ struct proposer {
     uint16_t ahead_ms;      /* how far ahead of the nodes' time the ballot is drawn */
     uint32_t round_trip_ns; /* the response time of the latest PREPARE or read */
     uint64_t drawn_ns;
-    uint64_t asked_ns; /* when the read last asked the replicas; 0 once its round trip is known */
+    uint64_t asked_ns; /* when the read last sent requests; 0 after `round_trip_ns` is set */
     struct version ballot;
-    struct version bound;            /* a promise counts only if it reports at most this version */
+    struct version bound;            /* a promise that reports a higher version is not counted */
     struct version promised_version; /* the highest version that the promises report */
     struct version at_least;         /* the lowest version that the read may return */
     uint64_t disagreed_ns;           /* when the read first found no chosen version, or 0 */
@@ -109,7 +109,7 @@ void cas_promised(struct client *client, struct key_op *key_op, struct kho_now n
 /* Handles a READ response in PROPOSER_READING_PARENT. `record` is NULL if none was returned. */
 void cas_parent_response(struct client *client, struct key_op *key_op, const struct record *record,
                          struct kho_now now);
-/* Continues a key op that has read a chosen, current record whose version is `at_least` or more. */
+/* Continues a key op whose read has found a chosen record of version `at_least` or higher. */
 void cas_read_done(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Ends a write as applied. The key op holds a chosen record, which is its own or a later one. */
 void cas_applied(struct client *client, struct key_op *key_op, struct kho_now now);

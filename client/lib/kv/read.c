@@ -88,9 +88,8 @@ static void reader_note_purge_generation(struct replica_op *replica_op, uint64_t
     }
 }
 
-/* Returns the replicas to which `version` may be written back. A replica qualifies if it had
- * already reported its purge generation when the client sent some request whose response showed
- * `version`. */
+/* Returns the replicas to which `version` may be written back. Such a replica must have reported
+ * its purge generation before the client sent a request that found `version` (R7). */
 static replica_mask_t reader_write_back_targets(const struct key_op *key_op, struct version version)
 {
     replica_mask_t before = 0;
@@ -115,8 +114,8 @@ bool reader_session_healthy(const struct client *client, const struct session *s
 
 /* Returns the replica's rank as a source; the lowest is preferred. Replicas in the client's zone
  * come first, and client->read_rotation breaks ties. Up to READER_ROTATION_READS consecutive reads
- * of one step have the same first choice if they have the same replicas. They then share frames,
- * and only one node has to decompress a block that holds neighbouring keys. */
+ * of one step have the same first choice if they have the same replicas. Those reads then share
+ * frames, and only one node has to decompress a block that holds neighbouring keys. */
 static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
@@ -228,9 +227,9 @@ static bool reader_next_to_probe(const struct client *client, const struct key_o
     return true;
 }
 
-/* Probes replicas in order of preference, until enough votes are expected. It probes all replicas
- * if hedging is disabled. It also does so if some replica is not healthy, so that the client
- * notices when that replica recovers. */
+/* Probes replicas in order of preference, until the votes of a quorum are expected. It probes all
+ * replicas if hedging is disabled. It also does so if some replica is not healthy, so that the
+ * client notices when that replica recovers. */
 static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     uint32_t enough = key_op->call->quorum;

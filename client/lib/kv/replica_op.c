@@ -80,7 +80,7 @@ uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t
 void replica_op_note_error(struct replica_op *replica_op, int status)
 {
     struct endpoint *endpoint = replica_op->session->endpoint;
-    /* To the application, KHO_EBUSY means that the client's own buffer is full. */
+    /* Report KHO_ENODEBUSY, because to the application KHO_EBUSY means that the client is full. */
     int error = status == KHO_EBUSY ? KHO_ENODEBUSY : status;
     replica_op->error = (int16_t)(error == (int16_t)error ? error : KHO_EMALFORMED);
     /* A write with a wrong checksum was corrupted on its way, which says nothing about the node. */
@@ -356,7 +356,7 @@ static void request_frame_prefetch(const struct client *client, const struct req
         return;
     const struct key_op *key_op = later->key_op;
     prefetch_bytes(key_op->replica_ops, key_op->replica_count * sizeof *later);
-    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* this response may end it */
+    if (key_op->phase == KEY_OP_WRITE && key_op->acks != 0) { /* the response may end the write */
         prefetch_bytes(&key_op->call->results[key_op->index], offsetof(struct kho_result, token));
         key_queue_prefetch_leave(key_op);
     }
@@ -458,7 +458,8 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
     int status = request_frame_record_matches(key_op, record) ? 0 : KHO_EDAMAGED;
-    /* An empty value arrives even in a header-only read, where the hash may be missing (wire.h). */
+    /* Check the hash only if the value was requested. A header-only read still gets an empty value,
+     * but may get no hash (wire.h). */
     if (status == 0 && record->value != NULL && key_op->want_value)
         status = request_frame_check_value(client, key_op, record, wanted, &read->raw);
     if (wanted && status == 0) {

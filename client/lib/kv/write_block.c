@@ -55,7 +55,7 @@ static uint32_t bytes_available(const struct client *client, const struct sessio
 }
 
 /* Compresses the records encoded in `raw`, and points their key ops to the resulting block. If the
- * records are too small or compress too little, or memory runs out, it marks them to be sent
+ * records have too few bytes or compress too little, or memory runs out, it marks them to be sent
  * individually instead. */
 static void write_block_compress(struct client *client, struct key_op **key_ops, uint32_t count,
                                  const uint8_t *raw, uint32_t raw_len)
@@ -117,8 +117,8 @@ bool write_block_make(struct client *client, struct session *session)
         key_ops[count++] = key_op;
         left -= (uint32_t)kho_min(size, left);
     }
-    /* If the remaining records are too small for a block, they stay in the queue, and may join a
-     * block of the next compression batch. */
+    /* If the remaining records have too few bytes for a block, they stay in the queue, and may join
+     * a block of the next compression batch. */
     if (used >= WRITE_BLOCK_RAW_MIN)
         write_block_compress(client, key_ops, count, raw, used);
     return true;

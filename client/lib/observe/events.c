@@ -20,7 +20,7 @@
 
 /* --- Changes of state ------------------------------------------------------------------------- */
 
-/* Returns true if the problem has occurred since the last check, and after `quiet_until_ns`. */
+/* Returns true if the problem has occurred since the last check and `quiet_until_ns` is past. */
 static bool incident_began(struct incident *incident, uint64_t now_ns)
 {
     if (incident->count == incident->seen)

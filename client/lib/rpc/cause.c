@@ -170,7 +170,7 @@ static void denial_add_rights(char text[CLIENT_DENIAL_SIZE], uint32_t rights)
             denial_add(text, "%s%s", added++ > 0 ? "," : "", names[i].name);
 }
 
-/* The rights that a call needs. Any right in `sufficient` allows it; errors suggest `right`. */
+/* A call needs any one of the rights in `sufficient`. A denial suggests granting `right`. */
 struct need {
     uint32_t right, sufficient;
 };

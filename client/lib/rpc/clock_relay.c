@@ -34,7 +34,8 @@ static void relay_frame(struct client *client, struct request *request,
     if (!is_new || (map_is_signed(&client->map) &&
                     clock_statement_verify(client->crypto, &client->map, body) != 0))
         return;
-    /* The first response of a round replaces the old clocks, whose node or epoch may be gone. */
+    /* The first response of a relay replaces the known clocks, because their statements may come
+     * from a node or an epoch that is gone. */
     if (!clocks->answered)
         memset(clocks->latest, 0, sizeof clocks->latest);
     for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
@@ -92,7 +93,8 @@ void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now n
         return;
     client->clocks.next_relay_ns = now.mono_ns + RELAY_INTERVAL_NS;
     client->clocks.wall_ms = wall_ms;
-    /* Keep the known clocks if a CLOCK request is in flight, as its shard is not asked again. */
+    /* The first response of a new relay normally replaces the known clocks. Prevent that if an
+     * earlier CLOCK request is in flight, because its shard is not asked again. */
     bool overlaps = false;
     QUEUE_FOREACH (link, &client->sessions)
         overlaps |= KHO_CONTAINER_OF(link, struct session, link)->clock_request.session != NULL;

@@ -30,7 +30,7 @@ int64_t skew_of(const struct session *session, const struct skew_reference *refe
 uint64_t skew_majority_time(const struct client *client, struct kho_now now);
 /* Returns an estimate of the current time that a minority of wrong clocks cannot move ahead, or 0
  * if fewer than `nodes_min` nodes have responded recently. It is the time that a majority of the
- * nodes have reached. If fewer have responded, it is the earliest of their clocks. */
+ * nodes have reached. If less than a majority has responded, it is the earliest of their clocks. */
 uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now);
 /* Guards against a wrong time `wall_ms` from a single node (R15.6). Returns it unchanged if it is
  * at most a day ahead of the client's clock, or the cluster has one node. Otherwise the result is

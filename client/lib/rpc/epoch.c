@@ -48,8 +48,8 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
 }
 
 /* Asks a few nodes for their epoch, starting at a random node. If `ahead` is set, it skips the
- * nodes known to have a newer epoch than ours. Otherwise it skips those that have refused our epoch
- * as too new, or are known to have reached it. */
+ * nodes known to have a newer epoch than ours. Otherwise it skips the nodes known to have reached
+ * our epoch, and those known to be behind it. */
 static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
 {
     uint32_t count = client->endpoint_count, queried = 0;
@@ -176,7 +176,8 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
         session_fetch_map(client, session, now);
         return 0;
     }
-    /* If the node has not refused our epoch before, it just got the newer map. Ask the others. */
+    /* A node that refuses our epoch for the first time has just got the newer map. The other nodes
+     * may have it too, so probe them soon. */
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
     return epoch_maybe_adopt(client, now);
@@ -188,9 +189,9 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
  * outnumber the others, it returns the highest epoch among them, and *ret_from is a session that
  * reported that epoch. Otherwise, or if a call needs the newest map, it returns 0.
  *
- * *ret_sure is true if the nodes that are behind outnumber the others even if all nodes that have
- * not responded turn out to be among the others. A disconnected node that had reached our epoch
- * counts among the others, because a node's epoch never decreases. */
+ * *ret_sure is true if the nodes that are behind outnumber all others, including those that have
+ * not responded yet. A disconnected node that had reached our epoch counts among the others,
+ * because a node's epoch never decreases. */
 static uint64_t epoch_revert_target(const struct client *client, struct session **ret_from,
                                     bool *ret_sure, struct kho_now now)
 {
@@ -267,7 +268,7 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
     if (map.epoch < client->map.epoch)
         return epoch_maybe_revert(client, &map, now);
     int status = routing_map_verify(client, &map);
-    /* This map's signer may have been revoked in `newer_map`, which the node does not have yet. */
+    /* `newer_map` may revoke this map's signer. That is no error: the node is merely behind. */
     if (status == KHO_EUNSIGNED && map.epoch < client->newer_map.epoch)
         return 0;
     if (status == 0)

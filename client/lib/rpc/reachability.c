@@ -103,8 +103,8 @@ static bool endpoint_failing(const struct endpoint *endpoint)
     return false;
 }
 
-/* Returns true if calls may need this failing node: it is an ad hoc connection, there is no map
- * yet, or more nodes are failing than a quorum can spare. */
+/* Returns true if calls may need this failing node: the session is an ad hoc connection, there is
+ * no map yet, or more nodes are failing than a quorum can spare. */
 static bool node_needed(const struct client *client, const struct session *session)
 {
     uint32_t failing = 0;

@@ -39,8 +39,8 @@ bool session_unusable(const struct session *session);
  * while seeds are being queried, it is unavailable only once it is unreachable. */
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now);
-/* Returns true if the node is unavailable and not merely slow. A call that cannot do without the
- * node keeps trying until then. */
+/* Returns true if the node is unavailable and not merely slow. A call that needs the node keeps
+ * trying until this is true. */
 bool session_lost(const struct client *client, const struct session *session, struct kho_now now);
 /* Returns the error for an unavailable session: KHO_EUNAVAILABLE, or why the node at the address is
  * not the node that the map names. */

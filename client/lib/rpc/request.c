@@ -212,7 +212,7 @@ void session_epoch_changed(struct client *client, struct session *session, struc
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), KHO_EEPOCHOLD, now);
 }
 
-/* Returns true if the request has expired. Otherwise it lowers *earliest to when it will. */
+/* Returns true if the request has expired. Also lowers *earliest to the request's expiry time. */
 static bool request_expired(const struct request *request, uint64_t slack_ns, struct kho_now now,
                             uint64_t *earliest)
 {
@@ -327,7 +327,7 @@ static bool request_refusal_unproven(const struct client *client, const struct r
     if (client->map.security.level == KHO_SECURITY_OFF || request == NULL ||
         request->carries_key_ops || KHO_MUTATION(epoch_claim_believed))
         return false;
-    /* If the node had sent a newer map, every request but a MAP_PUSH would have ended by now. */
+    /* A newer map from the node would already have ended every request except a MAP_PUSH. */
     return request->type != WIRE_MAP_PUSH || header->epoch > client->map.epoch;
 }
 
@@ -383,7 +383,7 @@ static bool request_response_is_last(const struct wire_header *header)
 static void request_note_response(struct session *session, const struct wire_header *header,
                                   struct inflight *inflight, struct kho_now now)
 {
-    if (!inflight->answered) /* the later frames of a long response show no delay */
+    if (!inflight->answered) /* only the first frame of a response shows the response time */
         latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
     inflight->answered = true;
     session->wall_ms = header->wall_ms;
@@ -398,7 +398,7 @@ static void request_note_response(struct session *session, const struct wire_hea
         session->connect_attempts = 0;
     }
     /* A successful response shows that the node serves our epoch, except for MAP and STATUS, which
-     * nodes answer in any epoch. They also accept MAP_PUSH in any epoch, but a pushed map is at
+     * nodes answer in any epoch. MAP_PUSH does count: the map that the node has accepted is at
      * least as new as ours, so the node is no longer behind. */
     if (header->status == 0 && inflight->type != WIRE_MAP && inflight->type != WIRE_STATUS) {
         session->hello_behind = false;
@@ -460,7 +460,7 @@ void request_on_response(struct client *client, struct session *session, const u
             request_finish(client, request, 0, now);
     }
     /* A response with a higher epoch makes the client fetch the node's map. Skip that after a MAP
-     * response, or a map that could not be installed would be requested again at once. */
+     * response. Otherwise a map that could not be installed would be requested again at once. */
     if (type != WIRE_MAP && session->state == SESSION_UP && session->endpoint != NULL &&
         client_has_map(client) && header.epoch > client->map.epoch)
         (void)epoch_on_node_ahead(client, session, now);

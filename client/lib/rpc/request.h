@@ -53,7 +53,7 @@ struct request {
      * it to at least this long after the frame's arrival. A slow node also gets twice its longest
      * recent response time on top, up to 30 s. The owner must enforce its call's deadline. */
     uint64_t stall_ns;
-    bool strict; /* a slow node gets no extra time, because the owner needs it for another node */
+    bool strict; /* no extra time for a slow node, so that the owner has time to try another */
     request_frame_fn frame; /* if NULL, response frames are ignored */
     request_end_fn end;
     void *owner;        /* private to the owner */

@@ -47,8 +47,7 @@ struct session *routing_session(struct client *client, uint32_t node, uint32_t s
 /* Parses the seed addresses of options.cluster and starts to look for the map. Returns 0, -EINVAL
  * or -ENOMEM. */
 int routing_open(struct client *client, const char *seeds, struct kho_now now);
-/* Returns true if every seed that is queried is unreachable, belongs to another cluster, or has
- * nothing to add to the client's map. */
+/* Returns true if session_unusable() is true for all seeds that are being queried. */
 bool routing_seeds_unusable(const struct client *client);
 /* Queries the seeds again while most nodes of the map are failing. Otherwise it disconnects the
  * seeds once each has responded, failed or been silent for too long. */

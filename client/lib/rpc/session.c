@@ -437,8 +437,8 @@ static void session_hello_received(struct client *client, struct session *sessio
     session->hello = hello;
     session->hello_known = true;
     status = session_hello_check(client, session, &hello);
-    /* The peer has another data directory than our map lists, but its newer map may list that one.
-     * Keep the connection to fetch that map. */
+    /* The peer's incarnation differs from the one in our map, but its newer map may list it. Keep
+     * the connection to fetch that map. */
     session->incarnation_mismatch = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
                                     kho_id_equal(&hello.cluster, &client->map.cluster);
     if (status != 0)

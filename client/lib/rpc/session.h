@@ -45,7 +45,7 @@ enum session_renewal {
 };
 
 #define SESSION_INFLIGHT_MAX      128u /* requests in flight */
-#define SESSION_KEY_OP_FRAMES_MAX 64u  /* how many may carry key-value reads or writes */
+#define SESSION_KEY_OP_FRAMES_MAX 64u  /* frames in flight that carry replica ops */
 #define SESSION_BYTES_MAX         (8u << 20)
 #define SESSION_SENDS_MAX         2u
 #define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
@@ -86,8 +86,8 @@ struct session {
     uint32_t shard;
     uint32_t id_hash; /* a hash of the node's address and the shard */
     uint8_t state;
-    /* The session is up, but the peer has a newer epoch, and another data directory than our map
-     * lists. A newer map may list that directory, so the client requests the peer's map and sends
+    /* The session is up, but the peer's incarnation differs from the one in our map. The peer has a
+     * newer map, which may list its incarnation, so the client requests the peer's map and sends
      * nothing else. */
     bool incarnation_mismatch;
     bool was_up;      /* the session has been up before, so the next connection is a reconnect */
@@ -114,7 +114,7 @@ struct session {
      * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
      * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
-    /* The node has been down for 500 ms or more. If most are, the seeds are asked for a map. */
+    /* The node has been down for 500 ms or more. If most nodes are, the seeds are queried. */
     bool failing;
     bool unreachable;      /* the node is unreachable, as reachability.h defines it */
     bool slow;             /* the latest attempt got a TCP connection, but no HELLO */
@@ -140,7 +140,7 @@ struct session {
      * client->crypto_serial at the latest connect. */
     uint8_t renewal; /* enum session_renewal */
     uint32_t crypto_serial;
-    uint64_t renew_s; /* when to reconnect before the node's certificate expires; Unix time */
+    uint64_t renew_s; /* when to reconnect to get the node's next certificate; Unix time */
 
     /* Traffic. */
     struct queue pending;                   /* the requests that wait to be sent */
@@ -154,7 +154,7 @@ struct session {
     uint64_t request_serial;
     /* For hedging, which repeats a slow read on another replica (hedge.c). `unhedged` has the READ
      * and PROBE frames not yet repeated, in sending order. `latency` has the response times of each
-     * kind. `hedge_wait_ns` is when to try again after too many reads were repeated. */
+     * kind. `hedge_wait_ns` is when to try again after the hedge budget ran out. */
     struct queue unhedged[REPLICA_OP_KINDS];
     struct latency latency[REPLICA_OP_KINDS];
     uint64_t hedge_wait_ns;

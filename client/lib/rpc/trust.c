@@ -58,7 +58,8 @@ void trust_map_changed(struct client *client, struct kho_now now)
 /* --- Renewal ---------------------------------------------------------------------------------- */
 
 /* Returns true if no other session may reconnect now: this one is reconnecting, or its node has
- * refused our certificate. In the second case, connections with our old certificate must stay. */
+ * refused our certificate. In the second case, the connections that still work with our old
+ * certificate must not be closed. */
 static bool blocks_renewals(const struct session *session)
 {
     return session->renewal != SESSION_RENEWAL_NONE ||

@@ -7,8 +7,8 @@
  *
  * A connection keeps the two certificates of its handshake. The client therefore renews it: it
  * stops sending, waits for the responses, and connects again. That happens after its own
- * certificate was reloaded, and when half of the time until the expiry of the node's has passed. No
- * request fails, and one session is renewed at a time. */
+ * certificate was reloaded, and halfway between the handshake and the expiry of the node's
+ * certificate. No request fails, and one session is renewed at a time. */
 #ifndef KHO_CLIENT_LIB_RPC_TRUST_H
 #define KHO_CLIENT_LIB_RPC_TRUST_H
 

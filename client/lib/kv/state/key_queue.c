@@ -5,8 +5,8 @@
  * bound, because its own promises may not see a write that ended in doubt. A chained hash table
  * holds the front of each queue. If there is no memory to grow the table, it only gets slower.
  *
- * A read joins the queue only if it needs a ballot. It waits only for the key op at the front. That
- * one usually leaves a chosen version, so all waiting reads then restart together. */
+ * A read joins the queue only if it needs a ballot. It waits only for the key op at the front. When
+ * that ends, a version is usually chosen, so all waiting reads restart together. */
 #include "client/lib/kv/state/key_queue.h"
 
 static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
@@ -23,7 +23,7 @@ static void bucket_insert(struct key_op **link, struct key_op *key_op)
     *link = key_op;
 }
 
-/* Unlinks the key op without reading its bucket or neighbours, which would miss the CPU cache. */
+/* Unlinks the key op. It does not read the bucket or its neighbours, to avoid CPU cache misses. */
 static void bucket_remove(struct key_op *key_op)
 {
     *key_op->bucket_link = key_op->bucket_next;

@@ -99,8 +99,8 @@ struct key_op {
     uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
     uint32_t expires_s;
-    uint32_t ballot_epoch; /* write: the epoch in which its ballot was proposed (R8), or 0 */
-    uint32_t ballot_scope; /* write: its ballot's cluster and collection, from cas_scope() */
+    uint32_t ballot_epoch; /* write: the epoch of its proposal (R8), or 0 if it has made none */
+    uint32_t ballot_scope; /* write: identifies its proposal's cluster and collection */
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
@@ -122,7 +122,7 @@ struct key_op {
     bool standalone : 1;     /* write: the record is not sent in a write block */
     bool attested : 1;       /* the record is read and written with attestations (proof.h) */
     uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
-    /* The error of the latest refusal by a replica. A write never overwrites KHO_ECONFLICT here. */
+    /* The error of the latest refusal by a replica. For a write, an earlier KHO_ECONFLICT stays. */
     int refusal;
     struct kho_id content_hash; /* the content hash of the value */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
@@ -166,7 +166,7 @@ struct kv_call {
     bool has_expiry;       /* some item has an expiry time */
     bool has_backed_off;   /* a key op has backed off, so writes are not deferred (send.c) */
     bool held;             /* the collection is under a legal hold in the current map */
-    int unresolved_error;  /* why the call cannot use its collection under the current map */
+    int unresolved_error;  /* why the current map does not let the call start */
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas, quorum;
@@ -181,7 +181,7 @@ struct kv_call {
     struct replica_op *replica_ops_allocated;
     struct arena_chunk *arena; /* the values that a read call has received */
     struct detail **details;   /* a hash table of the results' details (error_detail.c), or NULL */
-    const char *denial;        /* the detail of the records that were denied, or NULL */
+    const char *denial;        /* the result detail for KHO_EDENIED, or NULL until needed */
     size_t block_bytes;
     /* Unused bytes at the end of the call's allocation, for values that are read. */
     uint32_t free_bytes;
