@@ -347,8 +347,8 @@ void store_start(struct store *store, const struct file_found *files, size_t cou
 {
     KHO_ASSERT(store->phase == STORE_STARTING && !store->recovered);
     store->started_ns = now.mono_ns;
-    /* Raise the memory limit during recovery, so that its buffers fit beside all data that fitted
-     * before the restart. */
+    /* Raise the memory limit during recovery. It needs its own buffers in addition to all the data
+     * that the shard held before the restart. */
     store->memory_max = store->shared.env->memory_max;
     store->shared.env->memory_max += store->memory_max / 8 + 2 * (uint64_t)COMMIT_BYTES_MAX;
     handle_recovery_result(store, recovery_start(&store->recovery, files, count, now), now);
@@ -360,8 +360,8 @@ static struct checkpoint checkpoint_of_log(const struct store *store)
 {
     const struct log *log = &store->log;
     uint64_t footers = log->footer.in_flight ? log->footer.after_sequence : log->durable;
-    /* A read-only shard keeps the old value: the failed write may have been a footer, which must
-     * not be recorded as durable. */
+    /* A read-only shard keeps the previous `footers`. The write that failed may have been a footer,
+     * which must not be recorded as durable. */
     if (store->shared.read_only)
         footers = store->shared.manifest.checkpoint.footers;
     return (struct checkpoint){.durable = log->durable, .footers = kho_min(footers, log->durable)};
@@ -632,8 +632,8 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
     store_memory_check(store, now);
     if (!shared->no_space || !segment_affordable(store))
         return;
-    /* Space may have been freed since the last ENOSPC. The shard no longer reports a full disk, so
-     * it retries the manifest now, and promises wait for the result instead of failing. */
+    /* The disk has space again. If a manifest write failed for lack of space, retry it now and
+     * clear its error, so that promises wait for the new result instead of failing. */
     shared->no_space = false;
     if (store->mark.error == KHO_ENOSPACE) {
         store->mark.error = 0;
@@ -684,7 +684,8 @@ static void continue_shutdown(struct store *store, struct kho_now now)
             log_write_empty_commit(&store->log, now);
         if (log_idle(&store->log)) {
             checkpoint_finish(store);
-            /* A stopping store has no retry timer, so write the manifest now if a map needs it. */
+            /* A stopping store has no retry timer. If a new map waits for the manifest, retry
+             * now. */
             if (store->map_install.awaiting_manifest)
                 store->manifest_retry_ns = 0;
             manifest_write(store, now);

@@ -148,7 +148,7 @@ void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
  * at most STORE_LOOKUP_BATCH. */
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
-/* Evicts the cached block of `entry` (from store_next()), if it was loaded by `mono_ns`. */
+/* Evicts the cached block of `entry` (from store_next()), unless it was loaded after `mono_ns`. */
 void store_evict(struct store *store, uint32_t collection, const struct wire_list_entry *entry,
                  uint64_t mono_ns);
 /* Keeps the bytes of a large record (one with its own block) valid after store_read_end(). Returns
@@ -184,17 +184,17 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
 
 /* --- Promises (R8) ---------------------------------------------------------------------------- */
 
-/* A promise or a fence takes effect at once. It survives a restart, and may be reported to a
- * client, once store_mark_status() returns 0 for a counter above all the ballots that it refuses.
- */
+/* A promise or a fence takes effect at once. It may be reported to a client only when it would
+ * survive a restart, that is, when store_mark_status() returns 0 for a counter above all the
+ * ballots that it refuses. */
 
 /* Prefetches what store_promise() will touch. */
 void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key);
 /* Describes the client that asks for a promise (R11). */
 struct store_proposer {
-    bool restricted; /* the tighter limits on ballots apply, and `insist` has no effect */
-    /* Set if the promise will be signed: the verified version of the record that the client wants
-     * to write again. It replaces the request's `bound`. NULL for any other promise. */
+    bool restricted; /* ballots have tighter limits, and the request's `insist` is ignored */
+    /* For a signed promise: the verified version of the record that the client wants to write
+     * again. It is used instead of the request's `bound`. NULL for any other promise. */
     const struct version *rewrites;
 };
 /* Grants or refuses the promise for one key of a PREPARE (wire.h). `probe` is what store_probe()
@@ -315,7 +315,7 @@ int store_purge(struct store *store, uint32_t partition, uint64_t counter, struc
 
 /* --- Erasure (R14) ---------------------------------------------------------------------------- */
 
-/* Returns true if the store accepts no version of the key below its tombstone, as long as the
+/* Returns true if the store will accept no version of the key below `key->tombstone` while the
  * erasure generation stays the same. The partition must exist. */
 bool store_is_deleted(struct store *store, uint32_t collection, const struct erasure_key *key);
 

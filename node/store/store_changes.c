@@ -10,7 +10,7 @@
 
 static_assert((int)STORE_CHANGES_MAX >= (int)INDEX_BUCKET_MAX, "a batch holds a whole bucket");
 
-/* The ring takes at most 1/256 of the shard's memory, and must leave 1/32 free for the store. */
+/* The ring of recent writes takes at most 1/256 of the shard's memory, and must leave 1/32 free. */
 void store_changes_prepare(struct store *store)
 {
     struct store_state *shared = &store->shared;

@@ -10,9 +10,10 @@
  * The discarded version had replaced the key's older version in the index, so this replica can no
  * longer vote on the key. The partition therefore responds "unknown" until repair has copied the
  * other replicas' data and cleared its markers. A discard counts as damage in the current epoch, so
- * only a later pass of the repair can clear its marker (R2). Since the client's listing, this
- * replica may have acknowledged an older version, or a reader may have counted it together with a
- * replica on which the discarded version was still in flight (tests/model/ballots/ballots.c).
+ * only a later pass of the repair can clear its marker (R2). The current pass is not enough:
+ * after the client's listing, this replica may have acknowledged an older version. A reader may
+ * also have counted this replica together with one on which the discarded version was still in
+ * flight (tests/model/ballots/ballots.c).
  *
  * The version stays in the log until its segment is compacted. A restart before that finds it again
  * and opens a new marker (damage_ensure_markers()). */

@@ -20,9 +20,9 @@
 
 static const uint64_t HOUR_MS = 3600000;
 static const uint64_t CHECK_NS = 1000000000;
-/* A rewrite aims to end this long before the deadline. */
+/* The rewrite for an erasure aims to end this long before the erasure's deadline. */
 static const uint64_t MARGIN_MS = UINT64_C(12) * 3600000;
-/* A slowed compaction charges its rate limit up to this many bytes per byte of a segment. */
+/* While compaction is slowed, each byte of a segment uses up to this many bytes of its rate. */
 enum { THROTTLE_COST = 3 };
 
 /* --- Boundaries ------------------------------------------------------------------------------- */
@@ -52,8 +52,8 @@ int store_boundary_begin(struct store *store, struct store_boundary *ret_boundar
         return KHO_ESTOPPING;
     if (shared->read_only || shared->metadata_failed)
         return KHO_EREADONLY;
-    /* A map that is being installed may add partitions. state_handle_new_partitions() has already
-     * run for it, so those partitions would not raise the generation above this boundary's. */
+    /* Wait for the map installation. Partitions that the new map adds must raise the erasure
+     * generation after this boundary, but state_handle_new_partitions() has already run for it. */
     if (store->map_install.busy)
         return KHO_EBUSY;
     erasure->generation = kho_max(erasure->generation, 1);

@@ -63,8 +63,8 @@ int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void
         env_release(store->shared.env, waiter, sizeof *waiter);
         return error;
     }
-    /* No manifest generation completes this waiter. store_finish_map_install() finds it by its
-     * kind. */
+    /* This waiter does not wait for a manifest generation. store_finish_map_install() finds it by
+     * its kind, and completes it. */
     *waiter = (struct waiter){.done = {.kind = STORE_DONE_MAP, .owner = owner, .context = context},
                               .generation = UINT64_MAX};
     queue_push(&store->waiters, &waiter->link);

@@ -15,14 +15,15 @@
 #include "node/store/log/log_inflight.h"
 #include "node/store/store_internal.h"
 
-/* How far the promise mark is set ahead of a ballot. The distance is smaller for a ballot that is
- * itself ahead of the clock, so that repeated crashes do not add up to a large jump. */
+/* How far the promise mark is set ahead of a ballot. MARK_AHEAD_MIN_MS applies if the ballot is
+ * itself far ahead of the clock, so that repeated crashes do not add up to a large jump. */
 enum { MARK_AHEAD_MS = 10000, MARK_AHEAD_MIN_MS = 2000 };
 static const uint64_t TABLE_RETRY_NS = 1000000000ull;
 
 /* --- The promise mark ------------------------------------------------------------------------- */
 
-/* Keeps manifest.promise_mark above `counter`. It is raised once half of its margin is used up. */
+/* Keeps manifest.promise_mark above `counter`. To save manifest writes, the mark is set ahead by a
+ * margin, and is raised again only when less than half of that margin is left. */
 static void mark_advance(struct store *store, uint64_t counter, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -70,8 +71,8 @@ void store_mark_lower(struct store *store)
 
 /* --- The table -------------------------------------------------------------------------------- */
 
-/* Allocates the promise table, in at most 1/64 of the shard's memory. It fits beside a full index:
- * new keys leave 1/16 free (store_write.c), and the store needs at most 1/32 to work (store.c). */
+/* Allocates the promise table, using at most 1/64 of the shard's memory. That fits even if the
+ * index is full: 1/16 is then still free (store_write.c), of which the store needs half at most. */
 static int table_allocate(struct store *store)
 {
     const struct shard_env *env = store->shared.env;
@@ -101,12 +102,12 @@ void store_promises_allocate(struct store *store, struct kho_now now)
 
 /* --- The logical clocks (R15), and the limits of restricted clients (R11) --------------------- */
 
-/* How far a ballot may be ahead of the clock. Both limits exceed MARK_AHEAD_MS, so that a replica
- * accepts a ballot above the floor of another one that has restarted. A writer may always go
- * further than a reader, so a reader cannot use up the ballots that a writer needs. */
+/* How far a ballot may be ahead of the clock. After a restart, a replica's floor can be
+ * MARK_AHEAD_MS ahead, so both limits are higher than that. The writers' limit is the higher one,
+ * so that a reader cannot use up the ballots that a writer needs. */
 enum { READER_AHEAD_MS = 15000, WRITER_AHEAD_MS = 30000 };
-/* How far a ballot may exceed a known counter that is already beyond the *_AHEAD_MS limits. The
- * steps are so small that requests cannot raise a counter faster than the clock advances. */
+/* If a key's counter is already beyond the *_AHEAD_MS limits, a ballot may exceed it by one step.
+ * The steps are so small that requests cannot raise a counter faster than the clock advances. */
 enum { READER_STEP = KHO_COUNTER_STEP, WRITER_STEP = 2 * KHO_COUNTER_STEP, PROMISE_STEP = 16 };
 
 uint64_t store_clock(const struct store *store, enum logical_clock_kind kind, struct kho_now now)
@@ -141,7 +142,7 @@ static void clock_follow(struct store *store, enum logical_clock_kind kind, uint
 void store_clocks_update(struct store *store, struct kho_now now)
 {
     clock_follow(store, LOGICAL_VERSION, store->promises.floor, now);
-    /* A feed needs a fence at or above the watermark (R9.5). */
+    /* The feed's fence lags behind the clock, and must reach the purge watermark (R9.5). */
     uint64_t purged_ms = store->shared.map.watermark >> KHO_COUNTER_TIME_BITS;
     store_clock_raise(store, LOGICAL_VERSION, purged_ms + KHO_FEED_LAG_MS + 1, now);
     uint64_t lead_ms = store_time(store, LOGICAL_VERSION, now) - now.wall_ms;
@@ -194,8 +195,8 @@ bool store_counter_allowed(const struct store *store, const struct store_entry *
 /* --- Promises --------------------------------------------------------------------------------- */
 
 /* Returns true if a counter is too far in the future for a promise or a fence (R6). `known` is the
- * highest counter that the shard already has for the keys concerned. If the counter comes from
- * another replica, the limit of one day does not apply, as for a copy. */
+ * highest counter that the shard already has for the keys concerned. The limit is one day above the
+ * higher of `known` and the clock. With `from_replica`, only version_counter_limit() applies. */
 static bool too_far_ahead(uint64_t counter, uint64_t known, bool from_replica, struct kho_now now)
 {
     uint64_t base = kho_max(version_counter_at(now.wall_ms), known);
@@ -249,9 +250,9 @@ static enum wire_refusal refusal_by_limit(const struct store *store,
     return counter <= kho_min(limit, KHO_COUNTER_CEILING) ? WIRE_PROMISED : WIRE_REFUSED_TOO_FAR;
 }
 
-/* Returns true if the ballot is above everything that it must exceed. A cluster with a signed map
- * promises each ballot only once. Otherwise a reader could have a writer's ballot signed for
- * another value (R11). */
+/* Returns true if the ballot is above the key's promise, version and purge watermarks. It may equal
+ * the promise, unless the map is signed: a reader could then repeat a writer's ballot and get it
+ * signed for another value (R11). */
 static bool ballot_high_enough(const struct store *store, struct version ballot,
                                const struct store_proposer *proposer,
                                const struct wire_probe_response *probe, struct version promise)

@@ -2,8 +2,8 @@
  *
  * The client has verified that all replicas have the same tombstones up to a counter, and no older
  * versions of their keys. It has done so both before and after it raised the map's purge watermark
- * to that counter. The tombstones therefore shadow nothing, and the watermark rejects late writes,
- * so they are removed from the index.
+ * to that counter. The tombstones therefore shadow nothing, and the watermark rejects late writes.
+ * That makes it safe to remove the tombstones from the index.
  *
  * In the log they remain as dead records. The next start loads them and purges them again, up to
  * the partition's own watermark in the manifest. If the power fails before that watermark is

@@ -20,7 +20,7 @@
 
 #include <assert.h>
 
-/* How long memory_full is still reported after the last refusal. */
+/* How long the statistic memory_full stays set after a key was last refused for lack of memory. */
 static const uint64_t MEMORY_FULL_NS = 60000000000ull;
 
 static bool disk_too_full_for(const struct store_state *shared, enum store_class class)
@@ -135,7 +135,7 @@ static bool has_memory_for_keys(const struct store *store)
     return env->memory_bytes < limit;
 }
 
-/* Returns the promise that a write must not be below (R8). That is version zero for a copy. */
+/* Returns the lowest version that a write may have (R8): its key's promise, or zero for a copy. */
 static struct version promise_for(const struct store *store, struct key_fingerprint fingerprint,
                                   const struct record *record, bool copy)
 {
@@ -157,10 +157,10 @@ static bool needs_promises(const struct store_state *shared, uint32_t partition,
            (ballot.counter >> KHO_COUNTER_TIME_BITS) + KHO_BALLOT_AGE_MAX_MS < now.wall_ms;
 }
 
-/* Checks a record that is older than its key's durable version, whose value is damaged. Repair may
- * discard that version, so the record must be stored or refused, and not just acknowledged (R2).
- * The record may hold an erased value (R14). It is therefore refused if the damaged version is a
- * tombstone, and otherwise until the raised erasure generation is durable. */
+/* Checks a record whose key has a newer, but damaged, durable version. Repair may discard that
+ * version, so the record must not be acknowledged without being stored (R2). However, it may hold
+ * an erased value (R14). A value is therefore refused if the damaged version is a tombstone. In
+ * other cases, it is refused until the raised erasure generation is durable. */
 static int check_below_damaged(const struct store_state *shared, const struct index_entry *durable,
                                const struct record *record)
 {
@@ -205,7 +205,7 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
-    /* Accept a retry of a stored write (order == 0), or its writer could think that it failed. */
+    /* A retry of a stored write (order == 0) is exempt, so that it does not appear to fail. */
     if (order != 0 && (version_compare(record->version, promise) < 0 ||
                        (!copy && needs_promises(shared, partition, record->version, now))))
         return KHO_EPROMISED;

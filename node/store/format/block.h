@@ -55,8 +55,8 @@ enum {
 };
 #define BLOCK_MAGIC 0x426F686Bu /* "khoB" */
 
-/* Identifies the shard that wrote a segment. Every header on disk contains the first three fields.
- * In an encrypted segment, they are also authenticated. */
+/* Identifies the shard that wrote a segment. Every header on disk contains the cluster, the
+ * incarnation and the shard. In an encrypted segment, these are also authenticated. */
 struct identity {
     struct kho_id cluster;
     struct kho_id incarnation;

@@ -240,8 +240,8 @@ static void entries_sort(struct footer_builder *builder)
     if (differing != 0)
         sort_pass(builder, KEY_COLLECTION);
     sort_pass(builder, KEY_PARTITION);
-    /* If two keys differ at or above bit `exact_shift`, they are now in the right order. The
-     * collection bits are included only if they are enough to tell all collections apart. */
+    /* Keys that differ at or above bit `exact_shift` are now in order; ties_sort() sorts the rest.
+     * If the key's collection bits cannot tell all collections apart, only partitions are exact. */
     uint32_t exact_shift = differing < DIGITS ? KEY_FINGERPRINT : KEY_PARTITION;
     uint64_t *keys = builder->keys[0];
     for (uint32_t first = 0, end = 1; end <= builder->count; end++) {

@@ -499,8 +499,7 @@ static struct kho_id manifest_checksum(const uint8_t *bytes, size_t length)
 }
 
 /* Returns the percentage of the segment's stored bytes that compaction wrote, rounded down.
- * Decoding converts it back to bytes and rounds up, so that it does not shrink with each restart.
- */
+ * Decoding rounds the bytes up, so that the percentage does not fall with each restart. */
 static uint8_t copied_percent(const struct segment *s)
 {
     return (uint8_t)(s->stored > 0 ? s->copied_bytes * 100 / s->stored : 0);

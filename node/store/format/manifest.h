@@ -158,7 +158,7 @@ struct segment {
     uint32_t alignment;
     bool sealed;
     uint64_t end;
-    uint64_t last_sequence; /* `last` in the layout above */
+    uint64_t last_sequence; /* the field `last` of a segment (see the top of this file) */
     struct kho_id last_checksum;
     uint32_t footer,
         /* Offset and length of the last footer known to be written; persisted only if sealed. */
@@ -195,7 +195,7 @@ struct segment {
     bool open;         /* the file is open for reading */
     bool foreign;      /* the file is open but has a different identity, so it is never read */
     bool has_data;     /* recovery found non-zero bytes after the header */
-    uint64_t data_end; /* offset at which those bytes end */
+    uint64_t data_end; /* end offset of the non-zero bytes that recovery found */
     struct first_commit_info {
         uint64_t sequence; /* 0 if no commit was seen */
         struct kho_id predecessor;
@@ -253,7 +253,7 @@ struct checkpoint {
     uint64_t durable, footers;
 };
 
-/* The state of the shard's erasures; see the layout above. */
+/* The state of the shard's erasures. The top of this file describes the fields. */
 struct manifest_erasure {
     uint64_t generation, boundary, gained_epoch, started_ms, running_ms, waiting_ms;
     /* Not persisted: the first manifest.generation that stores the current erasure generation. */

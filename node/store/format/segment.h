@@ -128,8 +128,8 @@ static inline uint32_t segment_extra_padding(uint32_t alignment)
  * identity, and the 8 bytes at offset 8, which hold a commit's sequence or else the segment id. */
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity);
-/* Verifies the common fields and the checksum, which is at offset `checksum_at`. Returns the
- * same codes as block_header_decode(). */
+/* Verifies the fields that unit_header_begin() writes, and the checksum at offset `checksum_at`.
+ * Returns the same codes as block_header_decode(). */
 int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at,
                       const struct identity *identity);
 
@@ -145,7 +145,8 @@ void commit_header_encode(const struct commit_header *header, const struct ident
                           uint8_t *to, struct kho_id *ret_checksum);
 /* Adds a block's header to `headers_hash`, which starts as zeros. */
 void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_header);
-/* Decodes a commit header, with the errors of block_header_decode() (KHO_ECHECKSUM if forged). */
+/* Decodes a commit header. Errors are as for block_header_decode(); a wrong tag is
+ * KHO_ECHECKSUM. */
 int commit_header_decode(const uint8_t *from, const struct identity *identity,
                          struct commit_header *ret_header, struct kho_id *ret_checksum);
 

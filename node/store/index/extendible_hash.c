@@ -260,7 +260,7 @@ bool extendible_hash_next(const struct slab_allocator *allocator,
     do {
         bucket = slab_object(allocator, extendible_hash_bucket(allocator, tree, from));
         if (entered)
-            /* An iteration that crosses into a bucket will read all of it. */
+            /* The iteration has reached a new bucket, and will read all of its entries. */
             bucket_prefetch_whole(bucket);
         entered = true;
         uint32_t i = bucket_next(bucket, from);

@@ -40,7 +40,8 @@ enum {
 /* Set in a reference if it points to a directory. */
 #define EXTENDIBLE_HASH_DIRECTORY (1u << 31)
 
-/* Stores the object size of each of the EXTENDIBLE_HASH_POOLS pools, for slab_init(). */
+/* Writes the object size of each of the EXTENDIBLE_HASH_POOLS pools to `ret_sizes`
+ * (slab_init()). */
 void extendible_hash_sizes(uint32_t *ret_sizes);
 
 /* The root of a table's tree. Growth and extendible_hash_moved() update it. */

@@ -107,10 +107,10 @@ slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t pool, slab_ref ow
 void slab_free(struct slab_allocator *allocator, slab_ref ref, uint32_t pool);
 /* Calls the `moved` callback for an object that the caller has moved itself. */
 void slab_notify_moved(const struct slab_allocator *allocator, slab_ref from, slab_ref to);
-/* Moves objects in the pools that have too many free objects. It makes at most one move per object
- * that was freed since the last call. That rate is enough, because emptying a slab takes fewer
- * moves than the number of free objects that disappear with it. Calling this after each change
- * therefore maintains the bound on free objects that the top of this file gives. */
+/* Moves objects in the pools that have too many free objects. Call it after each change, to keep
+ * the bound on free objects that is given at the top of this file. It makes at most one move per
+ * object that was freed since the last call. That is enough, because releasing a slab removes more
+ * free objects than it needs moves. */
 void slab_defragment(struct slab_allocator *allocator);
 /* Allocates ordinary heap memory for other parts of the index, under the same limit as the
  * slabs. */

@@ -28,7 +28,7 @@ enum {
     LOG_BUCKETS = 1 << 13
 };
 
-/* A link in a hash chain of the records in flight (log_inflight.c). Filter 0 ends the chain. */
+/* A link in a hash chain of the records in flight (log_inflight.c). `filter` is 0 at its end. */
 struct pending_link {
     uint32_t sequence; /* the low bits of the sequence of the record's commit */
     uint32_t slot : 5;

@@ -10,7 +10,7 @@
 struct log_lookup {
     bool found;
     bool same_version;  /* a record with exactly the requested version is in flight */
-    bool same_conflict; /* that record has a different value */
+    bool same_conflict; /* the record with the requested version has a different value */
     bool tombstone;     /* `version` is that of a tombstone */
     struct version version;
     uint64_t sequence;      /* sequence of the commit with `version`, the highest one in flight */
@@ -27,9 +27,9 @@ void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition
  * Either may be KHO_ALL. */
 void log_discard(struct log *log, uint32_t collection, uint32_t partition);
 
-/* Makes the commit's next entry, which the caller is about to add for this key, the head of its
- * hash chain. Returns the link that the entry must hold as `older`. log_lookup() finds the entry
- * until it is applied or discarded. */
+/* Call this before adding an entry for this key to the commit. It makes that entry the head of its
+ * hash chain, and returns the link to store in the entry's field `older`. log_lookup() finds the
+ * entry until it is applied or discarded. */
 struct pending_link log_pending_link(struct log *log, const struct commit *commit,
                                      uint32_t collection, uint32_t partition,
                                      struct key_fingerprint fingerprint);

@@ -15,10 +15,9 @@ bool log_wants_segment(const struct log *log);
  * immediately. */
 uint64_t log_prealloc_zero_target(const struct log *log, uint64_t size, struct kho_now now);
 #define LOG_SEGMENT_AT_ONCE UINT64_MAX
-/* Returns the monotonic time from which the disk is considered available for background work,
- * unless another commit arrives, or UINT64_MAX if the log is busy. The log must have been idle for
- * options.write_idle_ms, because it is also briefly idle between commits when there are a few
- * hundred per second. */
+/* Returns the monotonic time at which the log will have been idle for options.write_idle_ms, or
+ * UINT64_MAX if it is busy. From then on, background work may use the disk. The delay is needed
+ * because even a log with hundreds of commits per second is briefly idle between them. */
 uint64_t log_idle_from_ns(const struct log *log);
 
 /* The space that some commits will need in a segment. */

@@ -68,8 +68,8 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
  * without more zeros. */
 void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
                        struct kho_now now);
-/* Returns how many bytes should be zeroed by now if the segment is needed even though the log
- * writes little. The result grows at a low, steady rate from the first call. */
+/* Returns how many bytes should be zeroed by now, for a segment that the log needs soon although it
+ * writes little. The result starts at 0 with the first call, and grows by about 4 MB/s. */
 uint64_t prealloc_hurry(struct prealloc *prealloc, struct kho_now now);
 /* Abandons the segment in progress. The next start removes its temporary file. */
 void prealloc_stop(struct prealloc *prealloc);

@@ -27,14 +27,14 @@ enum {
     RECLUSTER_SLOWDOWN = 4,    /* divides the recluster rate while clients are active */
     SLOWED_FACTOR = 16,        /* under load, the rate is >= compact_rate / SLOWED_FACTOR */
     DEADLINE_FACTOR = 4,       /* an erasure may raise the rate to this multiple of compact_rate */
-    /* Under load, the rate is this multiple of the rate that would free space just as fast as
-     * clients write. The factor covers the costs of reading and packing, and a margin. */
+    /* Under load, compaction runs at this multiple of the rate that would free space just as fast
+     * as clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
-    /* zstd takes six times as long as LZ4, so a step stops once it has packed this many bytes with
-     * it: seven full blocks if clients are idle, else two. A limit on the number of blocks would
-     * make a commit of small blocks mostly padding. */
+    /* zstd takes six times as long as LZ4, so a step packs at most about this many bytes with it:
+     * seven full blocks if clients are idle, else two. The limit counts bytes rather than blocks,
+     * because a commit of a few small blocks would be mostly padding. */
     ZSTD_BYTES_IDLE = 104 << 10,
     ZSTD_BYTES_ACTIVE = 24 << 10
 };
@@ -141,7 +141,7 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
 }
 
 /* Decides whether compaction frees space, rewrites for an erasure, or reclusters (sorts records).
- * That sets its rate. Returns the segment to compact, or MANIFEST_NO_SLOT for reclustering. */
+ * Each purpose has its own rate. Returns the victim, or MANIFEST_NO_SLOT for reclustering. */
 static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now)
 {
     uint32_t for_space = victim_choose_for_space(compaction->shared, now);
@@ -469,10 +469,10 @@ static void throttle(struct compaction *compaction, double bytes, struct kho_now
         from + (uint64_t)(bytes * 1e9 / (double)kho_max(current_rate(compaction), 1));
 }
 
-/* Returns the bytes to read or pack in one step. This amount is called a slice. A slowed compaction
- * uses small slices, except in two cases. If clients are busy, there are too few steps per second
- * for small slices to reach the rate. If there is no recluster buffer, each small slice would
- * become a commit of its own. */
+/* Returns the size of a slice: the bytes to read or pack in one step. A slowed compaction uses
+ * small slices, with two exceptions. If clients are busy, there are too few steps per second, so
+ * small slices would keep compaction below its rate limit. If there is no recluster buffer, each
+ * small slice would become a commit of its own. */
 static uint64_t slice_bytes(const struct compaction *compaction)
 {
     bool small =
@@ -480,9 +480,9 @@ static uint64_t slice_bytes(const struct compaction *compaction)
     return small ? SLOWED_SLICE : COMPACT_SLICE;
 }
 
-/* Returns true if this step has copied enough. COMPACT_SLICE bytes, or ZSTD_BYTES_IDLE with zstd,
- * always suffice. The lower limits apply only once the commit is large enough not to be mostly
- * padding, because padding is dead space and would cause the copies to be compacted again. */
+/* Returns true if this step has copied enough: COMPACT_SLICE bytes, or ZSTD_BYTES_IDLE with zstd.
+ * slice_bytes() or ZSTD_BYTES_ACTIVE can end the step earlier, but only once the commit is not
+ * mostly padding. Padding is dead space, and would cause the copies to be compacted again. */
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;
@@ -494,13 +494,13 @@ static bool packed_enough(const struct compaction *compaction, uint32_t packed)
            commit->used >= COMMIT_SECTORS * compaction->shared->options.alignment;
 }
 
-/* Returns what packing costs the throttle, in bytes of the victim. `used` is the number of bytes in
- * the recluster buffer, and `packed` is how many of them were just packed. Their share is the same
- * fraction of the bytes that were read to fill the buffer. The cost is:
- * - While slowed: PACKING_FACTOR times the share without its dead bytes, because compression and
- *   commits affect clients more than reading does.
- * - Otherwise, when reclustering: the share.
- * - Otherwise, when freeing space: a quarter of the share. */
+/* Returns the bytes to charge to the throttle for packing `packed` of the `used` bytes in the
+ * recluster buffer. `share` estimates the segment bytes that were read to find those records. The
+ * charge is:
+ * - While slowed: PACKING_FACTOR * min(share, packed), because compression and commits affect
+ *   clients more than reading does.
+ * - Otherwise, when reclustering: share.
+ * - Otherwise: share / 4. */
 static double packing_cost(const struct compaction *compaction, uint32_t packed, uint32_t used)
 {
     double share = (double)compaction->buffered_source_bytes * packed / used;
@@ -601,7 +601,7 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
             break;
         block_iter_advance(&compaction->block_iter, &block, &budget);
         compaction->no_memory_since_ns = 0;
-        if (packed_enough(compaction, 0)) /* without reclustering, copy_block() also packs */
+        if (packed_enough(compaction, 0)) /* without a recluster buffer, copy_block() packs */
             break;
     }
     uint64_t passed = compaction->block_iter.bytes_traversed - before;

@@ -105,7 +105,7 @@ struct compaction {
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
     /* Segment bytes that were read to fill `recluster`, including dead records. */
     uint64_t buffered_source_bytes;
-    /* If set, the rate becomes 0 once this segment is compacted (compaction_set_rates()). */
+    /* These set compact_rate or recluster_rate to 0 once the current victim is compacted. */
     bool disable_compaction, disable_reclustering;
     struct recluster recluster;
     uint8_t *memory;           /* backs `outputs` and `scratch`; NULL while there is no work */

@@ -27,7 +27,7 @@ enum purge_check_phase { PURGE_CHECK_IDLE, PURGE_CHECK_WAITING, PURGE_CHECK_SCAN
 struct purge_check {
     uint8_t phase;
     uint64_t sequence;           /* the log's last assigned sequence when the pass began */
-    uint64_t running_compaction; /* serial number of the compaction that was running then, or 0 */
+    uint64_t running_compaction; /* serial of the compaction running when the pass began, or 0 */
 };
 
 /* Starts or ends a pass if its conditions are met. The last two arguments are the log's highest

@@ -25,7 +25,7 @@ struct reclaim {
     uint32_t slot;
     uint64_t id;
     uint64_t generation; /* first manifest generation without the segment */
-    bool durable;        /* that generation is durable */
+    bool durable;        /* the manifest of `generation` is durable */
     bool intact;         /* the file has the full size and no known damage */
     uint64_t segments;   /* segments reclaimed since startup */
     struct op op;

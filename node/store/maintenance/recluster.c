@@ -76,7 +76,7 @@ bool recluster_add(struct recluster *recluster, uint32_t collection, const uint8
     return true;
 }
 
-/* Prefetches an item's record, and the following item, whose offset the next call needs. */
+/* Prefetches an item's record. Also prefetches the next item, which the next call will read. */
 static void item_prefetch(const struct recluster *recluster, const struct recluster_item *item)
 {
     /* Beyond BYTES_MAX, the hardware prefetcher takes over. */

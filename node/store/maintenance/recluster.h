@@ -29,7 +29,7 @@ struct recluster {
     uint8_t *raw;
     uint32_t items_max, raw_max;
     uint32_t count, used; /* number of items; bytes used in `raw` */
-    uint32_t partition;   /* no earlier partition has items left */
+    uint32_t partition;   /* all lower partitions have no items left */
 };
 
 /* Returns the bytes that recluster_init() allocates if memory is plentiful: about a sixteenth of

@@ -1,16 +1,16 @@
 /* victim.c: the rules by which compaction chooses a segment (victim.h).
  *
- * A segment is chosen to free space, because a rewrite covers it, or to sort and pack its small
- * records. Each rule must stop applying to the copies, or they would be compacted endlessly. */
+ * A segment is chosen for one of three purposes: to free space, for a rewrite, or to sort and pack
+ * small records. No rule may keep choosing its own output, or compaction would never end. */
 #include "node/store/maintenance/victim.h"
 
 #include "node/store/state/usage.h"
 
 enum {
     LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
-    URGENT_PERCENT = 15,         /* compaction is urgent this far above compact_dead_percent */
-    /* A segment is compacted even under load if repacking would save this percentage of it. Its
-     * records were mostly written one at a time, and take several times the space they need. */
+    URGENT_PERCENT = 15,         /* urgent if dead percent >= compact_dead_percent + this */
+    /* A segment is compacted even under load if repacking would save this percentage of it. That is
+     * typical for records written one at a time, which take several times the space needed. */
     VERY_LOOSE_PERCENT = 33,
     /* An unsealed segment is repacked only if loose_bytes >= size / OPEN_LOOSE_DIVISOR. */
     OPEN_LOOSE_DIVISOR = 64,
@@ -62,9 +62,9 @@ uint64_t victim_loose_bytes(const struct store_state *shared)
     return bytes;
 }
 
-/* Returns the size from which the gain of compacting a segment is computed, normally the file size.
- * If compaction filled the segment, the unused space at its end does not count: the next commit did
- * not fit there, and a rewrite would leave a similar gap. */
+/* Returns the size that a segment has before compaction, for estimating the gain. It is normally
+ * the file size. If compaction filled the segment, the unused space at its end does not count,
+ * because compacting it again would leave a similar gap. */
 static uint64_t shrinkable_bytes(const struct segment *s)
 {
     bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);

@@ -1,11 +1,11 @@
-/* victim.h: chooses the segment that compaction copies next (compaction.h), and sums up the work
- * that is waiting. These functions only read the segment table. */
+/* victim.h: chooses the segment that compaction copies next (compaction.h), and adds up the bytes
+ * that wait for compaction. These functions change nothing. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_VICTIM_H
 #define KHO_NODE_STORE_MAINTENANCE_VICTIM_H
 
 #include "node/store/state/state.h"
 
-/* Stores the dead bytes and the total size of the sealed segments. */
+/* Returns the dead bytes and the total size of the sealed segments. */
 void victim_dead_bytes(const struct store_state *shared, uint64_t *ret_dead, uint64_t *ret_total);
 /* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
  * damage is read first, because the affected blocks may be intact after all. */

@@ -17,8 +17,8 @@
 #include "node/store/read/block_lookup.h"
 #include "node/store/state/damage.h"
 
-/* Blocks up to this many bytes apart are read together, because a separate read costs as much as
- * about 16 KiB more data. */
+/* Blocks are read together if the gap between them is at most this many bytes. Reading the gap is
+ * cheaper than a separate read, which costs as much as about 16 KiB of data. */
 enum { FETCH_GAP = 8 << 10 };
 
 /* --- Setup and teardown ----------------------------------------------------------------------- */
@@ -260,8 +260,8 @@ static bool fetch_start(struct reader *reader, struct queue *deferred)
 }
 
 /* Starts fetches for the waiting reads. A large read may get no buffer, for example because a slow
- * client holds the reserved one. Such reads are set aside so that they do not delay the others, and
- * go first in the next step. */
+ * client holds the reserved page. Such reads are skipped so that they do not delay the others, and
+ * are tried first in the next step. */
 static void fetches_start(struct reader *reader)
 {
     struct queue deferred;
@@ -467,8 +467,8 @@ static void resolve_large(struct reader *reader, struct queue *reads, struct fet
     page_release(reader, page);
 }
 
-/* Returns true if the block should stay in the cache. Several reads or a listing suggest that reads
- * of its other records will follow. */
+/* Returns true if the block should stay in the cache. If it has several reads, or is read for a
+ * listing, its other records will probably be read soon. */
 static bool worth_caching(struct reader *reader, struct queue *reads,
                           const struct cache_block *block)
 {

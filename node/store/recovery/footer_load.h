@@ -16,7 +16,7 @@ enum { FOOTER_LOAD_READS = 16 };
 struct footer_range {
     uint64_t from, offset, end; /* start of the commits; start and end of their footer */
     uint64_t first, last;       /* sequences of the first and the last commit */
-    struct kho_id predecessor;  /* predecessor hash that the next commit must have */
+    struct kho_id predecessor;  /* header checksum of the commit `last` */
     uint32_t entries;
     bool loaded; /* the footer is valid, and its entries have been loaded */
 };
@@ -47,8 +47,8 @@ struct footer_load {
 int footer_load_init(struct footer_load *loader, struct store_state *shared,
                      struct index_load *index_load);
 void footer_load_fini(struct footer_load *loader);
-/* Starts on a segment whose last footer is at [offset, offset + length) and whose log ends at
- * `limit`. `length` is 0 if no footer is known. */
+/* Starts loading the footers of a segment. Its last footer is at [offset, offset + length), and its
+ * log ends at `limit`. `length` is 0 if no footer is known. */
 void footer_load_start(struct footer_load *loader, uint32_t slot, uint32_t offset, uint32_t length,
                        uint64_t limit);
 /* Continues loading. Returns 1 while it waits for reads, and 0 when `ranges` holds the result. The

@@ -15,7 +15,7 @@ struct index_load {
     struct store_state *shared;
     uint64_t *replica_since; /* per partition: the epoch since which this node is a replica */
     uint32_t collection;     /* the collection last looked up in the map, or 0 */
-    bool collection_exists;  /* the result of that lookup */
+    bool collection_exists;  /* `collection` exists in the map */
     struct index_load_damage *damages; /* known damage in the segment, sorted by offset */
     uint32_t damage_count, damage_capacity;
     struct load_queue queue; /* the records that have yet to enter the index */

@@ -219,8 +219,8 @@ static int flush_next_list(struct load_queue *queue)
 
 int load_queue_init(struct load_queue *queue, struct store_state *shared)
 {
-    /* With footers of the default size, the queue may grow to 16 GB, which is more than any index
-     * needs. Tests use small footers, and so get long lists and a full queue from few records. */
+    /* The queue's size limit scales with options.footer_entries. By default it is 16 GB, more than
+     * any index needs. Tests lower the option, so that a few records fill the queue. */
     uint64_t scale = shared->options.footer_entries;
     *queue = (struct load_queue){.shared = shared,
                                  .chunk_entries = (uint32_t)kho_min(CHUNK_ENTRIES, scale),
@@ -237,10 +237,10 @@ void load_queue_fini(struct load_queue *queue)
     queue->shared = NULL;
 }
 
-/* Sets the limits so that no flush fails if the final index fits into the budget. An entry is
- * larger in the queue than in the index, so a flush needs more memory only for new tables, and for
- * the lists of the lower levels. `memory_allowed` leaves room for the tables. The lists and
- * `bytes_allowed` fit into the amount by which recovery may exceed the budget (store_start()). */
+/* Sets the limits so that a flush has enough memory if the final index fits into the budget. A
+ * flush frees more memory per entry than the index takes. It needs extra memory only for new tables
+ * and for splitting lists. `memory_allowed` is the budget minus the tables. The split lists and
+ * `bytes_allowed` use the extra memory that recovery gets (store_start()). */
 void load_queue_start(struct load_queue *queue)
 {
     const struct map *map = &queue->shared->map;

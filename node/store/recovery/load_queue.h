@@ -25,8 +25,7 @@ struct load_list {
     uint64_t differing; /* the bits in which any entry's sort key differs from `first_key` */
 };
 
-/* One level of the radix sort. The digit of a sort key that begins at bit `shift` selects a list.
- */
+/* One level of the radix sort. An entry's list is given by its sort key's digit at bit `shift`. */
 struct load_level {
     uint32_t shift;
     struct load_list lists[LOAD_LISTS];
@@ -48,7 +47,7 @@ struct load_queue {
 int load_queue_init(struct load_queue *queue, struct store_state *shared);
 /* Discards the entries that are still queued. */
 void load_queue_fini(struct load_queue *queue);
-/* Adapts the queue to the map. Call it before the first entry is added. */
+/* Computes the queue's limits from the map's size. Call it before the first entry is added. */
 void load_queue_start(struct load_queue *queue);
 /* Adds an entry, whose partition must exist in the map. If memory is short, some earlier entries
  * are inserted into the index first. Returns 0, or KHO_EFULL if the index is full. */

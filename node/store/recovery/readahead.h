@@ -44,8 +44,8 @@ struct readahead {
 
 void readahead_init(struct readahead *readahead, struct store_state *shared);
 void readahead_fini(struct readahead *readahead);
-/* Starts on the bytes [begin, end) of a file. Only the alignment units that hold them are read,
- * because each attempt to read a bad sector nearby can take seconds. */
+/* Prepares to read the bytes [begin, end) of a file. The range is rounded only to the disk's
+ * alignment and not to whole chunks, because reading a bad sector nearby can take seconds. */
 void readahead_open(struct readahead *readahead, int32_t file, uint64_t begin, uint64_t end);
 /* Requests the bytes [offset, offset + length), which must lie within the opened range. Offsets
  * must not decrease from call to call. If a range had to be joined in the separate buffer, its

@@ -59,7 +59,7 @@ void replay_start(struct replay *replay, struct kho_now now)
         const struct segment *s = replay_segment(replay, i);
         if (s->sealed)
             replay->durable = kho_max(replay->durable, s->last_sequence);
-        /* Footers usually take less than an eighth of the range that they cover. */
+        /* Estimate the bytes to read. Footers usually take less than an eighth of a segment. */
         replay->total_bytes += !s->sealed ? s->size : s->footer != 0 ? s->end / 8 : s->end;
     }
     replay->highest_sequence = replay->durable;
@@ -268,9 +268,10 @@ static bool each_gap_is_one_block(const struct replay *replay, const uint8_t *by
     return good + gaps == commit->blocks || (gaps == 0 && good + 1 == commit->blocks);
 }
 
-/* Inserts the records of a commit's intact blocks into the index, and records the corrupt blocks.
- * Only this function checks authentication tags. A wrong tag is corruption even in the last commit,
- * because the hash matched. `intact` is the result of commit_check(). */
+/* Inserts the records of a commit's intact blocks into the index, and reports corrupt blocks as
+ * damage. `intact` is the result of commit_check(), which does not check authentication tags. A
+ * wrong tag under a matching hash is never a torn write, so it is damage even in the last
+ * commit. */
 static int commit_load(struct replay *replay, uint8_t *bytes, const struct commit_header *commit,
                        bool intact)
 {
@@ -284,8 +285,8 @@ static int commit_load(struct replay *replay, uint8_t *bytes, const struct commi
             bool single = each_gap_is_one_block(replay, bytes, commit);
             bool more = block_search(replay, bytes, commit, &offset);
             uint32_t end = more ? offset : commit->length;
-            /* If the gap may hold several blocks, compare its whole range with the known damage: a
-             * neighbour of a known bad block may have been lost since. */
+            /* If the gap may hold several blocks, compare its whole range with the known damage.
+             * Its first block may be known as damaged, while the others are a new loss. */
             error = single ? replay_damage_record_block(replay, commit->offset + at, end - at)
                            : replay_damage_record_range(replay, commit->offset + at, end - at,
                                                         "a range of blocks");
@@ -395,8 +396,8 @@ static int check_log_continues(struct replay *replay, const struct commit_header
         replay_damage_check_footer(replay, from);
         return 1;
     }
-    /* Commits are missing before this one. If there is no gap in which they could have been, record
-     * this commit's header as the damaged range, so that none of its blocks counts as damaged. */
+    /* Commits are missing before this one, so record the gap before it as damaged. If there is no
+     * gap, record only this commit's header, so that its blocks do not count as damaged. */
     int error = replay_damage_record_range(
         replay, from, kho_max(replay->position - from, COMMIT_HEADER), "a commit");
     return error != 0 ? error : 1;
@@ -455,9 +456,9 @@ static int footer_scan(struct replay *replay, const struct footer_header *header
     return 0;
 }
 
-/* Returns true if the next segment starts with the expected commit. In that case any remaining
- * bytes in this segment are not a commit. They are its last footer, whose write a power cut may
- * have interrupted. */
+/* Returns true if the next segment starts with the expected commit. Any remaining bytes in this
+ * segment are then not a commit, but its last footer, which a power cut may have left
+ * incomplete. */
 static bool next_segment_continues(const struct replay *replay)
 {
     if (replay->slot + 1 >= slot_count(replay))
@@ -562,9 +563,9 @@ static int footers_begin(struct replay *replay)
     return error;
 }
 
-/* Checks the segment's header, and then starts on its footers. A damaged header makes the shard
- * suspect. A header with another identity or segment id marks the file as foreign, and it is not
- * read. */
+/* Checks the segment's header, and then starts loading its footers. A damaged header makes the
+ * shard suspect. If the header has another identity or segment id, the file is marked as foreign
+ * and is not read. */
 static int segment_begin(struct replay *replay)
 {
     struct segment_header header;
@@ -597,7 +598,8 @@ static int segment_begin(struct replay *replay)
     return footers_begin(replay);
 }
 
-/* Continues loading the segment's footers, and then starts on the blocks that they do not cover. */
+/* Continues loading the segment's footers. Then starts reading the blocks that they do not
+ * cover. */
 static int footers_step(struct replay *replay)
 {
     int state = footer_load_run(&replay->footer_load);

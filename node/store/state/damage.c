@@ -122,7 +122,7 @@ static void report_range(struct store_state *shared, const struct damage_found *
     if (!marker_failed && segment->state == SEGMENT_LISTED &&
         !manifest_damage_known(&shared->manifest, damage.segment, damage.offset, damage.length))
         manifest_add_damage(&shared->manifest, &damage);
-    /* The segment is no longer listed, but its file must not be reused. */
+    /* A reclaimed segment is not compacted again. The flag only prevents reuse of its file. */
     if (segment->state == SEGMENT_RECLAIMED)
         segment->needs_rewrite = true;
     env_log(shared->env, EVENT_ERROR,

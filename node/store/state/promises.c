@@ -35,8 +35,8 @@ void promises_fini(struct promises *promises)
     promises->buckets = NULL;
 }
 
-/* The low bits of a hash select the bucket, so each new bucket starts as a copy of its keys' old
- * one. With per-collection regions, keys move elsewhere, so all promises rise to the highest. */
+/* The low bits of a hash select the bucket, so the new table is filled with copies of the old one.
+ * If collections have their own regions, keys move instead, so all promises rise to the highest. */
 int promises_grow(struct promises *promises, uint32_t bucket_count)
 {
     KHO_ASSERT(promises->buckets == promises->built_in && bucket_count > PROMISE_BUCKETS_MIN &&
@@ -180,8 +180,8 @@ static uint32_t hold_age_ms(const struct promise_entry *entry, uint64_t mono_ns)
 
 /* Returns true if the entry's hold is running, or has ended less than `extra_ms` ago.
  *
- * An expired hold looks active again whenever the 16-bit clock wraps around. That only delays a
- * client briefly, and a writer only if the promised write never came. */
+ * An expired hold looks active again whenever the 16-bit clock wraps around. A client then waits
+ * briefly. This affects a writer only if the promised write never arrived. */
 static bool hold_running(const struct promises *promises, uint32_t collection,
                          const struct promise_entry *entry, uint32_t extra_ms, uint64_t mono_ns)
 {
@@ -271,8 +271,8 @@ void promises_give_reader(struct promises *promises, uint32_t collection,
     entry_raise(promises, collection, key, ballot)->counter |= READER_BIT;
 }
 
-/* If a reader has the key's promise, this starts a hold (a short wait) that delays only other
- * readers. It starts once per promise, so that refused writers cannot block readers for ever. */
+/* If a reader has the key's promise, this starts a short wait (a hold) for other readers. Each
+ * promise gets at most one hold, so that refused writers cannot block readers for ever. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns)
 {

@@ -43,7 +43,7 @@ struct promise_bucket {
 /* How long a promise reserves its key for the writer (a "hold") in one collection. */
 struct promise_hold {
     uint16_t extra_ms; /* a hold lasts PROMISE_HOLD_MS + extra_ms */
-    uint16_t set_s;    /* when `extra_ms` was last set, in monotonic time modulo 2^16 */
+    uint16_t set_s;    /* when `extra_ms` was last set, in monotonic seconds modulo 2^16 */
 };
 
 /* All promises of a shard. The struct must not move, because it may point into itself. */
@@ -85,9 +85,9 @@ struct version promises_holder(const struct promises *promises, uint32_t collect
  * for that ballot (a "hold"). */
 void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                    struct version ballot, uint64_t mono_ns);
-/* Notes that the write for a ballot has arrived. A collection's holds last four times as long as
- * its slowest recent writer took from its promise to its write, within PROMISE_HOLD_MS and
- * PROMISE_HOLD_MAX_MS. */
+/* Notes that the write for a ballot has arrived, and measures the delay since the promise. The
+ * collection's holds last four times the longest recent delay, but at least PROMISE_HOLD_MS and at
+ * most PROMISE_HOLD_MAX_MS. */
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
                          struct version ballot, uint64_t mono_ns);
 /* Ends the key's reservation (hold) if it belongs to `ballot`. The promise remains. */

@@ -56,12 +56,12 @@ struct store_state {
     bool manifest_dirty;         /* the manifest has changed since its last write began */
     uint64_t durable_generation; /* newest manifest generation written since startup */
     uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
-    uint64_t disk_total;         /* the file system's size at that check; 0 before the first */
+    uint64_t disk_total;         /* the file system's size at the last check, or 0 */
     struct map map;              /* the current map; `bytes` is NULL if there is none */
     int self;                    /* this node's index in the map, or -1 */
     uint64_t epoch;              /* epoch of the current map, or 0 */
-    /* The map's purge watermark is normally the highest. This is set if some partition has a higher
-     * one; writes are then checked against both. */
+    /* Set if some partition's purge watermark is higher than the map's, which is unusual. Writes
+     * are then checked against both watermarks. */
     bool watermark_above_map;
     struct index *index;       /* created with the first map */
     struct recent recent;      /* the latest writes, for the feed */
@@ -127,7 +127,7 @@ void state_map_release(struct store_state *shared, const struct map *map);
 /* Prepares the store for its first map: creates the index, sizes the manifest's per-partition data,
  * and sets the cluster id. Returns 0 or -ENOMEM. */
 int state_prepare_first_map(struct store_state *shared, const struct map *map);
-/* Undoes state_prepare_first_map() if the manifest was written but the map file could not be. No
+/* Undoes state_prepare_first_map() if the manifest was written but writing the map file failed. No
  * record was accepted under that map, and the next map may belong to another cluster. */
 void state_undo_first_map(struct store_state *shared);
 /* Makes a copied map the current one. The index must exist. */
@@ -149,8 +149,8 @@ void state_handle_compression(struct store_state *shared, const struct map *map)
 /* Increments the erasure generation if the map gives this shard a new partition since
  * erasure.gained_epoch. The manifest must be durable before the shard serves that map (R14). */
 void state_handle_new_partitions(struct store_state *shared, const struct map *map);
-/* Returns true if a restart would keep the erasure generation. Until then, the store must not
- * accept a version that it would have refused before the generation rose. */
+/* Returns true if the current erasure generation is durable. Until it is, the store must not accept
+ * a version that it would have refused before the generation was raised. */
 static inline bool state_erasure_generation_durable(const struct store_state *shared)
 {
     return shared->durable_generation >= shared->manifest.erasure.raised_in ||

@@ -27,8 +27,8 @@
 enum {
     /* A segment is worth packing again if at least this percentage of it is loose. */
     LOOSE_PERCENT = 5,
-    /* The threshold while clients write. Their commits land between the copies and make the new
-     * segment loose too, so a low threshold would pack the same records again and again. */
+    /* Replaces LOOSE_PERCENT while clients write. Their commits land between the copies and make
+     * the new segment loose too, so a low threshold would repack the same records repeatedly. */
     LOOSE_PERCENT_WHILE_WRITING = 20
 };
 
