@@ -51,7 +51,7 @@ void admin_call_end(struct client *client, struct admin_call *admin, int status,
  * and the call's timer drives it. The update must live as long as the call. */
 void admin_call_prepare_change(struct admin_call *admin, struct map_update *change,
                                map_update_edit_fn edit, map_update_end_fn end);
-/* The `end` of a map update that is the last step of its call. */
+/* An `end` callback for a map update: it ends the admin call with the update's status. */
 void admin_call_end_with_change(struct client *client, struct map_update *change, int status,
                                 struct kho_now now);
 /* Sets the timer to the deadline, or to the wake-up time of the map update if that is earlier. Does

@@ -151,8 +151,8 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-/* Returns the timestamp for a signed first map. It uses the earliest of all clocks, because an
- * early time does no harm, but never a time before the signer's certificate became valid. */
+/* Returns the timestamp for a signed first map: the earliest of all clocks, because an early time
+ * does no harm. However, it is never before the signer's certificate became valid. */
 static uint64_t init_signing_time_ms(const struct client *client, const struct cluster_init *init,
                                      struct kho_now now)
 {

@@ -64,9 +64,9 @@ static bool ends_a_grant(const struct client *client, uint64_t ahead_ms, struct 
     return false;
 }
 
-/* Reports the nodes' clocks as ahead if they all lead the client's clock by enough to make a grant
- * expire early. Otherwise clocks that agree with each other are trusted. The nodes are not told,
- * because the client's clock may be the wrong one. */
+/* Reports the nodes' clocks as ahead if they agree with each other, but are so far ahead of the
+ * client's clock that a grant would expire early. This changes only the call's result. The nodes
+ * are not told, because the client's clock may be the wrong one. */
 static void status_note_common_skew(const struct client *client, struct status *status,
                                     struct kho_now now)
 {

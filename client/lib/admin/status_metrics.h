@@ -13,8 +13,8 @@ struct status_metrics {
 /* Adds one shard's STATUS response. `count` is the header's count, and `body` is the whole body. */
 void status_metrics_add(struct status_metrics *metrics, uint32_t count, const uint8_t *body,
                         size_t len);
-/* Points the result's version, commit latency and operations into `metrics`, unless the node failed
- * or did not report them. */
+/* Sets the software version, commit latency and operations of `result`, as pointers into `metrics`.
+ * Does nothing if the node failed or did not report them. */
 void status_metrics_publish(const struct status_metrics *metrics, struct kho_node_status *result);
 
 #endif

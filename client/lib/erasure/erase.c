@@ -103,8 +103,8 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     int status = receipt_create(&client->heap, claim, &client->map, &receipt);
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_BOUNDARY);
-    /* No provisional boundary is missing, but only because the nodes without one have left the map.
-     * Discard one. When it is signed again, shard_signed() renews the others (R14.8). */
+    /* If all nodes without a boundary have left the map, the provisional boundaries look final. So
+     * discard one. When it is signed again, shard_signed() discards the rest (R14.8). */
     if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
         memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
     if (status == 0)
@@ -143,9 +143,9 @@ static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)
     return time_ms != 0 ? time_ms : now.wall_ms;
 }
 
-/* Chooses the erasure's time, which must be above the versions of earlier writes (R15.4). The
- * logical clock is read as of the call's start. A later reading could be ahead of the shards,
- * because they do not add the elapsed time to a time that is relayed to them. */
+/* Chooses the erasure's time, which must be above the versions of earlier writes (R15.4). It uses
+ * the value that the logical clock had when the call started. A later value could be ahead of the
+ * shards' clocks, because a shard does not add the elapsed time to a value relayed to it. */
 static void claim_choose_time(const struct client *client, struct erasure_call *call,
                               struct kho_now now)
 {
@@ -223,7 +223,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     if (!call->authentic)
         return KHO_ERECEIPT;
     if (claim.group_count > 0)
-        key_list_clear(client, &call->keys); /* they were listed by an earlier attempt */
+        key_list_clear(client, &call->keys); /* discard the keys that an earlier attempt listed */
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);
     return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
@@ -358,7 +358,7 @@ static bool boundaries_plan(const struct client *client, struct erasure_call *ca
     bool needed = false;
     for (uint32_t i = 0; i < call->shard_count; i++) {
         struct erasure_shard *shard = &call->shards[i];
-        /* The shard may have signed an older boundary before it got our clock's time (R15.4). */
+        /* While `clock_serial` is set, only a boundary signed in this attempt counts (R15.4). */
         shard->needs_boundary = receipt_needs_boundary(shard_slot(call, shard)) ||
                                 (call->clock_serial != 0 && !shard->has_new_boundary);
         needed |= shard->needs_boundary && shard_is_asked(client, call, shard);
@@ -548,7 +548,7 @@ static void erasure_start(struct client *client, struct admin_call *base, struct
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         count += client->endpoints[i]->shards;
     int status = erasure_admit(client, call);
-    /* Each shard reports its clocks before it responds to the request of ERASE_CONNECT. */
+    /* Relay the logical clocks. Each shard reports its own before it answers ERASE_CONNECT. */
     if (status == 0 && (!call->started || call->clock_serial != 0) && !call->has_time_limit)
         status = clock_relay_start_all(client, cluster_time_ms(client, now), now);
     if (status == 0) {
@@ -576,7 +576,7 @@ static void erasure_stop(struct client *client, struct admin_call *base)
     attempt_stop(client, erasure_of(base));
 }
 
-/* Restarts the attempt. A delete in flight ends first, because the receipt needs its result. */
+/* Restarts the attempt. If a delete is in flight, the restart waits for its result. */
 static void erasure_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct erasure_call *call = erasure_of(base);
@@ -618,12 +618,13 @@ static const struct admin_kind erasure_kind = {
     .free_result = erasure_free_result,
 };
 
-/* Submits the call if `status` is 0, and otherwise frees it. */
+/* Submits the call if `status`, the result of preparing it, is 0. Otherwise frees the call. */
 static int erasure_submit(struct client *client, struct erasure_call *call, int status,
                           uint32_t deadline_ms, void *context, struct kho_now now,
                           kho_call_id *ret_call)
 {
-    struct erasure_call owned = *call; /* a copy, to free the members if the submission fails */
+    /* Keep a copy, so that the members can still be freed after `call` has been freed. */
+    struct erasure_call owned = *call;
     call->base.call.done.collection = KHO_ALL;
     if (status != 0)
         client_release(client, call);

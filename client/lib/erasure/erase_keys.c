@@ -22,7 +22,8 @@ enum {
 };
 
 /* Notes that the key was not deleted, because it has a newer record with the version `kept`. The
- * entry's version is set just below `kept`, since that exact version must belong to a tombstone. */
+ * entry gets the version just below `kept`: a record with exactly the entry's version must be a
+ * tombstone. */
 static void supersede(struct kho_receipt_key *entry, struct version kept)
 {
     entry->superseded = 1;

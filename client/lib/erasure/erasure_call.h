@@ -13,7 +13,7 @@ enum erasure_step {
     ERASE_LIST,       /* list the keys of the groups */
     ERASE_DELETE,     /* delete the keys that the receipt lacks */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
-    ERASE_PROGRESS,   /* query the progress again, now signed for the new boundaries */
+    ERASE_PROGRESS,   /* query each shard's progress again, now that the boundaries are signed */
     ERASE_DONE
 };
 
@@ -37,15 +37,15 @@ struct erasure_shard {
 struct erasure_call {
     struct admin_call base;
     unsigned flags;
-    /* A new erasure begins with `request`, and with `keys`, `groups` or `node`. It is `started`
-     * once the keys are deleted and are in the receipt. */
+    /* What the caller asked to erase: `request`, with one of `keys`, `groups` and `node`. The flag
+     * `started` is set once the keys are deleted and are in the receipt. */
     struct receipt_claim request;
     struct key_list groups;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
     bool has_time_limit; /* the caller has chosen request.time_ms, up to which to erase */
-    /* Not 0 if request.time_ms is ahead of the wall clocks, and the shards may not know that time
-     * yet (erasure_groups_are_fenced()). It is then the value of client->clocks.serial when the
-     * time was chosen. Meanwhile no receipt is returned, because it could erase later writes. */
+    /* Not 0 while request.time_ms is ahead of the wall clocks and the shards may not know that time
+     * (erasure_groups_are_fenced()). It holds client->clocks.serial from when the time was chosen.
+     * No receipt is returned until this is 0, because the receipt could erase later writes. */
     uint64_t clock_serial;
     /* The time in the highest ballot that the groups' replicas had promised when they first listed
      * the groups, or 0 before that. No write from before this call has a later version. */
@@ -55,7 +55,7 @@ struct erasure_call {
     struct receipt *receipt;
     /* True if this call has created the receipt, or a majority of the current nodes signed it. */
     bool authentic;
-    /* During this call, all shards have listed the groups while the receipt had no boundary. */
+    /* Set once all shards have listed the groups, in this call and before any signed a boundary. */
     bool all_listed;
 
     struct key_list keys;  /* the keys to delete and then add to the receipt */

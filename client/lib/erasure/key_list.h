@@ -8,7 +8,7 @@
 
 /* What an erasure knows about a key before it deletes it. */
 struct key_notes {
-    struct version condition; /* if not zero, only a lower version is deleted */
+    struct version condition; /* if not zero, delete the key only if its version is below this */
     uint8_t key[];
 };
 

@@ -103,7 +103,7 @@ bool receipt_is_later_than(const struct receipt_claim *claim, struct version ver
 const struct kho_receipt_key *receipt_find(const struct kho_receipt_key *entries, size_t count,
                                            const void *key, size_t key_len);
 
-/* Returns true if the statement in a slot is not missing. */
+/* Returns true if the statement is present. A missing statement is all zeros. */
 static inline bool receipt_is_present(const uint8_t statement[ERASURE_STATEMENT_SIZE])
 {
     return statement[0] != 0 || memcmp(statement, statement + 1, ERASURE_STATEMENT_SIZE - 1) != 0;

@@ -42,7 +42,8 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
         return receipt_check_drained(map, &claim->node) == 0;
     struct key_scheme scheme = map_key_scheme(map, claim->scheme.collection);
     if (map_collection_by_id(map, scheme.collection) < 0)
-        return scheme.collection < map->epoch; /* its id is the epoch that created it */
+        /* The collection must have been dropped. Its id is the epoch in which it was created. */
+        return scheme.collection < map->epoch;
     return KHO_MUTATION(receipt_scheme) || scheme.separator == claim->scheme.separator;
 }
 
@@ -112,7 +113,8 @@ bool receipt_needs_boundary(const struct receipt_slot *slot)
 
 /* --- The state -------------------------------------------------------------------------------- */
 
-/* Translates a shard's last error into the reason to wait for it. The default is `otherwise`. */
+/* Returns why the receipt must wait for a shard whose last error was `cause`. If that error gives
+ * no reason, returns `otherwise`. */
 static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise)
 {
     if (cause == KHO_EUNAVAILABLE || cause == KHO_EDEADLINE)
@@ -124,7 +126,7 @@ static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise
 static void judge_shard(const struct receipt_slot *slot, struct kho_receipt_node *node)
 {
     struct erasure_statement boundary = {0}, progress = {0};
-    /* PROGRESS counts only with a BOUNDARY, since a client without the erase right can get it. */
+    /* Ignore a PROGRESS without a BOUNDARY: a client needs no erase right to obtain a PROGRESS. */
     bool has_both = erasure_statement_decode(slot->boundary, &boundary) == 0 &&
                     erasure_statement_decode(slot->progress, &progress) == 0;
     int cause = (int32_t)kho_load32(slot->cause);

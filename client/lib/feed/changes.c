@@ -39,7 +39,7 @@ struct changes_source {
     uint32_t node, shard;
     enum source_state state;
     int status;      /* why the request failed */
-    uint64_t due_ns; /* REQUESTED: when a quorum stops waiting for it; FAILED: when to retry */
+    uint64_t due_ns; /* when to stop waiting for it (if REQUESTED), or to retry (if FAILED) */
 
     /* The response, which has every change from the requested position up to `end`. */
     struct wire_list_entry *entries; /* allocated with the first entry */
@@ -276,7 +276,8 @@ static uint64_t replicas_fence(const struct replicas *replicas)
     return best;
 }
 
-/* A quorum has responded and reached `fence`. Returns true to wait for the other replicas too. */
+/* Returns true if the merge should wait for more replicas, although a quorum has responded. `fence`
+ * is the fence that this quorum has reached. */
 static bool replicas_await_others(struct changes *changes, const struct replicas *replicas,
                                   uint64_t fence, struct kho_now now)
 {

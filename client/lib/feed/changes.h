@@ -12,7 +12,7 @@
 struct change {
     struct position position;
     struct version version; /* the key's highest version that any replica has listed */
-    uint32_t size;          /* an upper bound on the record's header and value */
+    uint32_t size;          /* an upper bound on the record's size in bytes */
     replica_mask_t holders; /* the replicas that have this version and its value */
     bool chosen;            /* a quorum has this version, so a get could return it (R8) */
 };
@@ -23,7 +23,7 @@ struct changes_query {
     uint8_t replicas;
     struct position from;
     uint32_t partition_to; /* end of the partition range, exclusive */
-    uint64_t after, fence; /* as in the CHANGES request */
+    uint64_t after, fence; /* list version counters above `after`; raise the fence to `fence` */
 };
 
 struct changes_source;
@@ -35,8 +35,8 @@ struct changes {
 
     struct changes_query query;
     struct position position; /* all changes before it have been pulled */
-    uint64_t fence;           /* for all keys before `position`, a quorum has reached this fence */
-    uint64_t due_ns;          /* if changes_pull() must wait: the latest time to call it again */
+    uint64_t fence;  /* a quorum has raised its fence to this for all keys before `position` */
+    uint64_t due_ns; /* if changes_pull() must wait: the latest time to call it again */
 
     /* Private state. */
     uint64_t epoch, map_hash;
@@ -61,7 +61,7 @@ static inline bool changes_finished(const struct changes *changes)
 struct changes_batch {
     struct change *changes;
     uint32_t count, count_max;
-    uint64_t bytes, bytes_max; /* the sum of the sizes */
+    uint64_t bytes, bytes_max; /* total `size` of the changes, and its limit */
 };
 
 /* Appends changes to the batch until it is full, the listing is finished, or a response is needed.

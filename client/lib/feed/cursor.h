@@ -17,7 +17,7 @@ struct cursor {
     uint64_t fence;
     bool from_now; /* the first round delivers nothing, so that only later changes follow */
     uint16_t part, parts;
-    /* These are zero until the first page of changes has been delivered. */
+    /* The next three members are zero until the first page of changes has been delivered. */
     uint32_t collection;
     uint32_t cluster_tag;
     uint32_t epoch; /* the map's epoch when the latest page was delivered */
@@ -29,8 +29,8 @@ static inline bool cursor_in_round(const struct cursor *cursor)
 }
 
 void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_bytes);
-/* Decodes untrusted bytes. NULL and zeros are the start of the whole collection. Returns 0 or
- * KHO_ECURSOR. */
+/* Decodes untrusted bytes. A NULL or zeroed cursor means the start of the whole collection. Returns
+ * 0 or KHO_ECURSOR. */
 int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor);
 
 /* These implement kho_feed_cursor_init() and kho_feed_cursor_time_ms(). */

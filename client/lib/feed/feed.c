@@ -34,7 +34,7 @@ struct kho_feed {
     uint64_t relay_ns; /* the first listing after this time relays the logical clocks */
     struct changes changes;
     struct delivered delivered;
-    struct feed_call *call; /* the page in flight, or NULL */
+    struct feed_call *call; /* the client_feed_next() call in flight, or NULL */
     kho_call_id last_call;
     struct change listed[PAGE_CHANGES_MAX];
 };
@@ -56,7 +56,6 @@ static struct feed_call *feed_call_of(struct call *call)
 
 /* --- Starting a listing ----------------------------------------------------------------------- */
 
-/* Looks the collection up. Returns 0 or KHO_ENOCOLLECTION. */
 static int feed_collection(const struct client *client, const struct kho_feed *feed,
                            struct map_collection *ret_collection)
 {
@@ -67,8 +66,8 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     return 0;
 }
 
-/* Returns the nodes' time, from which a feed derives its fence, or 0 if too few clocks are known.
- * One fast clock must not decide it: writers would then need versions above that future time. */
+/* Returns the nodes' time, from which a feed derives its fence, or 0 if too few clocks are known. A
+ * single fast clock must not set this time, or writers would need versions from the future. */
 static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
 {
     return skew_confirmed_time(client, skew_cautious_time(client, quorum_of(replicas), now), now);

@@ -11,14 +11,14 @@
 
 #include <internal/proto/value_codec.h>
 
-/* A read may stall for half of the page's remaining time, within these bounds. On a slow link, an
- * early retry would only compete with the response that is still arriving. */
+/* A read fails if it makes no progress for half of the page's remaining time, within these bounds.
+ * On a slow link, an early retry would only compete with the response that is still arriving. */
 #define PAGE_STALL_MIN_NS (2000 * CLIENT_MS_NS)
 #define PAGE_STALL_MAX_NS (30000 * CLIENT_MS_NS)
 
 enum {
     PAGE_RECENT_MS = 10 * 60 * 1000, /* younger records are assumed to be stored in time order */
-    PAGE_PERIOD_MS = 32,   /* recent records written in one such period are read from one node */
+    PAGE_PERIOD_MS = 32,   /* one node supplies all recent records written within such a period */
     PAGE_FETCHES_MAX = 32, /* READ requests in flight */
     PAGE_SETTLE_MAX = 256, /* keys per batch of quorum reads */
     PAGE_CHUNK_BYTES = 64 << 10
@@ -190,8 +190,8 @@ static bool entry_wants_value(const struct page *page, uint32_t index)
     return page->changes[index].chosen && page->entries[index].holder;
 }
 
-/* Notes that a replica has not supplied the record. If it had listed the record and reports no
- * damage, the listing is out of date, and a new listing may succeed. */
+/* Notes that a replica has not supplied the record. If it had listed the record and is not damaged,
+ * the listing is out of date. The error then becomes -EAGAIN, which asks for a new listing. */
 static void entry_missed(struct page_entry *entry, bool damaged)
 {
     entry->state = ENTRY_UNREAD;

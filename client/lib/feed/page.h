@@ -51,7 +51,7 @@ uint32_t page_complete(const struct page *page, int *ret_error);
 /* Returns the results of the first `complete` changes, which live until page_fini(). Call it once,
  * after page_stop(). */
 const struct kho_result *page_results(struct page *page, uint32_t complete, size_t *ret_count);
-/* Drops the reads in flight. A page that has not started is allowed, here and in page_fini(). */
+/* Drops the reads in flight. This and page_fini() also accept a page that has not started. */
 void page_stop(struct client *client, struct page *page);
 /* Stops the page and frees its memory. It may then be started again. */
 void page_fini(struct client *client, struct page *page);

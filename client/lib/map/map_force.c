@@ -56,7 +56,7 @@ static int map_force_new_authority(const struct client *client, const struct map
     return map_node_by_name(&client->map, node.name);
 }
 
-/* Installs the committed forced map, and has its authority commit the next epoch. */
+/* Installs the committed forced map, and asks its authority to commit one more epoch. */
 static void map_force_seal(struct client *client, struct map_update *update, struct kho_now now)
 {
     int rc = routing_map_install(client, update->body + WIRE_MAP_PUSH_HEADER,

@@ -33,9 +33,9 @@ struct map_push {
     uint32_t node_count;
     uint32_t waiting;
     uint32_t target_count; /* nodes that the push goes to */
-    uint32_t holders;      /* how many of those have stored the map durably */
-    uint64_t epoch;        /* epoch of the pushed map */
-    int error;             /* the first error of the push, or 0 */
+    uint32_t holders;      /* nodes that have stored the map durably */
+    uint64_t epoch;
+    int error; /* the first error of the push, or 0 */
     /* Index of the authority if it must not get the map yet (see map_push_start()), or -1. */
     int withheld_authority;
 

@@ -422,7 +422,7 @@ void map_update_retry(struct client *client, struct map_update *update, int caus
         }
         pause = true;
         break;
-    case KHO_EETCDUNREACHABLE: /* these are retried until the deadline */
+    case KHO_EETCDUNREACHABLE: /* these three errors are retried until the deadline */
     case KHO_EDEADLINE:
     case KHO_EBUSY:
         update->tries = 0;

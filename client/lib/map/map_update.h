@@ -116,7 +116,7 @@ int map_update_check_authority(struct client *client, uint32_t node, struct kho_
 /* An edit that changes nothing but the epoch. */
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts);
-/* Runs the edit on the current map and discards the result. Returns 0, -ENOMEM or its error. */
+/* Runs the edit on a copy of the map, and discards it. Returns 0, -ENOMEM or the edit's error. */
 int map_update_preview(struct client *client, struct map_update *update, struct kho_now now);
 /* Starts the update. Returns 0, or an error if nothing was started, such as -ENOMEM, the edit's
  * error, or KHO_EDENIED if the map must be signed and the client is not an admin. */

@@ -6,7 +6,7 @@
 
 /* Enters a phase that may follow the current one. */
 void map_update_set_phase(struct map_update *update, enum map_update_phase to);
-/* Stops the update, and calls its `end`. */
+/* Stops the update, and calls its `end` callback. */
 void map_update_end(struct client *client, struct map_update *update, int status,
                     struct kho_now now);
 /* Makes a proposal that changes nothing but the epoch. */

@@ -192,8 +192,9 @@ static void signing_prune_grants(struct map_parts *parts, const struct signing_e
     s->grant_count = grants;
 }
 
-/* Removes revocations of expired certificates, earliest expiry first. It stops once the list fits
- * its limits, because a certificate may only seem expired if all clocks are ahead. */
+/* Removes revocations of expired certificates, earliest expiry first, until the list fits its
+ * limits. It keeps the others, because a valid certificate looks expired if all clocks are
+ * ahead. */
 static void signing_prune_revocations(struct map_parts *parts, uint8_t *entries, uint64_t time_ms)
 {
     struct map_security *s = &parts->security;

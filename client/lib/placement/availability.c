@@ -15,7 +15,7 @@ struct replica_set {
     uint32_t count;
     struct placements placements;
     uint32_t replicas, quorum;
-    /* The replicas that have each ability. */
+    /* One mask per bit of enum ability: the replicas that have that ability. */
     replica_mask_t respond, vote, supply, copy, write, promise, intact;
     replica_mask_t working; /* the replicas that have all abilities */
     replica_mask_t stopping;
@@ -81,7 +81,7 @@ static uint32_t replica_counts_used(const struct map *map)
 
 /* --- The rules of gets and puts --------------------------------------------------------------- */
 
-/* In these functions, only the replicas in `up` are running. */
+/* In the functions below, `up` is the mask of the replicas that are assumed to be running. */
 
 static bool can_vote(const struct replica_set *set, replica_mask_t up)
 {
@@ -183,7 +183,7 @@ static unsigned failures_tolerated(const struct replica_set *set,
 /* The problems of one partition. A flag is set if it applies to any of its replica sets. */
 struct findings {
     bool unreadable, unwritable, no_read_quorum, lost_if_stopped, single_if_stopped;
-    /* The worst set's working and required replica counts. `wanted` is 0 if all replicas work. */
+    /* Working and required replicas of the set with the fewest working ones; 0 if all work. */
     uint32_t copies, wanted;
 };
 

@@ -29,7 +29,7 @@ struct availability_node {
     const struct availability_shard *shards;
     uint32_t shard_count;
     const char *zone; /* empty if the node is in a zone of its own */
-    bool stopping;    /* the node counts for `partitions_lost_if_stopped` */
+    bool stopping;    /* the caller asks what would be lost if this node were stopped */
 };
 
 /* In the two functions below, `nodes` has one entry per node of the map. They check the cluster's

@@ -21,7 +21,7 @@
 #include <stdlib.h>
 
 enum { NO_EDGE = 2 };
-#define EDGES_EXAMINED_MAX 2000000000ull /* limit on the edges examined */
+#define EDGES_EXAMINED_MAX 2000000000ull
 
 struct step {
     uint32_t from, to, cell;
@@ -30,10 +30,10 @@ struct step {
 struct cycles {
     uint32_t vertex_count, slack_node; /* number of vertices; `slack_node` is the last one */
     int8_t *cost;       /* [from][to]: change in the number of moved cells, -1 to 1, or NO_EDGE */
-    uint32_t *cell;     /* [from][to]: the cell that would be given */
+    uint32_t *cell;     /* [from][to]: the cell that node `from` would give to node `to` */
     int32_t *path_cost; /* per vertex: the cost of the cheapest path to it */
-    uint32_t *predecessor; /* per vertex: its predecessor on that path, or NO_INDEX */
-    uint32_t *visited_by;  /* per vertex: its visit number in find_vertex_on_cycle(), or 0 */
+    uint32_t *predecessor; /* per vertex: its predecessor on the cheapest path, or NO_INDEX */
+    uint32_t *visited_by;  /* per vertex: which walk of find_vertex_on_cycle() reached it, or 0 */
     struct step *steps;    /* the steps of the cycle that was found */
     uint32_t step_count;
     uint64_t edges_examined;

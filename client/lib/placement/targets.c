@@ -191,7 +191,7 @@ void targets_fini(struct targets *targets)
 struct rounding {
     uint32_t index;
     bool above_floor;  /* it now holds more than its rounded-down target */
-    uint64_t fraction; /* the fraction of its target, in 1/TARGETS_PARTS_PER_CELL cells */
+    uint64_t fraction; /* the fractional part of its target, in parts of a cell */
 };
 
 /* A qsort() comparison that orders the entries by their priority for being rounded up. */
@@ -205,9 +205,9 @@ static int rounding_compare(const void *a, const void *b)
     return (x->index > y->index) - (x->index < y->index);
 }
 
-/* Rounds up `extra` of the entries, by adding one to their element of `cells`. Entries with a
- * fractional part go first. If cells remain because of truncation in the division, they go to the
- * other entries. */
+/* Rounds up `extra` of the entries, by adding one to their element of `cells`. Entries whose target
+ * has a fractional part go first. The others are rounded up only if `extra` is larger than the
+ * number of those entries, which truncation in the division can cause. */
 static void round_up(struct rounding *roundings, uint32_t count, uint64_t extra, uint32_t *cells)
 {
     qsort(roundings, count, sizeof *roundings, rounding_compare);

@@ -12,7 +12,7 @@ struct fence_shard {
     struct fence *fence;
     struct request request;
     bool wanted;       /* the shard gets a request in the current round */
-    bool responded;    /* the response to that request was valid */
+    bool responded;    /* the shard has sent a valid response to `request` */
     uint64_t reported; /* the shard's highest promise */
     uint64_t counter;  /* the version counter for it to promise; 0 in the first round */
     uint8_t body[WIRE_FENCE_BODY];

@@ -416,9 +416,9 @@ static int reconcile_probe(struct client *client, struct reconcile *reconcile, s
 
 /* --- Windows ---------------------------------------------------------------------------------- */
 
-/* Handles a key whose value could not be read from any replica known to have it. If some replica's
- * version was not awaited, that replica may have the value, so all replicas are asked again.
- * Otherwise the key fails. */
+/* Handles a key whose value could not be read from any replica known to have it. If some replica
+ * has not responded to the probe, it may have the value, so the key is probed again on all
+ * replicas. Otherwise the key fails. */
 static void reconcile_sources_exhausted(struct client *client, struct reconcile *reconcile,
                                         struct reconcile_slot *slot)
 {

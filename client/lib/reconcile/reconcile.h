@@ -21,7 +21,7 @@
  * frame size. They are small, so that other requests are not delayed for long. */
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
 #define RECONCILE_THROTTLED_FRAME (32u << 10)
-/* How often a key's version is queried at most, if it changes or a purge runs in between. */
+/* The most times that a key's version is queried. A new version or a purge causes a repeat. */
 #define RECONCILE_PROBES_MAX 4u
 
 struct reconcile;
@@ -105,7 +105,7 @@ struct reconcile {
     /* Timeout of each request; if 0, deadline_ns applies to all requests. */
     uint64_t timeout_ns;
     uint64_t stall_ns;          /* how long a request may make no progress (struct request) */
-    struct throttle *throttle;  /* NULL means no rate limit, and the larger buffer limit */
+    struct throttle *throttle;  /* limits the copy rate; NULL for no limit */
     reconcile_record_fn record; /* may be NULL */
     reconcile_end_fn end;
     void *owner;
@@ -127,9 +127,9 @@ struct reconcile {
     struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];
     struct reconcile_slot *slots; /* one per entry of the batch in progress */
     uint32_t first,
-        window_size;        /* that batch (the window) has this many entries, from `first` on */
-    uint32_t keys_per_read; /* maximum number of keys per read */
-    bool await_all_probes;  /* probes wait for all replicas, not just for a quorum */
+        window_size; /* the current batch is `window_size` entries, from index `first` on */
+    uint32_t keys_per_read;
+    bool await_all_probes; /* probes wait for all replicas, not just for a quorum */
     /* Paused by the throttle; nothing is in flight until reconcile_resume(). */
     bool paused;
     uint64_t buffered_bytes;

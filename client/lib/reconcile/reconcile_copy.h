@@ -5,7 +5,8 @@
 
 #include "client/lib/reconcile/reconcile.h"
 
-/* Reads unfinished records up to the memory limit, copies them, and then calls reconcile_next(). */
+/* Reads the records of the unfinished keys, up to the memory limit, and sends them to the replicas
+ * that lack them. Calls reconcile_next() when that is done. */
 void reconcile_read(struct client *client, struct reconcile *reconcile, struct kho_now now);
 /* Resumes a reconciliation that the throttle has paused, with a new deadline for its requests.
  * `paused` must be set. */

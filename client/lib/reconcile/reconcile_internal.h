@@ -8,22 +8,22 @@
 /* The state of one key in the batch that is being reconciled. */
 struct reconcile_slot {
     bool finished;
-    bool needs_probe;      /* the key needs a probe, or another one */
-    uint8_t probe_count;   /* number of probes so far */
+    bool needs_probe; /* the key needs a probe, or another one */
+    uint8_t probe_count;
     replica_mask_t probed; /* replicas that have responded to the probe */
     /* Replicas that have the newest version and its value, and have not failed to supply it. */
     replica_mask_t sources;
     replica_mask_t targets; /* replicas that need a copy */
     const uint8_t *bytes;   /* the encoded record, while it waits to be copied */
-    uint32_t len;           /* its size, or the size of the record that `settle` reads */
+    uint32_t len;           /* size of `bytes`, or of the record that a quorum read will fetch */
     /* Equals `bytes` if the slot must free the record; NULL if the record is borrowed. */
     uint8_t *owned_bytes;
-    /* The version may be neither delivered nor copied. The record is read only to learn its key,
-     * which is then read from a quorum (settle.h). */
+    /* Set if the key's newest version may be neither delivered nor copied. Its record is then read
+     * only to learn the key, which is then read from a quorum (settle.h). */
     bool must_settle;
     /* In a repair, the version that a replica must reach to be complete. */
     struct version at_least;
-    uint8_t *key; /* owned; NULL unless the key waits for that quorum read */
+    uint8_t *key; /* the key (owned) while it waits for a quorum read, else NULL */
     uint16_t key_len;
     int refusal; /* the first error with which a copy was refused */
     /* The entry's `have`, `version` and `state` as the owner listed them, before any probe. */
@@ -87,7 +87,7 @@ int reconcile_check_votes(const struct reconcile *reconcile, const struct reconc
 bool reconcile_use_record(struct client *client, struct reconcile *reconcile,
                           struct reconcile_slot *slot, const struct record *record,
                           struct kho_now now);
-/* Copies the buffered records, and then calls reconcile_next(). */
+/* Sends the buffered records to the replicas that lack them. Calls reconcile_next() when done. */
 void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now);
 /* Releases the record or key that the slot has buffered. */
 void reconcile_release_record(struct client *client, struct reconcile *reconcile,

@@ -23,8 +23,8 @@
 /* The replicas that have responded, grouped by how their version compares with a given version. */
 struct holders {
     replica_mask_t same, newer;
-    replica_mask_t purged;     /* they lack the key, and may have purged the given version */
-    replica_mask_t lost_value; /* they reported a version, but have lost its value */
+    replica_mask_t purged;     /* replicas that lack the key, and may have purged that version */
+    replica_mask_t lost_value; /* replicas that reported a version, but have lost its value */
 };
 
 static struct holders holders_of(const struct reconcile *reconcile,
@@ -57,7 +57,8 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     bool repairing = reconcile->votes_needed == 0;
-    /* Require the version seen in the listing, unless its value was lost: it may be discarded. */
+    /* A repair requires the listed version. If no replica listed its value, that version may have
+     * been discarded since, so the newest probed version is required instead. */
     if (repairing)
         slot->at_least = slot->listed != 0 ? slot->listed_version : entry->version;
     struct holders newest = holders_of(reconcile, slot, entry->version);

@@ -36,14 +36,14 @@
 
 #include "client/lib/repair/repair_clear.h"
 
-#define BACKFILL_STREAMS_MAX    128u /* maximum number of streams */
-#define BACKFILL_ACTIVE_MAX     16u  /* maximum number of streams that run at once */
-#define BACKFILL_WANTED_DIVISOR 8u   /* the target must need at least 1/N of the source's bytes */
+#define BACKFILL_STREAMS_MAX    128u
+#define BACKFILL_ACTIVE_MAX     16u /* maximum number of streams that run at once */
+#define BACKFILL_WANTED_DIVISOR 8u  /* a target must need 1/N of a log, or it is not streamed */
 /* A cluster with more nodes than this gets no backfill, because two of its nodes share too few
  * partitions to make reading a whole log worthwhile. */
 #define BACKFILL_NODES_MAX 64u
-/* A replica is backfilled only if it has at most 1/N of the partition's records, because the
- * backfill also sends the records that it already has. */
+/* A replica is backfilled only if its record count is at most the fullest replica's divided by
+ * this, because a backfill also sends the records that the replica already has. */
 #define BACKFILL_NEARLY_EMPTY_DIVISOR 16u
 /* A partition is not backfilled if its average record size exceeds this many bytes, because copying
  * such records one by one is just as fast. */
@@ -54,7 +54,7 @@
 /* Reading pauses while more bytes than this are in flight to the target. */
 #define BACKFILL_IN_FLIGHT_BYTES (2u << 20)
 /* When throttled, pages and frames are smaller, so that other requests are not delayed for long.
- * The bytes that the source scans count towards the rate limit, divided by the constant below. */
+ * Log bytes that the source scans count towards the rate, divided by BACKFILL_SCAN_COST_DIVISOR. */
 #define BACKFILL_THROTTLED_PAGE    (64u << 10)
 #define BACKFILL_THROTTLED_FRAME   (32u << 10)
 #define BACKFILL_SCAN_COST_DIVISOR 4u
@@ -63,7 +63,7 @@ struct backfill_write {
     struct queue link; /* link in the stream's `writes` */
     struct backfill_stream *stream;
     struct request request;
-    uint32_t raw_len; /* uncompressed size in bytes */
+    uint32_t raw_len;
     uint8_t body[];
 };
 
@@ -82,7 +82,7 @@ struct backfill_stream {
     bool reading;             /* a request for a page is in flight */
     bool begun, exhausted;    /* once `exhausted` is set, no more pages are requested */
     struct queue writes;      /* the struct backfill_write entries in flight */
-    uint64_t bytes_in_flight; /* their total size in bytes */
+    uint64_t bytes_in_flight; /* total size of `writes` */
 };
 
 struct repair_backfill {
@@ -414,7 +414,7 @@ void repair_backfill_plan(struct client *client, struct repair *repair)
             if (copies[p] == BACKFILL_NONE)
                 continue;
             copy_counts_seen |= 1u << copies[p];
-            repair->copies[p] = copies[p]; /* its priority if it gets a normal repair instead */
+            repair->copies[p] = copies[p]; /* this sets its priority in case it is not backfilled */
         }
         uint32_t n = 0;
         while (n <= REPLICA_INDEXES_MAX &&

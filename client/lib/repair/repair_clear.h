@@ -4,9 +4,9 @@
 
 #include "client/lib/repair/repair_internal.h"
 
-/* Passes on the promises (R8). Then clears each node's damage markers in the partitions in which
- * the repair has proved that the node has every acknowledged record, and then calls
- * repair_clear_done(). */
+/* Copies the other replicas' promises to each repaired replica (R8). Then clears a node's damage
+ * markers wherever it is proved to have every acknowledged record. Calls repair_clear_done()
+ * last. */
 void repair_clear(struct client *client, struct repair *repair, struct kho_now now);
 void repair_clear_stop(struct client *client, struct repair *repair);
 

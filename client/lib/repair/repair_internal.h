@@ -86,7 +86,7 @@ struct repair_unit {
     bool rebalancing; /* the partition is being rebalanced */
     /* The listings and digests so far show that the new placement has all records. */
     bool moved;
-    /* The state of the current collection. These masks use the indices of merge.nodes. */
+    /* The state of the current collection. The masks below use the indices of merge.nodes. */
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
     uint8_t quorum;
@@ -201,7 +201,7 @@ struct repair {
     uint64_t probe_ns;
     uint32_t busy_count;  /* how often a node was too busy storing another map to accept ours */
     uint32_t probe_shard; /* the shard last probed, counted over all reachable shards */
-    uint32_t probe_node;  /* the node of that shard */
+    uint32_t probe_node;  /* the node that was last probed */
     bool probing;
     struct repair_unit *units;
     uint32_t next_partition;

@@ -160,12 +160,11 @@ static void unit_record_lost_version(struct repair_unit *unit, struct version ve
         unit->lost_last = version;
 }
 
-/* Returns the joining replicas that have no vote only because they began with an empty directory.
- *
- * The rewrite of a key may need such a replica's vote, so its marker is cleared even if it lacks
- * that key. It may vote without the key, like any joining replica, because every quorum still
- * includes the old placement. The partition then does not count as moved, whatever an earlier pass
- * proved. */
+/* Returns the joining replicas whose only damage is that they began with an empty directory. Such a
+ * replica cannot vote until its marker is cleared, but the rewrite of a key may need its vote. The
+ * marker is therefore cleared even if the replica lacks that key. This is safe, because every
+ * quorum still includes a majority of the old placement. The partition then does not count as
+ * moved. */
 static replica_mask_t unit_new_directories(const struct repair_unit *unit)
 {
     replica_mask_t found = placements_joining(unit->merge.placements) & unit->damaged;
@@ -218,7 +217,7 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
     unit_next_page(client, unit, now);
 }
 
-/* Returns true if all replicas were listed, but too few are intact to form a write quorum (R8). */
+/* Returns true if all replicas responded to the listing, but too few of them can vote (R8). */
 static bool unit_lacks_votes(const struct repair_unit *unit)
 {
     const struct merge *merge = &unit->merge;
@@ -347,10 +346,10 @@ static void unit_query_watermarks(struct client *client, struct repair_unit *uni
 }
 
 /* Returns true if a listing would be useless: no replica in `reachable` has records of the
- * collection, and they are too few to show that nothing was lost. That takes replicas - quorum + 1
- * of them, plus the damaged replica itself unless the partition is being rebalanced. Damage markers
- * are ignored here, because only a listing shows which replicas are damaged. If all replicas are
- * reachable, the listing is still needed to report a loss. */
+ * collection, and these replicas are too few to prove that nothing was lost. For that proof,
+ * R - Q + 1 replicas are needed, plus the damaged one unless the partition is being rebalanced.
+ * Damage markers are ignored here, because only a listing shows which replicas are damaged. If all
+ * replicas are reachable, the listing is still needed to report a loss. */
 static bool unit_listing_is_useless(const struct client *client, const struct repair_unit *unit,
                                     replica_mask_t reachable)
 {
@@ -401,7 +400,7 @@ static void unit_next_page(struct client *client, struct repair_unit *unit, stru
 }
 
 #define PAGE_ENTRIES_MAX 2048u /* maximum entries per page, about 100 KiB per replica */
-/* Above this mean size, records are read by fingerprint, a few at a time. */
+/* A listing includes records only if their mean size is at most this. Others are read later. */
 #define BULK_MEAN_RECORD_BYTES_MAX 4096u
 #define BULK_BYTES                 (1u << 20)
 /* Bytes per page when throttled, so that other requests are not delayed for long. */
@@ -490,10 +489,10 @@ static void unit_done(struct client *client, struct repair_unit *unit)
     unit_stop(client, unit);
 }
 
-/* Returns true if no reachable replica has records of the collection in this partition, and every
- * quorum includes one of the undamaged ones. The damaged replicas then lack nothing. Equal digests
- * that are not empty would not prove this, since a digest also counts versions with a lost
- * value. */
+/* Returns true if the digests prove that the collection is empty in this partition: no reachable
+ * replica has records, and every quorum includes a reachable, undamaged replica. The damaged
+ * replicas then lack nothing. Digests that are equal but not empty would not prove that, because a
+ * digest also counts versions whose value is lost. */
 static bool unit_proved_empty(const struct client *client, const struct repair_unit *unit,
                               uint32_t collection)
 {

@@ -83,8 +83,8 @@ struct list {
     uint32_t count, capacity;
     uint32_t skipped; /* number of entries that produced no result */
     struct arena_chunk *chunks;
-    uint64_t bytes, complete_bytes; /* bytes used in the chunks, in total and by complete results */
-    int refusal;                    /* why the last attempt's read repair was refused, or 0 */
+    uint64_t bytes, complete_bytes; /* bytes in all results, and in those before `cursor` */
+    int refusal; /* the error with which a replica refused the latest copy, or 0 */
 
     /* The current range. */
     uint32_t collection;
@@ -272,8 +272,8 @@ static void list_end(struct client *client, struct list *list, int status)
     call_end(client, &list->call, status);
 }
 
-/* Ends the page early with the complete results. The error is reported only if there are none. A
- * timeout is not an error if the cursor has advanced over skipped entries or empty ranges. */
+/* Ends the page early, and returns the results that are finished so far. If there are none, it
+ * reports `status` as the error, except for a timeout after the cursor has advanced. */
 static void list_give_up(struct client *client, struct list *list, int status)
 {
     bool cursor_advanced = status == KHO_EDEADLINE && list->skipped > 0 &&
@@ -281,7 +281,8 @@ static void list_give_up(struct client *client, struct list *list, int status)
     list_end(client, list, list->complete_count > 0 || cursor_advanced ? 0 : status);
 }
 
-/* Returns true if at least Q replicas of the current partition are not lost. */
+/* Returns true if a quorum of the current partition's replicas may still respond
+ * (session_lost()). */
 static bool list_quorum_reachable(struct client *client, const struct list *list,
                                   struct kho_now now)
 {
@@ -299,8 +300,8 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
     return placements_have_quorum(placements, reachable, list->quorum);
 }
 
-/* Returns true if a replica of the current partition is disconnected or has an outdated map, but
- * is not lost. It may be able to vote soon. */
+/* Returns true if a replica of the current partition may be able to vote soon: it is disconnected
+ * or has an outdated map, but the client has not given up on it (session_lost()). */
 static bool list_replica_may_return(struct client *client, const struct list *list,
                                     struct kho_now now)
 {
@@ -527,8 +528,8 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list_retry(client, list, status, now);
         return;
     }
-    /* Remember which collection is listed only now that a quorum has responded. Until then, the
-     * name may have been looked up in an outdated map, in which it meant another collection. */
+    /* Bind the listing to this collection, now that a quorum has responded. Doing so earlier would
+     * be wrong: in an outdated map, the name may belong to another collection. */
     list->collection_tag = list_collection_tag(list->collection);
     if (list->part != NULL) {
         list->part->collection = list->collection;
@@ -549,7 +550,7 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
         list_group_trim(&list->group, merge);
     }
-    /* Count an empty range as progress. On a slow link, it may be all that a page achieves. */
+    /* Count an empty range as progress, so that a page which then times out still succeeds. */
     list->skipped += merge->count == 0;
     list->next_entry = 0;
     list_process_entries(client, list, now);
@@ -604,8 +605,9 @@ static void list_choose_range(struct list *list, const struct map *map)
         merge->partition_to++;
 }
 
-/* Moves the cursor to the group's first position if it is before that, or if no range has been
- * listed yet. In the second case, it may come from another collection of the same name. */
+/* Moves the cursor to the group's first position if it is before that. It also does so if no range
+ * has been listed yet, because the cursor may then come from another collection of the same
+ * name. */
 static void list_enter_group(struct list *list, const struct map *map, uint32_t collection)
 {
     struct key_scheme scheme = map_key_scheme(map, collection);
@@ -667,9 +669,9 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     call_timer_set(client, &list->call, kho_min(now.mono_ns + silence_ns, list->hedge_ns));
 }
 
-/* Queries the remaining replicas if a range is slow. If a queried replica has sent nothing, this
- * happens after the same delay as in a get. If all are already sending entries, it happens at
- * `hedge_ns`, which is later. */
+/* Queries the remaining replicas if the listing of a range is slow. The timer first calls this
+ * after client->hedge_ns, and it then acts only if a queried replica has sent nothing. At the later
+ * time list->hedge_ns, it acts in any case. */
 static void list_hedge(struct client *client, struct list *list, struct kho_now now)
 {
     bool late = now.mono_ns >= list->hedge_ns;

@@ -10,7 +10,7 @@
 
 struct list_group {
     uint8_t key[KHO_KEY_MAX]; /* any key of the group */
-    uint16_t key_len;         /* 0 if the listing is not restricted */
+    uint16_t key_len;         /* 0 if the listing covers the whole collection */
 
     /* Set by list_group_locate(). */
     uint16_t separator;
@@ -22,7 +22,7 @@ void list_group_locate(struct list_group *group, const struct key_scheme *scheme
 /* Removes the entries after the range from a merged page. If the page reaches beyond the range,
  * merge->next becomes the end of the collection. */
 void list_group_trim(const struct list_group *group, struct merge *merge);
-/* Returns true if the listing is restricted, and the record belongs to another group. */
+/* Returns true if the listing is limited to one group, and the record belongs to another. */
 bool list_group_excludes(const struct list_group *group, const struct record *record);
 
 #endif

@@ -19,10 +19,11 @@ struct list_part {
     uint32_t collection;    /* id of the collection that `name` must refer to */
     bool collection_fixed;  /* a range has been listed, so `collection` is fixed from now on */
     struct position cursor; /* where the next page begins; it advances when a page succeeds */
-    /* An enum list_mode per partition. INDEX changes to RECORDS if the values prove large. */
+    /* One enum list_mode per partition. If a partition's values turn out to be large, the listing
+     * sets its mode to LIST_MODE_RECORDS. */
     uint8_t *modes;
-    /* Returns true if the entry must not produce a result. `settled` means that a quorum has its
-     * version, and that it is not a tombstone. After a failed attempt, the callback runs again for
+    /* Returns true if the entry must not produce a result. `settled` is true if the entry is not a
+     * tombstone and a quorum has its version. After a failed attempt, the callback runs again for
      * the same key, whose entry may have changed. */
     bool (*should_skip)(struct client *client, struct list_part *part,
                         const struct merge_entry *entry, bool settled);

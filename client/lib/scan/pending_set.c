@@ -4,8 +4,8 @@
  * crafted to collide are rejected instead of slowing down the table. */
 #include "client/lib/scan/pending_set.h"
 
-/* The limit on the probe length. It is generous: with a fifth of the slots free, sorted insertion
- * probes two slots on average. */
+/* The most slots that a lookup examines. This is generous: with a fifth of the slots free,
+ * inserting sorted fingerprints examines two slots on average. */
 enum { PENDING_SET_PROBES_MAX = 64 };
 
 static uint32_t slots_for(uint32_t records)

@@ -21,7 +21,7 @@ struct pending_set_slot {
 struct pending_set {
     struct pending_set_slot *slots;
     uint32_t slot_count;
-    uint32_t hash_shift; /* the lowest of the 32 fingerprint bits that select a slot */
+    uint32_t hash_shift; /* a slot is chosen by the 32 fingerprint bits from this bit up */
     /* Number of records added, and how many of them have not been returned. */
     uint32_t added, pending;
 };

@@ -58,8 +58,8 @@ static bool scan_should_skip(struct client *client, struct list_part *part,
     if (scan->phase == SCAN_REMAINDER)
         return !pending_set_contains(pending_set, entry->position.fingerprint);
     if (!settled)
-        /* No quorum has a value for this entry, so the listing reconciles and returns it. If an
-         * earlier attempt has added the key to the set, skip it, or it would be returned twice. */
+        /* The entry is a tombstone, or its version lacks a quorum, so the listing handles it. But
+         * skip it if the key is already in the pending set, or it would be returned twice. */
         return pending_set_contains(pending_set, entry->position.fingerprint);
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
@@ -109,8 +109,8 @@ static void scan_list_end(struct client *client, struct kho_scan *scan)
 
 /* --- The collection --------------------------------------------------------------------------- */
 
-/* Checks that the collection exists, and allocates the per-partition state. It runs on the first
- * page that has a map. */
+/* Checks that the collection exists, and allocates the per-partition state. It runs once, in the
+ * first client_scan_next() call in which the client has a map. */
 static int scan_init_partitions(struct client *client, struct kho_scan *scan)
 {
     uint32_t count = client->map.partitions;

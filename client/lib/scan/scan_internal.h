@@ -37,8 +37,8 @@ struct kho_scan {
     struct queue link; /* link in client->scans */
     enum scan_phase phase;
     size_t memory_max;
-    struct call *call;     /* the page in flight, or NULL */
-    kho_call_id last_call; /* the most recently requested page */
+    struct call *call;     /* the client_scan_next() call in flight, or NULL */
+    kho_call_id last_call; /* id of the latest client_scan_next() call */
     struct list_part part;
     struct key_scheme keys;
     uint8_t replicas;
@@ -53,8 +53,8 @@ struct kho_scan {
     /* The current pass. */
     struct scan_source source;
     uint64_t pending;       /* number of pending records in all sets */
-    struct request request; /* the request to the source, which can stay in flight between pages */
-    uint8_t *request_body;  /* the body of that request, of scan_query_bytes() bytes */
+    struct request request; /* request to the source; may outlast a client_scan_next() call */
+    uint8_t *request_body;  /* the body of `request`; its size is scan_query_bytes() */
     struct scan_stream stream;
 };
 

@@ -12,7 +12,7 @@
 /* The log is read only if the average record is smaller than this many bytes, because reading
  * larger records one by one is just as fast. */
 #define SCAN_RECORD_MAX     4096u
-#define SCAN_WANTED_DIVISOR 32u /* read the log only for at least 1/N of the shard's records */
+#define SCAN_WANTED_DIVISOR 32u /* the pass must need 1/N of a shard's records to read its log */
 
 /* Returns the first partition that no pass has covered, or the partition count if there is none. */
 static uint32_t plan_first_unplanned(const struct kho_scan *scan)

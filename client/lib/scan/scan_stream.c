@@ -41,9 +41,9 @@ void scan_stream_begin(struct kho_scan *scan)
         scan->pending += scan->partitions[p].pending_set.pending;
         wanted[p] = scan->partitions[p].pending_set.pending > 0 ? 0 : KHO_STREAM_NOTHING;
     }
-    /* If at least half of the source's records are still needed, request all partitions. To omit
-     * records from a block, the source must recompress the others, which costs twice as much per
-     * record as receiving an unwanted one. */
+    /* Requesting all partitions is cheaper if at least half of the source's records are needed. To
+     * omit records from a block, the source must recompress the others, which costs twice as much
+     * per record as receiving an unwanted one. */
     if (scan->pending >= scan->source.records / 2)
         memset(wanted, 0, scan->partition_count);
     kho_store32(wanted + scan->partition_count, scan->part.collection);

@@ -87,7 +87,7 @@ static void member_start_update(struct client *client, struct member *member, st
     int rc = member->dry_run ? map_update_preview(client, &member->change, now)
                              : map_update_start(client, &member->change, now);
     /* KHO_EUNAVAILABLE may be temporary, so the call retries. For example, the map authority is
-     * being drained, and no node that could succeed it has connected yet. */
+     * being drained, and no node that could replace it has connected yet. */
     member->base.deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
         member_retry(client, member, now);
@@ -216,7 +216,7 @@ static const struct admin_kind member_kind = {
     .finish = member_finish,
 };
 
-/* Copies a node name. Returns false if it is invalid: the rule is that for a principal's name. */
+/* Copies a node name. Returns false if kho_principal_name_valid() rejects it. */
 static bool member_copy_name(char to[33], const char *from)
 {
     if (from == NULL || !kho_principal_name_valid(from))

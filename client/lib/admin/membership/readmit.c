@@ -31,7 +31,7 @@ struct admin {
     struct map_push push;
     bool epoch_raised; /* the epoch was raised to resolve conflicting maps */
     bool committed;    /* the map update is committed, and only the push remains */
-    /* Used only by a readmit. */
+    /* The members below are used only by CLIENT_READMIT. */
     struct request request;
     uint32_t node;
     struct wire_hello_node hello;

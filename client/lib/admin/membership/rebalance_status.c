@@ -24,7 +24,7 @@ struct rebalance {
     struct admin_call base;
     struct digest_set digest_set;
     struct merge merge;
-    /* The partition being searched for lost values, and the map index of the collection. */
+    /* The partition and the collection (a map index) that are being searched for lost values. */
     uint32_t partition, collection;
     struct kho_rebalance_status result;
     char node_name[33], collection_name[KHO_NAME_MAX + 1];

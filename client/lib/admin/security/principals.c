@@ -200,7 +200,7 @@ static void principals_finish(struct client *client, struct admin_call *base, in
     base->call.done.principals.count = status == 0 ? call->count : 0;
 }
 
-/* Returns the status at the deadline. Missing responses to sent requests are not an error. */
+/* Returns the status at the deadline. It is not an error if some shards have not responded. */
 static int principals_timeout_status(struct admin_call *base, int status)
 {
     return base->waiting ? status : principals_of(base)->error;

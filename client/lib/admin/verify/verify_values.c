@@ -365,7 +365,7 @@ static bool values_in_flight(const struct values *values)
     return active;
 }
 
-/* Begins the next phase. Returns the same as values_list(). */
+/* Begins the next phase. Returns 0, 1 if no page is left, KHO_ENOCOLLECTION or -ENOMEM. */
 static int values_advance(struct client *client, struct values *values, struct kho_now now)
 {
     if (values->phase == VALUES_IDLE)
