@@ -15,14 +15,14 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "node/io/engine/file_workers.h"
+#include "node/io/engine/posix_workers.h"
 
 /* The most events that one step takes from an epoll set. The next step gets the others first. */
 enum { EVENTS_MAX = 256 };
 
 struct posix {
     int input_epoll_fd, output_epoll_fd;
-    struct file_workers *readers, *writers;
+    struct posix_workers *readers, *writers;
     struct queue queued;    /* tasks that the next posix_wait() starts */
     struct queue completed; /* tasks whose callbacks the next posix_reap() calls */
 };
@@ -40,9 +40,9 @@ int posix_create(struct posix **ret_posix)
     posix->output_epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     int code = posix->input_epoll_fd < 0 || posix->output_epoll_fd < 0 ? -errno : 0;
     if (code == 0)
-        code = file_workers_create("kho reader", &posix->readers);
+        code = posix_workers_create("kho reader", &posix->readers);
     if (code == 0)
-        code = file_workers_create("kho writer", &posix->writers);
+        code = posix_workers_create("kho writer", &posix->writers);
     if (code == 0)
         *ret_posix = posix;
     else
@@ -54,8 +54,8 @@ void posix_destroy(struct posix *posix)
 {
     if (posix == NULL)
         return;
-    file_workers_destroy(posix->readers);
-    file_workers_destroy(posix->writers);
+    posix_workers_destroy(posix->readers);
+    posix_workers_destroy(posix->writers);
     if (posix->input_epoll_fd >= 0)
         close(posix->input_epoll_fd);
     if (posix->output_epoll_fd >= 0)
@@ -131,7 +131,7 @@ static void task_dispatch(struct posix *posix, struct task *task)
 {
     switch (task->request.kind) {
     case IO_READ:
-        file_workers_start(posix->readers, task);
+        posix_workers_start(posix->readers, task);
         break;
     case IO_OPEN:
     case IO_UNLINK:
@@ -139,7 +139,7 @@ static void task_dispatch(struct posix *posix, struct task *task)
     case IO_SYNC:
     case IO_ALLOCATE:
     case IO_WRITE:
-        file_workers_start(posix->writers, task);
+        posix_workers_start(posix->writers, task);
         break;
     case IO_SEND:
     case IO_RECEIVE:
@@ -156,8 +156,8 @@ int posix_wait(struct posix *posix, uint64_t timeout_ns)
 {
     enum { WRITERS, READERS, OUTPUT, INPUT };
     struct pollfd sources[] = {
-        [WRITERS] = {.fd = file_workers_fd(posix->writers), .events = POLLIN},
-        [READERS] = {.fd = file_workers_fd(posix->readers), .events = POLLIN},
+        [WRITERS] = {.fd = posix_workers_fd(posix->writers), .events = POLLIN},
+        [READERS] = {.fd = posix_workers_fd(posix->readers), .events = POLLIN},
         [OUTPUT] = {.fd = posix->output_epoll_fd, .events = POLLIN},
         [INPUT] = {.fd = posix->input_epoll_fd, .events = POLLIN},
     };
@@ -171,9 +171,9 @@ int posix_wait(struct posix *posix, uint64_t timeout_ns)
     if (ppoll(sources, KHO_COUNT_OF(sources), timeout_ns == UINT64_MAX ? NULL : &timeout, NULL) < 0)
         return errno == EINTR ? 0 : -errno;
     if (sources[WRITERS].revents != 0)
-        file_workers_collect(posix->writers, &posix->completed);
+        posix_workers_collect(posix->writers, &posix->completed);
     if (sources[READERS].revents != 0)
-        file_workers_collect(posix->readers, &posix->completed);
+        posix_workers_collect(posix->readers, &posix->completed);
     int code = sources[OUTPUT].revents != 0 ? sockets_continue(posix, posix->output_epoll_fd) : 0;
     if (code == 0 && sources[INPUT].revents != 0)
         code = sockets_continue(posix, posix->input_epoll_fd);

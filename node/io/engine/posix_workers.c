@@ -1,4 +1,4 @@
-/* file_workers.c: executes requests for files in worker threads.
+/* posix_workers.c: executes requests for files in worker threads.
  *
  * A worker takes the oldest waiting task, makes its one system call, and reports the task only
  * after that call has returned. A durable write therefore completes only when it is on stable
@@ -7,7 +7,7 @@
  * The pool grows if a task finds no idle worker, so that a slow call does not delay the others. If
  * no further thread can be created, the task waits for one of the existing workers. Idle workers
  * exit, except for the last one, so that the process stays below its limit on threads. */
-#include "node/io/engine/file_workers.h"
+#include "node/io/engine/posix_workers.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -20,7 +20,7 @@
 /* THREADS_MAX covers the 16 commits that a shard may have in flight, and its background work. */
 enum { THREADS_MAX = 24, STACK_BYTES = 256 << 10, IDLE_MAX_S = 2 };
 
-struct file_workers {
+struct posix_workers {
     const char *name;
     int event_fd; /* signalled when `completed` gets its first task */
     pthread_cond_t has_work, has_no_threads;
@@ -55,7 +55,7 @@ static ssize_t request_execute(const struct io_request *request)
 }
 
 /* Waits on `has_work`; the caller holds the lock. Returns false if this worker should exit. */
-static bool worker_idle(struct file_workers *workers)
+static bool worker_idle(struct posix_workers *workers)
 {
     if (workers->thread_count == 1) {
         pthread_cond_wait(&workers->has_work, &workers->lock);
@@ -70,7 +70,7 @@ static bool worker_idle(struct file_workers *workers)
 }
 
 /* Waits for the next task. After NULL, the worker must exit without accessing `workers` again. */
-static struct task *task_take(struct file_workers *workers)
+static struct task *task_take(struct posix_workers *workers)
 {
     bool needed = true;
     pthread_mutex_lock(&workers->lock);
@@ -83,7 +83,7 @@ static struct task *task_take(struct file_workers *workers)
     return link != NULL ? KHO_CONTAINER_OF(link, struct task, link) : NULL;
 }
 
-static void task_complete(struct file_workers *workers, struct task *task, int result)
+static void task_complete(struct posix_workers *workers, struct task *task, int result)
 {
     task->result = result;
     pthread_mutex_lock(&workers->lock);
@@ -98,7 +98,7 @@ static void task_complete(struct file_workers *workers, struct task *task, int r
 
 static void *worker_run(void *argument)
 {
-    struct file_workers *workers = argument;
+    struct posix_workers *workers = argument;
     struct task *task;
     pthread_setname_np(pthread_self(), workers->name);
     while ((task = task_take(workers)) != NULL) {
@@ -109,7 +109,7 @@ static void *worker_run(void *argument)
 }
 
 /* Starts one more thread, which inherits the caller's signal mask. Returns 0 or -errno. */
-static int worker_add(struct file_workers *workers)
+static int worker_add(struct posix_workers *workers)
 {
     pthread_t thread;
     pthread_attr_t attributes;
@@ -125,9 +125,9 @@ static int worker_add(struct file_workers *workers)
     return -error;
 }
 
-int file_workers_create(const char *name, struct file_workers **ret_workers)
+int posix_workers_create(const char *name, struct posix_workers **ret_workers)
 {
-    struct file_workers *workers = calloc(1, sizeof *workers);
+    struct posix_workers *workers = calloc(1, sizeof *workers);
     if (workers == NULL)
         return -ENOMEM;
     workers->name = name;
@@ -141,11 +141,11 @@ int file_workers_create(const char *name, struct file_workers **ret_workers)
     if (code == 0)
         *ret_workers = workers;
     else
-        file_workers_destroy(workers);
+        posix_workers_destroy(workers);
     return code;
 }
 
-void file_workers_destroy(struct file_workers *workers)
+void posix_workers_destroy(struct posix_workers *workers)
 {
     if (workers == NULL)
         return;
@@ -163,7 +163,7 @@ void file_workers_destroy(struct file_workers *workers)
     free(workers);
 }
 
-void file_workers_start(struct file_workers *workers, struct task *task)
+void posix_workers_start(struct posix_workers *workers, struct task *task)
 {
     pthread_mutex_lock(&workers->lock);
     queue_push(&workers->waiting, &task->link);
@@ -175,12 +175,12 @@ void file_workers_start(struct file_workers *workers, struct task *task)
         (void)worker_add(workers);
 }
 
-int file_workers_fd(const struct file_workers *workers)
+int posix_workers_fd(const struct posix_workers *workers)
 {
     return workers->event_fd;
 }
 
-void file_workers_collect(struct file_workers *workers, struct queue *completed)
+void posix_workers_collect(struct posix_workers *workers, struct queue *completed)
 {
     eventfd_t signals;
     /* Reset the descriptor first, so that the signal for a later task is not lost. */
