@@ -80,8 +80,12 @@ def test_up_resumes_after_an_interruption_during_the_creation_of_a_data_director
 
 
 @pytest.mark.quick
-def test_nodes_are_detached_from_the_terminal_and_from_the_files_of_the_caller(cluster):
-    for pid in map(cluster.pid, cluster.names):
+def test_nodes_are_detached_from_the_terminal_and_from_the_files_of_the_caller(kho):
+    """The cluster is insecure, because only CAP_SYS_PTRACE allows a look at a secured node's files."""
+    kho("local", "up", "--memory", "128M")
+    pids = [node["pid"] for node in kho("local", "status", "--json").json()["nodes"]]
+    assert len(pids) == 3
+    for pid in pids:
         assert os.getsid(pid) == pid, "the node has its own session"
         assert os.readlink("/proc/%d/fd/0" % pid) == "/dev/null", "standard input is /dev/null"
         assert os.readlink("/proc/%d/fd/1" % pid).endswith("/log"), "standard output goes to the log"
