@@ -50,11 +50,12 @@ static uint64_t writes_committed(const struct snapshot_node *node)
  * those nodes, or if kho_flush() has confirmed that all replicas have the test write. */
 static int find_unproven(struct stop_check *check, const struct snapshot *before)
 {
-    struct snapshot *without = NULL;
+    struct snapshot *latest = NULL, *without = NULL;
     stop_check_fini(check);
-    int rc = query(check, &check->snapshot);
+    int rc = query(check, &latest);
     if (rc != 0)
         return rc;
+    check->snapshot = latest;
     LIST_EACH (node, check->snapshot->nodes)
         if (!stop_check_names(check, node) && node->health.can_write &&
             node->health.partitions > 0 &&
