@@ -220,7 +220,7 @@ static void figures_collect(struct bench *b)
         load_figures_merge(&b->round.figures, &shared(&b->workers)->results[i].figures);
 }
 
-/* Waits briefly. Returns true if all clients are ready, and false if not yet or the run stops. */
+/* Waits briefly, and returns true if all clients are ready. An early client exit fails the run. */
 static bool clients_poll(struct bench *b)
 {
     int ready = workers_poll_ready(&b->workers);

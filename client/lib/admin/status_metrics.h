@@ -10,7 +10,7 @@ struct status_metrics {
     bool incomplete; /* some shard sent no valid metrics */
 };
 
-/* Adds one shard's STATUS response. `count` is the header's count, and `body` is the whole body. */
+/* Adds the metrics of one shard's STATUS response. In `body`, they follow `count` statistics. */
 void status_metrics_add(struct status_metrics *metrics, uint32_t count, const uint8_t *body,
                         size_t len);
 /* Sets the software version, commit latency and operations of `result`, as pointers into `metrics`.

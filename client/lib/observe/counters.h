@@ -9,7 +9,7 @@
 /* Implements kho_counters. */
 size_t client_counters(const struct client *client, struct kho_counter *ret_counters,
                        size_t capacity, struct kho_now now);
-/* Counts the calls on records in client->ended. It runs once, at the end of each step. */
+/* Counts the key reads and writes among the calls in client->ended. It runs once per step. */
 void counters_add_ended_calls(struct client *client, struct kho_now now);
 
 #endif

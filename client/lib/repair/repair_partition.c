@@ -29,8 +29,8 @@
  * ones in the current epoch, and either none has a marker or none has records.
  *
  * A listed version that is not chosen is rewritten instead of copied, and a replica is complete
- * once it has that version or a higher one (R8). The proofs take effect only after the replica has
- * got the promises too (repair_clear.c).
+ * once it has that version or a higher one (R8). A replica counts as complete only after it has
+ * also received the other replicas' promises (repair_clear.c).
  *
  * If an admin accepts data loss, the proof does not need the R - Q + 1 undamaged replicas
  * (repair_loss.c). Once all replicas have been listed, a replica counts as complete if it has

@@ -33,7 +33,7 @@ uint64_t node_stat(const struct kho_node_status *node, enum wire_stat stat);
 bool node_healthy(const struct kho_node_status *node);
 /* Returns the label for the STATE column. The label is
  * "unreachable", "error", the node's most serious condition or, for a healthy node, "up" or its
- * role. */
+ * state in the map. */
 const char *node_state(const struct kho_node_status *node);
 
 #endif

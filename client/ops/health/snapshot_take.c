@@ -38,7 +38,7 @@
 enum { MAP_RETRY_MS = 250, MAP_WAIT_MS = 2500 };
 /* The deadline of calls whose failure does not change the verdict. */
 enum { OPTIONAL_MS = 2000 };
-/* A larger record is not parsed. Any client with the right grant can write the reserved records. */
+/* Larger reserved records are not parsed. They are untrusted, as other clients can write them. */
 enum { RECORD_BYTES_MAX = 256 << 10 };
 
 struct collector {

@@ -34,8 +34,8 @@ struct purge_check {
  * assigned sequence and its highest durable sequence. */
 void purge_check_step(struct purge_check *purge_check, struct store_state *shared,
                       uint64_t assigned_sequence, uint64_t durable_sequence);
-/* Returns true if the index has tombstones; otherwise purge_check_block() can be skipped.
- * Tombstones that arrive later are excluded from the current pass. */
+/* Returns true if the index has tombstones. If it has none, purge_check_block() can be skipped,
+ * because a pass does not cover the tombstones that arrive during it. */
 bool purge_check_has_tombstones(const struct store_state *shared);
 /* Looks for older versions of deleted keys in a verified block of the segment in `slot`. */
 void purge_check_block(struct store_state *shared, uint32_t slot, const struct block_header *header,
