@@ -37,8 +37,8 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/repair/auto_replace.h"
 #include "client/ops/repair/repair_run.h"
+#include "client/ops/repair/replace_node.h"
 
 enum {
     TICK_MS = 2000,
@@ -495,7 +495,7 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
     const char *listed = args_text(repaird->job->args, "standby");
     char *standbys =
         listed != NULL ? abort_if_null(strdup(listed)) : NULL; /* copied: a reload frees it */
-    int rc = auto_replace(&repaird->rebalance, name, standbys, new_name);
+    int rc = replace_node(&repaird->rebalance, name, standbys, new_name);
     free(standbys);
     repaird->working = false;
     record_progress(&repaird->record,

@@ -14,7 +14,7 @@
 #include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
-#include "client/cli/security/policy.h"
+#include "client/cli/security/policy_print.h"
 #include "client/ops/base/atomic_file.h"
 
 static const char *const states[] = {

@@ -1,7 +1,7 @@
 /* auditor.c: the commands `auditor add`, `rm` and `ls`, which edit and show the map's list of
  * auditors. They fail like every change of the map's security section (ops/policy/policy.h). */
 #include "client/cli/output/print.h"
-#include "client/cli/security/policy.h"
+#include "client/cli/security/policy_print.h"
 
 static void print_changed(const struct connection *connection, const char *name, bool added)
 {

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "client/cli/output/print.h"
-#include "client/cli/security/policy.h"
+#include "client/cli/security/policy_print.h"
 
 enum { ID_DIGITS_MIN = 8, ID_TEXT_SIZE = 33 };
 

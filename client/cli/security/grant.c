@@ -8,7 +8,7 @@
 #include <internal/security/credentials.h>
 
 #include "client/cli/output/print.h"
-#include "client/cli/security/policy.h"
+#include "client/cli/security/policy_print.h"
 
 /* --- Arguments -------------------------------------------------------------------------------- */
 

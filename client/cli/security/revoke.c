@@ -5,7 +5,7 @@
  * connect. */
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
-#include "client/cli/security/policy.h"
+#include "client/cli/security/policy_print.h"
 #include "client/ops/policy/revocation.h"
 
 /* Prints a space and one shell word on stderr. */

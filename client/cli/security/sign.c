@@ -1,6 +1,6 @@
 /* sign.c: `kho cluster sign`, which signs the map of a secured cluster again. */
 #include "client/cli/output/print.h"
-#include "client/cli/security/policy.h"
+#include "client/cli/security/policy_print.h"
 
 static int sign_run(const struct args *args)
 {

@@ -1,5 +1,5 @@
-/* policy.c: shows the map's security section as text and as JSON (policy.h). */
-#include "client/cli/security/policy.h"
+/* policy_print.c: shows the map's security section as text and as JSON (policy_print.h). */
+#include "client/cli/security/policy_print.h"
 
 #include <string.h>
 #include <time.h>

@@ -1,5 +1,5 @@
-/* auto_replace.c: see auto_replace.h. */
-#include "client/ops/repair/auto_replace.h"
+/* replace_node.c: see replace_node.h. */
+#include "client/ops/repair/replace_node.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -74,7 +74,7 @@ static int replace_with_standby(struct rebalance *rebalance, const char *name, c
     return rc;
 }
 
-int auto_replace(struct rebalance *rebalance, const char *name, const char *standbys,
+int replace_node(struct rebalance *rebalance, const char *name, const char *standbys,
                  char ret_new_name[33])
 {
     struct kho_cluster_info info;

@@ -1,6 +1,7 @@
-/* policy.h: shared code of the commands that change the security section of the cluster map. */
-#ifndef KHO_CLIENT_CLI_SECURITY_POLICY_H
-#define KHO_CLIENT_CLI_SECURITY_POLICY_H
+/* policy_print.h: shared code of the commands that change the security section of the cluster map.
+ */
+#ifndef KHO_CLIENT_CLI_SECURITY_POLICY_PRINT_H
+#define KHO_CLIENT_CLI_SECURITY_POLICY_PRINT_H
 
 #include <jansson.h>
 

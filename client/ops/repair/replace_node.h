@@ -1,7 +1,7 @@
-/* auto_replace.h: moves the replicas of a lost node to a standby node or to the remaining nodes,
+/* replace_node.h: moves the replicas of a lost node to a standby node or to the remaining nodes,
  * and then removes it from the map. The repair job decides when that happens. */
-#ifndef KHO_CLIENT_OPS_REPAIR_AUTO_REPLACE_H
-#define KHO_CLIENT_OPS_REPAIR_AUTO_REPLACE_H
+#ifndef KHO_CLIENT_OPS_REPAIR_REPLACE_NODE_H
+#define KHO_CLIENT_OPS_REPAIR_REPLACE_NODE_H
 
 #include "client/ops/repair/rebalance.h"
 
@@ -12,7 +12,7 @@
  *
  * Returns 0, an error of the rebalance, or KHO_ENOTAUTHORITY if the lost node is the map authority,
  * without which no map change can be committed. */
-int auto_replace(struct rebalance *rebalance, const char *name, const char *standbys,
+int replace_node(struct rebalance *rebalance, const char *name, const char *standbys,
                  char ret_new_name[33]);
 
 #endif
