@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_MODEL_MODELS_H
 #define KHO_TESTS_MODEL_MODELS_H
 
-#include "tests/model/engine.h"
+#include "tests/model/engine/engine.h"
 
 extern const struct model model_commits;
 extern const struct model model_limits;

@@ -9,8 +9,8 @@
  * States are identified by a 64-bit XXH3 hash (hash compaction, after Stern and Dill). A collision
  * would hide the successors of the second state. For n states its probability is below n^2 / 2^65,
  * which is one in 300,000 for ten million states. */
-#ifndef KHO_TESTS_MODEL_ENGINE_H
-#define KHO_TESTS_MODEL_ENGINE_H
+#ifndef KHO_TESTS_MODEL_ENGINE_ENGINE_H
+#define KHO_TESTS_MODEL_ENGINE_ENGINE_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,7 +1,7 @@
 /* ballots.h: the state of the model of R8 and R9, and what its files share. ballots.c describes the
  * model. */
-#ifndef KHO_TESTS_MODEL_BALLOTS_BALLOTS_H
-#define KHO_TESTS_MODEL_BALLOTS_BALLOTS_H
+#ifndef KHO_TESTS_MODEL_BALLOTS_H
+#define KHO_TESTS_MODEL_BALLOTS_H
 
 #include "tests/model/models.h"
 

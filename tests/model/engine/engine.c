@@ -4,7 +4,7 @@
  * For every other state, the search keeps its hash, its predecessor and the step between them,
  * which is enough to replay a trace. If memory runs out, the program aborts, because an incomplete
  * search could be mistaken for a successful one. */
-#include "tests/model/engine.h"
+#include "tests/model/engine/engine.h"
 
 #include <internal/base/base.h>
 
