@@ -461,6 +461,7 @@ static void node_heal(struct workload *w, struct node *node)
 {
     node_pause(node, 0);
     disk_heal(node);
+    access_note_clocks(w);
     node->skew_ms = 0;
     node->crash_after_ops = 0;
     node->crash_on_zeroing = false;
