@@ -188,6 +188,30 @@ static void test_only_chosen_versions_are_copied(void **state)
     story_end(s);
 }
 
+/* Whichever replica has missed a write, a repair copies the version of the other two to it. It
+ * needs no quorum read for that, because the version is chosen. */
+static void test_highest_version_is_copied(void **state)
+{
+    (void)state;
+    for (unsigned stale = 0; stale < 3; stale++) {
+        struct call_result repair = {0};
+        struct story *s = begin(3, 20);
+        story_put(s, "k", "old");
+        story_flush(s);
+        uint64_t counter = counter_in(s, 100);
+        for (unsigned node = 0; node < 3; node++)
+            if (node != stale)
+                assert_int_equal(raw_write(&s->nodes[node], "k", "new", counter, false), 0);
+        assert_int_equal(submit_repair(&repair, s->client, NULL), 0);
+        while (!repair.done && sim_step(&s->sim))
+            assert_true(queue_empty(&s->client->client->internal_calls));
+        assert_int_equal(repair.repair.records_copied, 1);
+        assert_int_equal(wait_status(s, &repair, 0), 0);
+        assert_int_equal(counter_on(s, stale, "k"), counter);
+        story_end(s);
+    }
+}
+
 /* One of the two replicas that acknowledged a write is wiped. The write no longer looks chosen, but
  * the wiped replica must not vote again without it. */
 static void test_acknowledged_write_survives(void **state)
@@ -528,6 +552,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_listing),
         cmocka_unit_test(test_only_chosen_versions_are_copied),
+        cmocka_unit_test(test_highest_version_is_copied),
         cmocka_unit_test(test_acknowledged_write_survives),
         cmocka_unit_test(test_backfill),
         cmocka_unit_test(test_write_during_backfill),
