@@ -140,6 +140,7 @@ static uint32_t preferred_replica(const struct change *change, const uint16_t *n
 {
     uint64_t written_ms = change->version.counter >> KHO_COUNTER_TIME_BITS, best_hash = 0;
     uint32_t best = 0;
+    KHO_ASSERT(count > 0);
     if (written_ms + PAGE_RECENT_MS < now.wall_ms)
         return change->position.partition % count;
     for (uint32_t k = 0; k < count; k++) {
