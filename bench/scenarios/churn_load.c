@@ -165,9 +165,8 @@ static int run_operations(struct churn_client *c)
 static int client_run(struct workers *workers, size_t index, void *arg)
 {
     const struct churn_load *load = arg;
-    struct churn_client *c = calloc(1, sizeof *c);
-    if (c == NULL)
-        return 1;
+    static struct churn_client client; /* one per process, which ends when this function returns */
+    struct churn_client *c = &client;
     c->load = load;
     c->shared = workers->shared;
     c->index = index;
