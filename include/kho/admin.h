@@ -70,7 +70,10 @@ struct kho_map_collection {
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
      * no separator. */
     int separator;
-    uint64_t since; /* the epoch in which the collection was created */
+    uint64_t since;      /* the epoch in which the collection was created */
+    uint8_t kind, state; /* as in struct kho_collection_info */
+    uint64_t dataset;
+    uint64_t trashed_s; /* when it was moved to the trash, in seconds since 1970; otherwise 0 */
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses

@@ -340,6 +340,24 @@ enum kho_compression {
     KHO_COMPRESSION_ZSTD = 1 /* less disk space, for more CPU time (node/doc/sizing.md) */
 };
 
+/* What a collection is for. It never changes. */
+enum kho_collection_kind {
+    KHO_COLLECTION_ORDINARY = 0,
+    KHO_COLLECTION_HOLD = 1,  /* the preserved copy of a legal hold */
+    KHO_COLLECTION_LEDGER = 2 /* the ledger of a data set's erasures */
+};
+
+enum kho_collection_state {
+    KHO_COLLECTION_LIVE = 0,
+    /* A restore, a mirror or a hold is still filling it. Only admins have access, no record
+     * expires, and backups omit it. */
+    KHO_COLLECTION_FILLING = 1,
+    /* It was dropped or replaced, and can be brought back. The same restrictions apply. */
+    KHO_COLLECTION_TRASHED = 2,
+    /* It is a mirror's copy. Services can only read it, and no record expires. */
+    KHO_COLLECTION_MIRRORED = 3
+};
+
 struct kho_collection_info {
     const char *name;
     uint32_t id;
@@ -360,8 +378,13 @@ struct kho_collection_info {
     int unaudited;
     /* 1 if the collection is under a legal hold. New keys can be added, but every call that would
      * replace, delete or erase a record fails with KHO_EHELD, and no record expires. */
-    int held;
-    uint64_t reserved[1];
+    uint8_t held;
+    uint8_t kind;  /* enum kho_collection_kind */
+    uint8_t state; /* enum kho_collection_state */
+    /* The id of the collection's *data set*, which unlike `id` survives a restore, a mirror and a
+     * take-over of the name. A collection shares it with its predecessors in the trash, its holds
+     * and its ledgers. To begin a new data set, create a collection with 0. */
+    uint64_t dataset;
 };
 
 struct kho_cluster_info {

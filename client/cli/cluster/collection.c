@@ -57,7 +57,6 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
     uint64_t compression = KHO_COMPRESSION_LZ4;
     if (!parse_switch(args, "expiry", "on", &settings->expiry) ||
         !parse_switch(args, "audit", "off", &settings->unaudited) ||
-        !parse_switch(args, "hold", "on", &settings->held) ||
         !args_choice(args, "compression", compression_names, &compression))
         return false;
     settings->compression = (enum kho_compression)compression;

@@ -250,7 +250,8 @@ int client_collection_check(const struct kho_collection_info *settings)
         settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->expiry > 1 ||
         (unsigned)settings->unaudited > 1 || (unsigned)settings->held > 1 ||
         (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
-        !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
+        settings->kind > KHO_COLLECTION_LEDGER || settings->state > KHO_COLLECTION_MIRRORED ||
+        settings->state == KHO_COLLECTION_TRASHED)
         return -EINVAL;
     return 0;
 }
@@ -264,6 +265,9 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .quota_bytes = settings->quota_bytes,
         .unaudited = settings->unaudited != 0,
         .held = settings->held != 0,
+        .kind = settings->kind,
+        .state = settings->state,
+        .dataset = settings->dataset,
         .zstd = settings->compression == KHO_COMPRESSION_ZSTD,
         .retention_s = settings->retention_s,
         .keep_deletes_s = settings->keep_deletes_s,

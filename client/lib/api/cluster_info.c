@@ -37,6 +37,9 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .quota_bytes = c.quota_bytes,
             .unaudited = c.unaudited,
             .held = c.held,
+            .kind = c.kind,
+            .state = c.state,
+            .dataset = c.dataset,
             .compression = c.zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
     }
     struct map_node authority;

@@ -66,7 +66,11 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
         .id = collection.id,
         .replicas = collection.replicas,
         .separator = collection.separator == KHO_NO_SEPARATOR ? -1 : (int)collection.separator,
-        .since = collection.since};
+        .since = collection.since,
+        .kind = collection.kind,
+        .state = collection.state,
+        .dataset = collection.dataset,
+        .trashed_s = collection.trashed_s};
     memcpy(ret_collection->name, collection.name, sizeof ret_collection->name);
 }
 

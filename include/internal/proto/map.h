@@ -69,7 +69,11 @@
  *    94   1 held         1 if it is under a legal hold (R14), else 0
  *    95   1 zstd         1 if compaction compresses its records with zstd, and 0 if with LZ4
  *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
- *   104  24 agency       the owner, NUL-padded, may be empty
+ *   104   8 dataset      the id of its data set (kho.h), or 0 for map_default_dataset()
+ *   112   8 trashed_s    when it was moved to the trash, in seconds since 1970; otherwise 0
+ *   120   1 kind         enum kho_collection_kind
+ *   121   1 state        enum kho_collection_state
+ *   122   6 reserved     0
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
  * are distinct, and the first R are its replicas. The epochs come next:
@@ -139,7 +143,9 @@ struct map_collection {
     uint8_t replicas; /* the replica count; decoding replaces a stored 0 with the cluster's R */
     uint16_t separator;
     uint64_t since;
-    char agency[25];
+    uint64_t dataset; /* decoding replaces a stored 0 with map_default_dataset() */
+    uint64_t trashed_s;
+    uint8_t kind, state;
     uint64_t quota_bytes;
     bool unaudited, held, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
@@ -299,6 +305,11 @@ static inline int map_node_by_name(const struct map *m, const char *name)
     }
     return -1;
 }
+/* Returns the id of the data set that begins with the collection `id` of a cluster. It is not 0. */
+static inline uint64_t map_default_dataset(const struct kho_id *cluster, uint32_t id)
+{
+    return XXH3_64bits_withSeed(cluster->bytes, sizeof cluster->bytes, id) | 1;
+}
 static inline void map_collection(const struct map *m, uint32_t index, struct map_collection *ret)
 {
     KHO_ASSERT(index < m->collection_count);
@@ -308,7 +319,12 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->replicas = p[68] != 0 ? p[68] : m->replicas;
     ret->separator = kho_load16(p + 70);
     ret->since = kho_load64(p + 72);
-    map_get_text(ret->agency, p + 104, 24);
+    ret->dataset = kho_load64(p + 104);
+    if (ret->dataset == 0)
+        ret->dataset = map_default_dataset(&m->cluster, ret->id);
+    ret->trashed_s = kho_load64(p + 112);
+    ret->kind = p[120];
+    ret->state = p[121];
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0;
     ret->held = p[94] != 0;
@@ -465,7 +481,8 @@ static inline int map_check_collections(struct map *m)
             (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
             map_collection_by_name(m, c.name) != (int)i)
             return KHO_EMAP;
-        if (c.expiry > 1 || c.loss_epoch > m->epoch)
+        if (c.expiry > 1 || c.loss_epoch > m->epoch || c.kind > KHO_COLLECTION_LEDGER ||
+            c.state > KHO_COLLECTION_MIRRORED)
             return KHO_EMAP;
         m->has_zstd |= c.zstd;
         id_before = c.id;
@@ -679,7 +696,11 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[94] = c->held;
         p[95] = c->zstd;
         kho_store64(p + 96, c->quota_bytes);
-        map_put_text(p + 104, c->agency, 24);
+        if (c->dataset != map_default_dataset(&parts->cluster, c->id))
+            kho_store64(p + 104, c->dataset);
+        kho_store64(p + 112, c->trashed_s);
+        p[120] = c->kind;
+        p[121] = c->state;
         kho_store32(p + 80, c->retention_s);
         kho_store32(p + 84, c->keep_deletes_s);
         kho_store32(p + 88, c->loss_epoch);

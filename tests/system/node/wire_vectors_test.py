@@ -140,7 +140,7 @@ def cluster_map():
                     (160, 8, "since", 1), (168, 8, "readmitted", 3))
     collection = MAP.pack(128, (0, 64, "name", b"records"), (64, 4, "id", 2), (68, 1, "R", 0),
                           (70, 2, "separator", 0xFFFF), (72, 8, "since", 2),
-                          (104, 24, "agency", b"tax"))
+                          (104, 8, "dataset", 0x786174))
     MAP.says("for each partition `width` x { node 2 }")
     MAP.says("for each partition `width` x { since 4 }")
     rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")

@@ -212,7 +212,7 @@ static void map_fields(void **state)
     assert_true(node.state == MAP_NODE_UP && node.since == 1 && node.readmitted == 3);
     map_collection(&map, 0, &collection);
     assert_string_equal(collection.name, "records");
-    assert_string_equal(collection.agency, "tax");
+    assert_int_equal(collection.dataset, 0x786174);
     assert_true(collection.id == 2 && collection.since == 2 && collection.replicas == 1);
     assert_int_equal(collection.separator, KHO_NO_SEPARATOR);
 }
