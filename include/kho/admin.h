@@ -73,7 +73,8 @@ struct kho_map_collection {
     uint64_t since;      /* the epoch in which the collection was created */
     uint8_t kind, state; /* as in struct kho_collection_info */
     uint64_t dataset;
-    uint64_t trashed_s; /* when it was moved to the trash, in seconds since 1970; otherwise 0 */
+    uint64_t trashed_s;   /* when it was moved to the trash, in seconds since 1970; otherwise 0 */
+    char former_name[65]; /* the name that it had before it was moved to the trash, or "" */
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses
@@ -490,27 +491,42 @@ KHO_API int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uin
 
 /* --- Collections ------------------------------------------------------------------------------ */
 
-/* Permanently deletes a collection and all its records. Ends when a majority of the nodes has the
- * new map. From then on, reads and writes of the collection fail with KHO_ENOCOLLECTION. Each node
- * discards the records when it receives the map, even if it was down during the call. Compaction
- * then frees the disk space. A collection created later with the same name is unrelated.
+/* Moves a collection to the trash, together with its grants. There it is named KHO_TRASH_PREFIX and
+ * its id, and kho_collection_rename brings it back. A collection that is FILLING or already in the
+ * trash is deleted instead, as by kho_collection_delete. The call ends when a majority of the nodes
+ * has the new map. From then on, reads and writes of the name fail with KHO_ENOCOLLECTION. A
+ * collection that is created later with the same name continues the data set, but has no grants.
  *
- * Ends with KHO_ENOCOLLECTION if no collection has this name, and with KHO_EHELD if it is under a
- * legal hold. After KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or
+ * Ends with KHO_ENOCOLLECTION if no collection has this name, and with -EPERM if it is a hold or a
+ * ledger that is not FILLING. After KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or
  * KHO_EETCDUNREACHABLE, the change may have been committed; repeat the call. */
 KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms,
                                 kho_done_cb cb, void *arg);
 
-/* Renames the collection `name` to `to` atomically. If a collection named `to` exists, the call
- * ends with KHO_ECOLLECTIONEXISTS, unless take_over is set. With take_over, the existing collection
- * is renamed to "<to>.<id>" in the same change, so readers of `to` switch from the old records to
- * the new ones at one instant. That ends with KHO_EHELD if the existing collection is under a legal
- * hold.
+/* Like kho_collection_drop, but permanently deletes the collection, whatever its kind. Each node
+ * discards the records when it receives the map, even if it was down during the call. Compaction
+ * then frees the disk space. */
+KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t deadline_ms,
+                                  kho_done_cb cb, void *arg);
+
+/* Renames the collection `name` to `to` atomically. It keeps its grants. If it is in the trash, it
+ * becomes LIVE, and the caller must have applied the erasure ledgers to it.
+ *
+ * If a collection named `to` exists, the call ends with KHO_ECOLLECTIONEXISTS, unless take_over is
+ * set. With take_over, the existing collection is dropped in the same change, so readers of `to`
+ * switch from the old records to the new ones at one instant. The name keeps its grants, its
+ * settings other than `replicas` and `separator`, its data set, and the state MIRRORED. The
+ * incoming collection loses its own grants, and its holds, ledgers and predecessors join the name's
+ * data set. With take_over, a FILLING collection also becomes LIVE, whether or not `to` exists.
+ *
+ * If the name `to` was dropped and is still in the trash, the collection continues that data set.
+ * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A
+ * collection that comes into use beside the current one of its data set begins a new data set.
  *
  * Writes in flight to a name that passes to another collection end with KHO_ECOLLECTIONGONE, and
- * may be retried. Those that a replica may have stored end in doubt instead. The call ends with
- * KHO_ENOCOLLECTION if `name` does not exist, which is also the result of repeating a successful
- * call. */
+ * may be retried. Those that a replica may have stored end in doubt instead. The call can fail like
+ * kho_collection_drop, for either name. KHO_ENOCOLLECTION is also the result of repeating a
+ * successful call. */
 KHO_API int kho_collection_rename(struct kho *client, const char *name, const char *to,
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
@@ -521,14 +537,16 @@ enum kho_collection_setting {
     KHO_SET_QUOTA = 8,        /* quota_bytes */
     KHO_SET_AUDIT = 16,       /* unaudited */
     KHO_SET_HOLD = 32,        /* held */
-    KHO_SET_COMPRESSION = 64  /* compression */
+    KHO_SET_COMPRESSION = 64, /* compression */
+    KHO_SET_STATE = 128       /* state, which must not be KHO_COLLECTION_TRASHED */
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and
  * selects the members of `settings` to apply. The other settings keep their values. The
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
- * It can fail like kho_collection_drop, but never with KHO_EHELD. */
+ * It can fail like kho_collection_delete. KHO_SET_STATE ends with -EPERM if the collection is in
+ * the trash, and with KHO_ECOLLECTIONEXISTS if its data set would have two collections in use. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

@@ -358,6 +358,9 @@ enum kho_collection_state {
     KHO_COLLECTION_MIRRORED = 3
 };
 
+/* A collection in the trash has this prefix and its id as its name, such as "kho.trash.17". */
+#define KHO_TRASH_PREFIX "kho.trash."
+
 struct kho_collection_info {
     const char *name;
     uint32_t id;

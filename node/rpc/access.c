@@ -230,13 +230,56 @@ void access_apply_map(struct server *server)
 
 /* --- Rights ----------------------------------------------------------------------------------- */
 
+/* Returns the rights that a service's grants name on a collection, whatever its state. */
+static uint32_t rights_granted(const struct conn *conn, const struct map *map, uint32_t collection,
+                               uint64_t now_s)
+{
+    return map_granted(&map->security, conn->peer.name,
+                       KHO_MUTATION(purpose_ignored) ? 0 : conn->purpose, collection,
+                       KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+}
+
+/* Returns a service's rights on the current collection of a data set. If there is none, only a
+ * right to erase remains, from the grants on the collections that are trashed or filling. */
+static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map, uint64_t dataset,
+                                  uint64_t now_s)
+{
+    uint32_t rights = 0;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection member;
+        map_collection(map, i, &member);
+        if (member.dataset != dataset || member.kind != KHO_COLLECTION_ORDINARY)
+            continue;
+        if (map_collection_is_current(&member))
+            return rights_granted(conn, map, member.id, now_s);
+        rights |= rights_granted(conn, map, member.id, now_s);
+    }
+    return rights & KHO_RIGHT_ERASE;
+}
+
+/* Returns what the kind and the state of a collection leave of a service's rights (R12). */
+static uint32_t rights_of_service(const struct conn *conn, const struct map *map, uint32_t id,
+                                  uint64_t now_s)
+{
+    struct map_collection collection;
+    if (!map_find_collection(map, id, &collection))
+        return 0;
+    uint32_t rights = rights_granted(conn, map, id, now_s);
+    if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
+        return rights;
+    if (collection.state == KHO_COLLECTION_MIRRORED)
+        return rights & ~(uint32_t)KHO_RIGHT_WRITE;
+    if (collection.kind != KHO_COLLECTION_ORDINARY)
+        return 0;
+    /* An erasure must reach every copy that could come into use. */
+    return rights_on_dataset(conn, map, collection.dataset, now_s) & KHO_RIGHT_ERASE;
+}
+
 static uint32_t rights_look_up(const struct conn *conn, const struct map *map, uint32_t collection,
                                uint64_t now_s)
 {
     if (conn->peer.role == KHO_ROLE_SERVICE || KHO_MUTATION(grant_any_role))
-        return map_granted(&map->security, conn->peer.name,
-                           KHO_MUTATION(purpose_ignored) ? 0 : conn->purpose, collection,
-                           KHO_MUTATION(grant_never_ends) ? 0 : now_s);
+        return rights_of_service(conn, map, collection, now_s);
     int index = map_collection_by_id(map, collection);
     bool health = conn->peer.role == KHO_ROLE_MONITOR && index >= 0 &&
                   index == map_collection_by_name(map, HEALTH_COLLECTION);

@@ -146,6 +146,7 @@
     X(first_entry_decides, "the rights on the first collection of a frame apply to all of it")     \
     X(grant_any_role, "a service's grants apply to every role with the same name")                 \
     X(purpose_ignored, "a grant applies to every purpose")                                         \
+    X(state_ignored, "a service keeps its rights on a collection in the trash")                    \
     X(grant_never_ends, "a grant stays valid after its end")                                       \
     X(rights_outlive_map, "a connection keeps its rights after the map has changed")               \
     X(job_outlives_grant, "a request that has begun continues after its grant has ended")          \

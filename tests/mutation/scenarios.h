@@ -86,6 +86,7 @@ static const struct known_scenario {
     {MUTATION_first_entry_decides, "access_test"},
     {MUTATION_grant_any_role, "access_test"},
     {MUTATION_purpose_ignored, "access_test"},
+    {MUTATION_state_ignored, "access_test"},
     {MUTATION_grant_never_ends, "access_test"},
     {MUTATION_rights_outlive_map, "access_test"},
     {MUTATION_job_outlives_grant, "access_test"},

@@ -3,22 +3,22 @@
  *
  * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
  * the same ways as any map update (map_update.c). When a node installs a map that lacks a
- * collection, it deletes that collection's records.
+ * collection, it deletes that collection's records. A drop only changes the collection's state,
+ * so it needs no room in the map or on a disk. dataset.c has the rules of the trash.
  *
  * A collection is identified by an id that is never reused. If two admins drop the same collection,
  * both calls succeed. If a new collection is created under the same name in the meantime, it is not
  * dropped. */
 #include "client/lib/admin/collection.h"
 
-#include <stdio.h>
-
 #include "client/lib/admin/admin_call.h"
+#include "client/lib/admin/dataset.h"
 
 #define COLLECTION_POLL_NS (20 * CLIENT_MS_NS)
 
 enum {
     SETTINGS_ALL = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA |
-                   KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION
+                   KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION | KHO_SET_STATE
 };
 
 struct collection {
@@ -29,6 +29,7 @@ struct collection {
     map_update_edit_fn edit;
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
+    bool permanently; /* the drop bypasses the trash */
     uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
     /* The client's map lacked the name, and the call has asked the nodes for a newer map. */
     bool map_requested;
@@ -81,46 +82,55 @@ static int collection_edit_create(struct client *client, struct map_update *chan
         collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
     collection->replicas = replicas;
     collection->since = parts->parts.epoch;
-    parts->parts.collection_count++;
-    return 0;
+    int status = dataset_join(parts, collection);
+    if (status == 0)
+        parts->parts.collection_count++;
+    return status;
 }
 
-/* Returns the map index of the collection, even if it has been renamed since the call first saw it.
- * Returns -1 if it does not exist. */
-static int collection_index(const struct client *client, struct collection *wanted)
+/* Returns the collection, even if it has been renamed since the call first saw it. Returns NULL if
+ * it does not exist, or if it has entered or left the trash since then. */
+static struct map_collection *collection_find(const struct client *client,
+                                              struct collection *wanted,
+                                              struct map_update_parts *parts)
 {
     int index = wanted->id == 0 ? map_collection_by_name(&client->map, wanted->name)
                                 : map_collection_by_id(&client->map, wanted->id);
-    if (index >= 0)
-        wanted->id = kho_load32(client->map.collections + (size_t)index * KHO_MAP_COLLECTION + 64);
-    return index;
+    if (index < 0)
+        return NULL;
+    struct map_collection *found = &parts->collections[index];
+    wanted->id = found->id;
+    return map_is_trash_name(found->name) == map_is_trash_name(wanted->name) ? found : NULL;
+}
+
+/* Returns true for a hold or a ledger in use, which must keep its name and its records. */
+static bool collection_is_protected(const struct map_collection *collection)
+{
+    return collection->kind != KHO_COLLECTION_ORDINARY &&
+           collection->state != KHO_COLLECTION_FILLING;
 }
 
 static int collection_edit_rename(struct client *client, struct map_update *change,
                                   struct map_update_parts *parts)
 {
     struct collection *wanted = change->owner;
-    int index = collection_index(client, wanted);
-    int other = map_collection_by_name(&client->map, wanted->new_name);
-    if (index < 0)
-        return KHO_ENOCOLLECTION;
-    if (other == index)
+    struct map_collection *collection = collection_find(client, wanted, parts);
+    int index = map_collection_by_name(&client->map, wanted->new_name);
+    struct map_collection *holder = index >= 0 ? &parts->collections[index] : NULL;
+    if (holder != NULL && holder->id == wanted->id)
         return -EALREADY;
-    if (other >= 0) {
-        /* With `take_over`, the collection that has the wanted name is renamed to NAME.ID, where ID
-         * is its id. Ids are unique, so two takeovers never produce the same name. */
-        struct map_collection *holder = &parts->collections[other];
-        char name[KHO_NAME_MAX + 16];
-        int len = snprintf(name, sizeof name, "%s.%u", holder->name, holder->id);
-        if (!wanted->take_over || map_collection_by_name(&client->map, name) >= 0)
-            return KHO_ECOLLECTIONEXISTS;
-        if (holder->held)
-            return KHO_EHELD;
-        if (len > (int)KHO_NAME_MAX)
-            return KHO_ECOLLECTIONNAME;
-        memcpy(holder->name, name, (size_t)len + 1);
-    }
-    memcpy(parts->collections[index].name, wanted->new_name, sizeof wanted->new_name);
+    if (collection == NULL)
+        return KHO_ENOCOLLECTION;
+    if (holder != NULL && !wanted->take_over)
+        return KHO_ECOLLECTIONEXISTS;
+    if (collection_is_protected(collection) ||
+        (holder != NULL && (collection_is_protected(holder) || holder->kind != collection->kind)))
+        return -EPERM;
+    if (holder != NULL && holder->held)
+        return KHO_EHELD;
+    dataset_rename(parts, collection, wanted->new_name, holder, wanted->take_over);
+    if (holder != NULL)
+        dataset_drop(client, change, parts, holder, false);
     return 0;
 }
 
@@ -128,10 +138,17 @@ static int collection_edit_set(struct client *client, struct map_update *change,
                                struct map_update_parts *parts)
 {
     struct collection *wanted = change->owner;
-    int index = collection_index(client, wanted);
-    if (index < 0)
+    struct map_collection *collection = collection_find(client, wanted, parts);
+    if (collection == NULL)
         return KHO_ENOCOLLECTION;
-    struct map_collection *collection = &parts->collections[index], before = *collection;
+    const struct map_collection before = *collection;
+    if ((wanted->which & KHO_SET_STATE) != 0) {
+        if (before.state == KHO_COLLECTION_TRASHED)
+            return -EPERM;
+        collection->state = wanted->settings.state;
+        if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
+            return KHO_ECOLLECTIONEXISTS;
+    }
     if ((wanted->which & KHO_SET_QUOTA) != 0)
         collection->quota_bytes = wanted->settings.quota_bytes;
     if ((wanted->which & KHO_SET_RETENTION) != 0)
@@ -151,7 +168,7 @@ static int collection_edit_set(struct client *client, struct map_update *change,
                    collection->expiry != before.expiry ||
                    collection->quota_bytes != before.quota_bytes ||
                    collection->unaudited != before.unaudited || collection->held != before.held ||
-                   collection->zstd != before.zstd;
+                   collection->zstd != before.zstd || collection->state != before.state;
     return changed ? 0 : -EALREADY;
 }
 
@@ -160,14 +177,14 @@ static int collection_edit_drop(struct client *client, struct map_update *change
 {
     struct collection *wanted = change->owner;
     bool seen = wanted->id != 0;
-    int index = collection_index(client, wanted);
-    if (index < 0)
+    struct map_collection *collection = collection_find(client, wanted, parts);
+    if (collection == NULL)
         return seen ? -EALREADY : KHO_ENOCOLLECTION;
-    if (parts->collections[index].held)
+    if (collection->held)
         return KHO_EHELD;
-    uint16_t left = --parts->parts.collection_count;
-    memmove(&parts->collections[index], &parts->collections[index + 1],
-            (size_t)(left - index) * sizeof parts->collections[0]);
+    if (collection_is_protected(collection) && !wanted->permanently)
+        return -EPERM;
+    dataset_drop(client, change, parts, collection, wanted->permanently);
     return 0;
 }
 
@@ -281,6 +298,8 @@ int client_collection_create_with(struct client *client, const struct kho_collec
     int status = client_collection_check(settings);
     if (status != 0)
         return status;
+    if (map_is_trash_name(settings->name))
+        return KHO_ECOLLECTIONNAME;
     struct collection *collection = collection_new(client, settings->name, collection_edit_create);
     if (collection != NULL)
         collection->settings = settings_convert(settings);
@@ -315,11 +334,23 @@ int client_collection_drop(struct client *client, const char *name, uint32_t dea
                             CLIENT_COLLECTION_DROP, deadline_ms, context, now, ret_call);
 }
 
+int client_collection_delete(struct client *client, const char *name, uint32_t deadline_ms,
+                             void *context, struct kho_now now, kho_call_id *ret_call)
+{
+    if (!name_valid(name))
+        return KHO_ECOLLECTIONNAME;
+    struct collection *collection = collection_new(client, name, collection_edit_drop);
+    if (collection != NULL)
+        collection->permanently = true;
+    return collection_begin(client, collection, CLIENT_COLLECTION_DROP, deadline_ms, context, now,
+                            ret_call);
+}
+
 int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
                              uint32_t deadline_ms, void *context, struct kho_now now,
                              kho_call_id *ret_call)
 {
-    if (!name_valid(name) || !name_valid(to))
+    if (!name_valid(name) || !name_valid(to) || map_is_trash_name(to))
         return KHO_ECOLLECTIONNAME;
     struct collection *collection = collection_new(client, name, collection_edit_rename);
     if (collection != NULL) {

@@ -14,6 +14,8 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
                           kho_call_id *ret_call);
 int client_collection_drop(struct client *client, const char *name, uint32_t deadline_ms,
                            void *context, struct kho_now now, kho_call_id *ret_call);
+int client_collection_delete(struct client *client, const char *name, uint32_t deadline_ms,
+                             void *context, struct kho_now now, kho_call_id *ret_call);
 int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
                              uint32_t deadline_ms, void *context, struct kho_now now,
                              kho_call_id *ret_call);

@@ -144,6 +144,17 @@ int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_
     return submission_end(client, &s, NULL);
 }
 
+int kho_collection_delete(struct kho *client, const char *name, uint32_t deadline_ms,
+                          kho_done_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_collection_delete(client->core, name, deadline_ms, s.callback, os_now(),
+                                           &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_collection_rename(struct kho *client, const char *name, const char *to, int take_over,
                           uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {

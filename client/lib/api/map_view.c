@@ -72,6 +72,8 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
         .dataset = collection.dataset,
         .trashed_s = collection.trashed_s};
     memcpy(ret_collection->name, collection.name, sizeof ret_collection->name);
+    snprintf(ret_collection->former_name, sizeof ret_collection->former_name, "%s",
+             collection.former_name);
 }
 
 void kho_map_partition(const struct kho_map *map, uint32_t index,

@@ -221,7 +221,7 @@ int remote_drop(struct remote *remote, const char *name)
     struct waited_status waited = {.done = false};
     if (name[0] == '\0')
         return 0;
-    int rc = kho_collection_drop(admin_client(remote), name, 0, waited_status_cb, &waited);
+    int rc = kho_collection_delete(admin_client(remote), name, 0, waited_status_cb, &waited);
     rc = connection_await(remote->connection, rc, &waited);
     return rc == KHO_ENOCOLLECTION ? 0 : rc;
 }

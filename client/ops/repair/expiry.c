@@ -52,7 +52,8 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     }
     for (size_t i = 0; i < info.collection_count; i++) {
         const struct kho_collection_info *one = &info.collections[i];
-        if (one->id >= id && !one->held && (one->retention_s != 0 || one->expiry) &&
+        if (one->id >= id && one->state == KHO_COLLECTION_LIVE && !one->held &&
+            (one->retention_s != 0 || one->expiry) &&
             (expiry->only == NULL || strcmp(one->name, expiry->only) == 0))
             return one;
     }

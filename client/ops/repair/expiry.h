@@ -1,5 +1,6 @@
 /* expiry.h: a pass that deletes the expired records of all collections that have a retention or
- * allow expiry times. It runs on the connection's event loop, beside the owner's other calls.
+ * allow expiry times, if they are LIVE. It runs on the connection's event loop, beside the owner's
+ * other calls.
  *
  * Each delete applies only if the record still has the expired version (R8), so a record that is
  * written meanwhile stays. A pass may therefore be interrupted, and several may run at once. */

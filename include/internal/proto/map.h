@@ -53,7 +53,8 @@
  *   176  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *
  * Collections (collection_count entries of 128 bytes, sorted by id)
- *     0  64 name         NUL-padded, unique
+ *     0  64 name         NUL-padded, and unique outside the trash. A collection in the trash keeps
+ *                        its name here, but is decoded and looked up as kho.trash.ID
  *    64   4 id           the epoch of creation, so it is at least 1 and never reused. The epoch
  *                        of a first map with several collections is at least their highest id
  *    68   1 R            1 to width, or 0 for the cluster's R
@@ -100,6 +101,7 @@
 #include <internal/proto/version.h>
 #include <kho/admin.h>
 #include <kho/error.h>
+#include <stdio.h>
 
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
 #define KHO_MAP_FORMAT          10u
@@ -139,6 +141,7 @@ struct map_node {
 
 struct map_collection {
     char name[65];
+    char former_name[65]; /* the name that it had before it was moved to the trash, or "" */
     uint32_t id;
     uint8_t replicas; /* the replica count; decoding replaces a stored 0 with the cluster's R */
     uint16_t separator;
@@ -310,11 +313,25 @@ static inline uint64_t map_default_dataset(const struct kho_id *cluster, uint32_
 {
     return XXH3_64bits_withSeed(cluster->bytes, sizeof cluster->bytes, id) | 1;
 }
+/* Returns true if the name has the form that is reserved for collections in the trash. */
+static inline bool map_is_trash_name(const char *name)
+{
+    return strncmp(name, KHO_TRASH_PREFIX, strlen(KHO_TRASH_PREFIX)) == 0;
+}
+/* Reads the name under which the collection with the encoded entry `p` is known. */
+static inline void map_collection_name(const uint8_t *p, char ret_name[KHO_NAME_MAX + 1])
+{
+    if (p[121] == KHO_COLLECTION_TRASHED)
+        snprintf(ret_name, KHO_NAME_MAX + 1, KHO_TRASH_PREFIX "%u", kho_load32(p + 64));
+    else
+        map_get_text(ret_name, p, KHO_NAME_MAX);
+}
 static inline void map_collection(const struct map *m, uint32_t index, struct map_collection *ret)
 {
     KHO_ASSERT(index < m->collection_count);
     const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
-    map_get_text(ret->name, p, 64);
+    map_collection_name(p, ret->name);
+    map_get_text(ret->former_name, p, p[121] == KHO_COLLECTION_TRASHED ? KHO_NAME_MAX : 0);
     ret->id = kho_load32(p + 64);
     ret->replicas = p[68] != 0 ? p[68] : m->replicas;
     ret->separator = kho_load16(p + 70);
@@ -334,6 +351,13 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->loss_epoch = kho_load32(p + 88);
     ret->expiry = p[92];
 }
+/* Returns true if this is the *current* collection of its data set: the one that services use. A
+ * data set has at most one. */
+static inline bool map_collection_is_current(const struct map_collection *c)
+{
+    return c->kind == KHO_COLLECTION_ORDINARY &&
+           (c->state == KHO_COLLECTION_LIVE || c->state == KHO_COLLECTION_MIRRORED);
+}
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
 {
@@ -350,14 +374,30 @@ static inline int map_collection_by_id(const struct map *m, uint32_t id)
     }
     return -1;
 }
+static inline int map_trashed_by_name(const struct map *m, const char *name)
+{
+    char text[KHO_NAME_MAX + 1];
+    uint32_t id = 0;
+    for (const char *digit = name + strlen(KHO_TRASH_PREFIX); *digit != '\0'; digit++)
+        id = id * 10 + (uint32_t)(*digit - '0');
+    int index = map_collection_by_id(m, id);
+    if (index < 0)
+        return -1;
+    const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
+    map_collection_name(p, text);
+    return p[121] == KHO_COLLECTION_TRASHED && strcmp(text, name) == 0 ? index : -1;
+}
 static inline int map_collection_by_name(const struct map *m, const char *name)
 {
     size_t len = strlen(name);
     if (len > KHO_NAME_MAX)
         return -1;
+    if (map_is_trash_name(name))
+        return map_trashed_by_name(m, name);
     for (uint32_t i = 0; i < m->collection_count; i++) {
         const uint8_t *p = m->collections + (size_t)i * KHO_MAP_COLLECTION;
-        if (memcmp(p, name, len) == 0 && (len == 64 || p[len] == 0))
+        if (memcmp(p, name, len) == 0 && (len == 64 || p[len] == 0) &&
+            p[121] != KHO_COLLECTION_TRASHED)
             return (int)i;
     }
     return -1;
@@ -477,7 +517,8 @@ static inline int map_check_collections(struct map *m)
     for (uint32_t i = 0; i < m->collection_count; i++) {
         struct map_collection c;
         map_collection(m, i, &c);
-        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.replicas > m->width ||
+        const char *stored = c.state == KHO_COLLECTION_TRASHED ? c.former_name : c.name;
+        if (!key_name_valid(stored, strlen(stored)) || c.id <= id_before || c.replicas > m->width ||
             (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
             map_collection_by_name(m, c.name) != (int)i)
             return KHO_EMAP;
@@ -687,7 +728,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     }
     for (uint32_t i = 0; i < parts->collection_count; i++, p += KHO_MAP_COLLECTION) {
         const struct map_collection *c = &parts->collections[i];
-        map_put_text(p, c->name, 64);
+        map_put_text(p, c->former_name[0] != '\0' ? c->former_name : c->name, 64);
         kho_store32(p + 64, c->id);
         p[68] = c->replicas == parts->replicas ? 0 : c->replicas;
         kho_store16(p + 70, c->separator);

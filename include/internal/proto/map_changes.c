@@ -103,7 +103,7 @@ static void collections_compare(struct changes *changes)
     for (uint32_t i = 0; i < changes->before->collection_count; i++) {
         map_collection(changes->before, i, &old);
         if (map_collection_by_id(changes->after, old.id) < 0)
-            add(changes, "collection '%s' dropped", old.name);
+            add(changes, "collection '%s' deleted", old.name);
     }
     for (uint32_t i = 0; i < changes->after->collection_count; i++) {
         map_collection(changes->after, i, &collection);
@@ -114,8 +114,15 @@ static void collections_compare(struct changes *changes)
         if (old.zstd != collection.zstd)
             add(changes, "compression of '%s' set to %s", collection.name,
                 collection.zstd ? "zstd" : "lz4");
-        if (strcmp(old.name, collection.name) != 0)
+        if (old.state != collection.state && collection.state == KHO_COLLECTION_TRASHED)
+            add(changes, "collection '%s' dropped", old.name);
+        else if (strcmp(old.name, collection.name) != 0)
             add(changes, "collection '%s' renamed to '%s'", old.name, collection.name);
+        else if (old.state != collection.state)
+            add(changes, "collection '%s' is now %s", collection.name,
+                collection.state == KHO_COLLECTION_LIVE      ? "live"
+                : collection.state == KHO_COLLECTION_FILLING ? "filling"
+                                                             : "mirrored");
         if (old.retention_s != collection.retention_s || old.expiry != collection.expiry ||
             old.keep_deletes_s != collection.keep_deletes_s ||
             old.quota_bytes != collection.quota_bytes)

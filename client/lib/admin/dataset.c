@@ -1,0 +1,147 @@
+/* dataset.c: owns the rules by which names, data sets and grants pass between collections
+ * (dataset.h).
+ *
+ * Grants are moved and never copied. A replaced collection thus has none in the trash, and bringing
+ * it back cannot revive a grant that was withdrawn meanwhile. */
+#include "client/lib/admin/dataset.h"
+
+#include "client/lib/rpc/clock_skew.h"
+
+bool dataset_has_other_current(const struct map_update_parts *parts,
+                               const struct map_collection *collection)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *other = &parts->collections[i];
+        if (other != collection && other->dataset == collection->dataset &&
+            map_collection_is_current(other))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the collection that was last dropped under this name, or NULL. It does not count if its
+ * data set continues under another name. */
+static const struct map_collection *predecessor_find(const struct map_update_parts *parts,
+                                                     const char *name)
+{
+    const struct map_collection *newest = NULL;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *other = &parts->collections[i];
+        if (strcmp(other->former_name, name) == 0 &&
+            (newest == NULL || other->trashed_s >= newest->trashed_s))
+            newest = other;
+    }
+    return newest != NULL && !dataset_has_other_current(parts, newest) ? newest : NULL;
+}
+
+static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].dataset == from)
+            parts->collections[i].dataset = to;
+}
+
+int dataset_join(struct map_update_parts *parts, struct map_collection *collection)
+{
+    const struct map_collection *predecessor = predecessor_find(parts, collection->name);
+    if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
+        return KHO_ECOLLECTIONEXISTS;
+    if (predecessor == NULL || collection->kind != KHO_COLLECTION_ORDINARY)
+        return 0;
+    if (collection->dataset == 0)
+        collection->dataset = predecessor->dataset;
+    dataset_relabel(parts, predecessor->dataset, collection->dataset);
+    return 0;
+}
+
+/* Moves the grants of the collection `from` to the collection `to`, and returns their number. If
+ * `to` is 0, they are removed when the map is signed. */
+static uint32_t grants_move(struct map_update_parts *parts, uint32_t from, uint32_t to)
+{
+    const struct map_security *security = &parts->parts.security;
+    uint32_t moved = 0;
+    for (uint32_t i = 0; parts->entries.grants != NULL && i < security->grant_count; i++) {
+        struct kho_grant grant;
+        map_grant(security, i, &grant);
+        if (grant.collection != from)
+            continue;
+        grant.collection = to;
+        map_grant_encode(&grant, parts->entries.grants + (size_t)i * MAP_GRANT);
+        moved++;
+    }
+    return moved;
+}
+
+/* Gives `collection` the grants and the settings of `holder`. Its id and its layout stay. */
+static void rules_inherit(struct map_update_parts *parts, struct map_collection *collection,
+                          const struct map_collection *holder)
+{
+    const struct map_collection own = *collection;
+    *collection = *holder;
+    collection->id = own.id;
+    collection->since = own.since;
+    collection->loss_epoch = own.loss_epoch;
+    collection->replicas = own.replicas;
+    collection->separator = own.separator;
+    if (holder->state != KHO_COLLECTION_MIRRORED)
+        collection->state = own.state;
+    grants_move(parts, own.id, 0);
+    grants_move(parts, holder->id, own.id);
+}
+
+/* Returns the id for a data set that begins with this change of the map. The id that the collection
+ * began with may still be in use. */
+static uint64_t dataset_new_id(const struct map_update_parts *parts, uint64_t old)
+{
+    uint8_t epoch[8];
+    kho_store64(epoch, parts->parts.epoch);
+    return XXH3_64bits_withSeed(epoch, sizeof epoch, old) | 1;
+}
+
+void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                    const char *name, const struct map_collection *holder, bool take_over)
+{
+    const struct map_collection *previous = holder != NULL ? holder : predecessor_find(parts, name);
+    bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
+                          (collection->state == KHO_COLLECTION_FILLING && take_over);
+    if (collection->kind == KHO_COLLECTION_ORDINARY) {
+        /* If the data set stays in use under another name, it keeps its holds and its ledgers. */
+        bool is_copy = dataset_has_other_current(parts, collection);
+        if (previous != NULL && is_copy)
+            collection->dataset = previous->dataset;
+        else if (previous != NULL)
+            dataset_relabel(parts, collection->dataset, previous->dataset);
+        else if (is_copy && comes_into_use)
+            collection->dataset = dataset_new_id(parts, collection->dataset);
+    }
+    if (comes_into_use)
+        collection->state = KHO_COLLECTION_LIVE;
+    if (holder != NULL)
+        rules_inherit(parts, collection, holder);
+    else if (previous != NULL && comes_into_use &&
+             grants_move(parts, collection->id, collection->id) == 0)
+        grants_move(parts, previous->id, collection->id);
+    snprintf(collection->name, sizeof collection->name, "%s", name);
+    collection->former_name[0] = '\0';
+    collection->trashed_s = 0;
+}
+
+void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
+                  struct map_collection *collection, bool permanently)
+{
+    if (permanently || !map_collection_is_current(collection)) {
+        const struct map_collection *last = &parts->collections[--parts->parts.collection_count];
+        memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
+        change->discards_records = true;
+        return;
+    }
+    /* A clock that is behind must not shorten the time in the trash, so the latest clock counts.
+     * The time also orders the collections of one name, even if they go within one second. */
+    uint64_t time_s = kho_max(change->now.wall_ms, skew_majority_time(client, change->now)) / 1000;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (strcmp(parts->collections[i].former_name, collection->name) == 0)
+            time_s = kho_max(time_s, parts->collections[i].trashed_s + 1);
+    memcpy(collection->former_name, collection->name, sizeof collection->name);
+    collection->state = KHO_COLLECTION_TRASHED;
+    collection->trashed_s = time_s;
+}

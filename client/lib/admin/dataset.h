@@ -1,0 +1,27 @@
+/* dataset.h: edits a draft of the map when a collection gets a name or loses it. It decides which
+ * data set the collection belongs to, and where the grants go. kho/admin.h states these rules for
+ * the callers of kho_collection_drop() and kho_collection_rename().
+ *
+ * Every `struct map_collection *` points into parts->collections. */
+#ifndef KHO_CLIENT_LIB_ADMIN_DATASET_H
+#define KHO_CLIENT_LIB_ADMIN_DATASET_H
+
+#include "client/lib/map/map_update.h"
+
+/* Returns true if another collection is the current one of this collection's data set. */
+bool dataset_has_other_current(const struct map_update_parts *parts,
+                               const struct map_collection *collection);
+/* Completes the data set of a new collection, which continues that of its name's predecessors in
+ * the trash. Returns 0, or KHO_ECOLLECTIONEXISTS if the data set would have two current
+ * collections. */
+int dataset_join(struct map_update_parts *parts, struct map_collection *collection);
+/* Gives a collection the name `name`, and what belongs to that name. `holder` is the collection
+ * that has the name now, or NULL. The caller drops it afterwards. */
+void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                    const char *name, const struct map_collection *holder, bool take_over);
+/* Moves a collection to the trash. Removes it from the map instead if `permanently` is set, or if
+ * it is FILLING or already in the trash. That invalidates all pointers to collections. */
+void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
+                  struct map_collection *collection, bool permanently);
+
+#endif
