@@ -64,7 +64,7 @@ struct kho_map_node {
 
 struct kho_map_collection {
     char name[65];
-    uint8_t unaudited, held; /* as in struct kho_collection_info */
+    uint8_t unaudited; /* as in struct kho_collection_info */
     uint32_t id;
     unsigned replicas;
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
@@ -536,9 +536,8 @@ enum kho_collection_setting {
     KHO_SET_EXPIRY = 4,       /* expiry */
     KHO_SET_QUOTA = 8,        /* quota_bytes */
     KHO_SET_AUDIT = 16,       /* unaudited */
-    KHO_SET_HOLD = 32,        /* held */
-    KHO_SET_COMPRESSION = 64, /* compression */
-    KHO_SET_STATE = 128       /* state, which must not be KHO_COLLECTION_TRASHED */
+    KHO_SET_COMPRESSION = 32, /* compression */
+    KHO_SET_STATE = 64        /* state, which must not be KHO_COLLECTION_TRASHED */
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and

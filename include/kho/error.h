@@ -246,8 +246,7 @@ enum kho_error_class {
     X(EKEYSOURCE, -1094, MISCONFIGURED,                                                            \
       "the master keys cannot be read; check --key-file, --key-credential or --key-command")       \
     X(EHELD, -1095, BLOCKED,                                                                       \
-      "the collection is under a legal hold, so its records cannot be changed, deleted or "        \
-      "erased; an admin can lift the hold with 'kho collection set NAME --hold off'")              \
+      "a legal hold preserves these records until an admin releases it; see 'kho hold list'")      \
     X(ENOTDELETED, -1096, BLOCKED,                                                                 \
       "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
       "the repair daemon")                                                                         \

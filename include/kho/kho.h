@@ -217,8 +217,8 @@ KHO_API int kho_del(struct kho *client, const char *collection, const struct kho
                     kho_call_id *ret_call);
 /* Stores each value under a new 16-byte key, which the result contains. This normally takes one
  * round trip, whereas a put takes two. It takes more if the caller passes the key, the partition is
- * rebalancing, the collection is under a legal hold, versions are ahead of the clocks, or the
- * replicas refuse the first ballot (R8.10). */
+ * rebalancing, versions are ahead of the clocks, or the replicas refuse the first ballot (R8.10).
+ */
 KHO_API int kho_append(struct kho *client, const char *collection, const struct kho_item *items,
                        size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                        kho_call_id *ret_call);
@@ -379,9 +379,6 @@ struct kho_collection_info {
     /* 1 if accesses to the records are left out of the audit log. Only a secured cluster has that
      * log. */
     int unaudited;
-    /* 1 if the collection is under a legal hold. New keys can be added, but every call that would
-     * replace, delete or erase a record fails with KHO_EHELD, and no record expires. */
-    uint8_t held;
     uint8_t kind;  /* enum kho_collection_kind */
     uint8_t state; /* enum kho_collection_state */
     /* The id of the collection's *data set*, which unlike `id` survives a restore, a mirror and a

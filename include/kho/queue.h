@@ -60,7 +60,7 @@ enum kho_operation {
      * early. */
     KHO_OP_CONNECT = 9,
     /* kho_collection_create_with: `collection`, `separator`, `replicas`, `expiry`, `retention_s`,
-     * `keep_deletes_s`, `quota_bytes`, `unaudited`, `held` and `compression`. */
+     * `keep_deletes_s`, `quota_bytes`, `unaudited` and `compression`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -100,14 +100,13 @@ struct kho_request {
     uint64_t scan;                             /* the caller's nonzero id for a scan or feed */
     const char *separator;                     /* the byte that ends a key's group, or NULL */
     const struct kho_feed_cursor *feed_cursor; /* where a feed resumes; NULL is the start */
-    int expiry; /* this and the next six members: see struct kho_collection_info */
+    int expiry; /* this and the next five members: see struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
     int unaudited;
-    int held;
     int compression;
-    uint32_t reserved_32; /* must be zero */
+    uint64_t reserved; /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

@@ -393,7 +393,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
                                .replicas = settings.replicas,
                                .audited = audited,
-                               .held = settings.held,
+                               .sealed = map_collection_is_sealed(&settings),
                                .quota_bytes = settings.quota_bytes,
                                .keys = map_key_scheme(map, collection)};
     return 0;

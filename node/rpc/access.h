@@ -81,7 +81,7 @@ struct access_policy {
     uint32_t allowed;    /* bit i is set if the access_kind i has been checked and is allowed */
     uint32_t replicas;
     bool audited; /* its keys must be passed to auditing_key() */
-    bool held;    /* the collection is under a legal hold */
+    bool sealed;  /* the collection is a sealed legal hold (R14.7) */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };

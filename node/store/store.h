@@ -95,9 +95,6 @@ void store_capacity_awaited(struct store *store, struct kho_now now);
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence);
-/* Checks a write to a collection under legal hold. Returns KHO_EHELD if it would replace a live
- * record (durable or in flight), KHO_EUNKNOWN if such a record may have been lost, or else 0. */
-int store_check_legal_hold(const struct store *store, const struct store_entry *entry);
 /* Prefetches the partition's replica set in the map, and the header of its index table. */
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
 /* Prefetches what store_write() will touch for the entries with status 0. `count` is at most

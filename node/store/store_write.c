@@ -309,22 +309,6 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     return error == KHO_EFULL ? out_of_memory_error(store, now) : error;
 }
 
-int store_check_legal_hold(const struct store *store, const struct store_entry *entry)
-{
-    const struct record *record = &entry->record;
-    struct key_fingerprint fingerprint = key_fingerprint(entry->hash);
-    struct index_entry newest = {.tombstone = true};
-    struct log_lookup lookup;
-    if (manifest_unknown_marker(&store->shared.manifest, entry->partition) != 0)
-        return KHO_EUNKNOWN;
-    index_get(store->shared.index, record->collection, entry->partition, fingerprint, &newest);
-    log_lookup(&store->log, record->collection, entry->partition, fingerprint, record, &lookup);
-    if (lookup.found && version_compare(lookup.version, newest.version) > 0)
-        newest = (struct index_entry){.version = lookup.version, .tombstone = lookup.tombstone};
-    bool replaces = !newest.tombstone && version_compare(record->version, newest.version) > 0;
-    return replaces && !KHO_MUTATION(held_overwritten) ? KHO_EHELD : 0;
-}
-
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)
 {
     if (store->shared.index == NULL)

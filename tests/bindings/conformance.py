@@ -368,8 +368,7 @@ class Nodes:
 
     def start_restricted(self):
         """Starts a cluster of one node. The service `tax` may read the collection `people` for the
-        purpose `assessment`, and may write `evidence`, which is under a legal hold. Returns the
-        node's address."""
+        purpose `assessment`. Returns the node's address."""
         ca = CA("pki")
         admin = ca.issue("admin", "lan")
         ca.issue("service", "tax")
@@ -379,9 +378,7 @@ class Nodes:
         self.admin = (KHO, "--cluster", address, "--certs", admin)
         run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
         for command in ("collection create people", "put people an Hanoi",
-                        "grant add tax people read --purpose assessment --until 1d",
-                        "collection create evidence --hold on",
-                        "grant add tax evidence write --purpose assessment --until 1d"):
+                        "grant add tax people read --purpose assessment --until 1d"):
             run(*self.admin, *command.split())
         return address
 

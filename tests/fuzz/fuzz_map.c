@@ -283,7 +283,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                               .since = since};
     collections[0].replicas = collections[1].replicas = width;
     collections[1].zstd = n == PRIVACY_SEED;
-    collections[0].held = collections[1].unaudited = n >= PRIVACY_SEED;
+    collections[0].kind = n >= PRIVACY_SEED ? KHO_COLLECTION_HOLD : KHO_COLLECTION_ORDINARY;
+    collections[1].unaudited = n >= PRIVACY_SEED;
     if (n == SIGNED_SEED || n == PRIVACY_SEED)
         return seed_signed(parts, n == PRIVACY_SEED, to, max);
     size_t length = map_size(&parts);

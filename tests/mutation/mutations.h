@@ -183,7 +183,6 @@
     X(erase_now_by_anyone, "a service may start a rewrite at once")                                \
     X(group_lists_others, "the listing of a group includes keys of other groups")                  \
     X(group_lists_values, "the listing of a group includes values")                                \
-    X(held_overwritten, "a record under a legal hold can be overwritten or deleted")               \
     X(held_erased, "a collection under a legal hold can be erased")                                \
     X(held_dropped, "a collection under a legal hold can be dropped")                              \
     X(tag_ignored, "a node uses encrypted bytes whose tag does not match")                         \

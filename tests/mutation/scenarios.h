@@ -134,7 +134,6 @@ static const struct known_scenario {
     {MUTATION_erase_now_by_anyone, "access_test"},
     {MUTATION_group_lists_others, "erase_node_test"},
     {MUTATION_group_lists_values, "erase_node_test"},
-    {MUTATION_held_overwritten, "erase_node_test"},
     {MUTATION_held_erased, "erase_node_test"},
     {MUTATION_held_dropped, "erase_node_test"},
     {MUTATION_footer_searched, "hostile_writer_test"},

@@ -136,6 +136,8 @@ struct abi_result {
     uint64_t reserved[3];
 };
 
+enum { ABI_COLLECTION_ORDINARY = 0, ABI_COLLECTION_LIVE = 0, ABI_COLLECTION_MIRRORED = 3 };
+
 struct abi_collection_info {
     const char *name;
     uint32_t id;
@@ -147,8 +149,9 @@ struct abi_collection_info {
     int compression;
     uint64_t quota_bytes;
     int unaudited;
-    int held;
-    uint64_t reserved[1];
+    uint8_t kind;
+    uint8_t state;
+    uint64_t dataset;
 };
 
 struct abi_counter {
@@ -183,9 +186,8 @@ struct abi_request {
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
     int unaudited;
-    int held;
     int compression;
-    uint32_t reserved_32;
+    uint64_t reserved;
 };
 
 struct abi_completion {

@@ -123,6 +123,10 @@ func (c *call) complete(from *C.struct_abi_completion) {
 	switch c.op {
 	case opCollections:
 		for _, info := range unsafe.Slice((*C.struct_abi_collection_info)(from.records), from.count) {
+			usable := info.state == C.ABI_COLLECTION_LIVE || info.state == C.ABI_COLLECTION_MIRRORED
+			if info.kind != C.ABI_COLLECTION_ORDINARY || !usable {
+				continue
+			}
 			collection := Collection{
 				Name:        C.GoString(info.name),
 				Replicas:    int(info.replicas),
@@ -131,7 +135,6 @@ func (c *call) complete(from *C.struct_abi_completion) {
 				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,
 				QuotaBytes:  uint64(info.quota_bytes),
 				Unaudited:   info.unaudited != 0,
-				Held:        info.held != 0,
 				Compression: Compression(info.compression),
 			}
 			if info.separator >= 0 {

@@ -147,9 +147,6 @@ type Collection struct {
 	QuotaBytes uint64
 	// Unaudited leaves accesses to the records out of a secured cluster's audit log.
 	Unaudited bool
-	// Held is a legal hold: new keys can be added, but replacing or deleting a record fails with
-	// [ErrHeld], and no record expires.
-	Held bool
 	// Compression can be changed later with 'kho collection set'.
 	Compression Compression
 

@@ -57,7 +57,7 @@ const (
 	ErrUnsigned    Code = C.ABI_EUNSIGNED    // No admin has signed the cluster map.
 	ErrQuota       Code = C.ABI_EQUOTA       // The collection's quota is used up.
 	ErrAudit       Code = C.ABI_EAUDIT       // Too many nodes cannot write their audit logs.
-	ErrHeld        Code = C.ABI_EHELD        // The collection is under a legal hold.
+	ErrHeld        Code = C.ABI_EHELD        // A legal hold preserves the records.
 )
 
 // Error returns the general description of the code.

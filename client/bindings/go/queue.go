@@ -394,9 +394,6 @@ func setSettings(request *C.struct_shim_request, from *Collection) {
 	if from.Unaudited {
 		request.unaudited = 1
 	}
-	if from.Held {
-		request.held = 1
-	}
 	if from.Separator != "" {
 		request.has_separator, request.separator = true, C.char(from.Separator[0])
 	}

@@ -96,7 +96,6 @@ struct shim_request {
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
     int unaudited;
-    int held;
     int compression;
     bool has_separator;
     char separator;
@@ -133,7 +132,6 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .keep_deletes_s = from->keep_deletes_s,
                                   .quota_bytes = from->quota_bytes,
                                   .unaudited = from->unaudited,
-                                  .held = from->held,
                                   .compression = from->compression};
     memcpy(request.cursor, from->cursor, sizeof request.cursor);
     if (from->item_count == 0)

@@ -63,7 +63,6 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
     *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
                  (args_flag(args, "expiry") ? KHO_SET_EXPIRY : 0) |
                  (args_flag(args, "audit") ? KHO_SET_AUDIT : 0) |
-                 (args_flag(args, "hold") ? KHO_SET_HOLD : 0) |
                  (args_flag(args, "compression") ? KHO_SET_COMPRESSION : 0) |
                  (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0) |
                  (args_flag(args, "quota") ? KHO_SET_QUOTA : 0);
@@ -119,7 +118,7 @@ static int set_run(const struct args *args)
     if (refuse_reserved_collection(settings.name))
         return EXIT_USAGE;
     if (which == 0) {
-        report_message("nothing to set; give --quota, --audit, --hold, --compression, --retention, "
+        report_message("nothing to set; give --quota, --audit, --compression, --retention, "
                        "--expiry or --keep-deletes");
         return EXIT_USAGE;
     }
@@ -266,7 +265,6 @@ static json_t *collection_json(const struct kho_collection_info *info)
                         info->quota_bytes == 0 ? json_null()
                                                : json_integer((json_int_t)info->quota_bytes));
     json_object_set_new(json, "audit", json_boolean(!info->unaudited));
-    json_object_set_new(json, "hold", json_boolean(info->held));
     json_object_set_new(json, "compression", json_string(compression_names[info->compression]));
     return json;
 }
@@ -274,7 +272,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
 /* The table of collections shows each of these columns only if some collection has a value other
  * than the default in it. Without them, the table fits into 80 characters. */
 struct optional_columns {
-    bool quota, audit, hold, compression;
+    bool quota, audit, compression;
 };
 
 static struct optional_columns collection_table_init(struct table *table,
@@ -288,15 +286,12 @@ static struct optional_columns collection_table_init(struct table *table,
         const struct kho_collection_info *one = &info->collections[i];
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited && !collection_is_reserved(one->name);
-        shown.hold |= one->held != 0;
         shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
     }
     if (shown.quota)
         titles[count++] = ">QUOTA";
     if (shown.audit)
         titles[count++] = "AUDIT";
-    if (shown.hold)
-        titles[count++] = "HOLD";
     if (shown.compression)
         titles[count++] = "COMPRESSION";
     table_init(table, titles, count);
@@ -320,8 +315,6 @@ static void table_add_collection(struct table *table, const struct kho_collectio
         table_add(table, info->quota_bytes == 0 ? "off" : human_bytes(info->quota_bytes, &text));
     if (shown.audit)
         table_add(table, info->unaudited ? "off" : "on");
-    if (shown.hold)
-        table_add(table, info->held ? "on" : "off");
     if (shown.compression)
         table_add(table, compression_names[info->compression]);
 }
@@ -380,9 +373,6 @@ static const struct option_spec create_options[] = {
      "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
      "uncompressed and once, however many replicas there are."},
     {"audit", "on|off", "Whether a secured cluster logs each access to the records (default: on)."},
-    {"hold", "on|off",
-     "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
-     "expires, and the collection cannot be dropped."},
     {"compression", "lz4|zstd",
      "How small records are compressed in the background (default: lz4). With zstd they take less "
      "disk space, and reading them from the disk takes more CPU time."},
@@ -416,8 +406,7 @@ const struct command command_collection_set = {
     .examples = "kho collection set permits --retention 5y\n"
                 "kho collection set permits --compression zstd\n"
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"
-                "kho collection set notes --quota 20G\n"
-                "kho collection set permits --hold on",
+                "kho collection set notes --quota 20G",
     .options = create_options + CREATE_ONLY_OPTIONS,
     .words_min = 1,
     .words_max = 1,

@@ -83,8 +83,8 @@ static void print_nodes(const struct kho_map *map)
 
 static void print_collections(const struct kho_map *map)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID",   ">REPLICAS", "SEPARATOR",
-                                         ">SINCE",     "AUDIT", "HOLD"};
+    static const char *const titles[] = {"COLLECTION", ">ID",    ">REPLICAS",
+                                         "SEPARATOR",  ">SINCE", "AUDIT"};
     struct table table;
     struct key_text text;
     bool secured = rules_counts(map).level != KHO_SECURITY_OFF;
@@ -98,7 +98,6 @@ static void print_collections(const struct kho_map *map)
         table_add(&table, separator_text(collection.separator, &text));
         table_addf(&table, "%llu", (unsigned long long)collection.since);
         table_add(&table, !secured ? "-" : collection.unaudited ? "off" : "on");
-        table_add(&table, collection.held ? "on" : "off");
     }
     if (table.count > 0) {
         putchar('\n');
@@ -156,11 +155,10 @@ static json_t *collections_json(const struct kho_map *map)
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
             list, abort_if_null(json_pack(
-                      "{s:s, s:I, s:i, s:o, s:I, s:b, s:b}", "name", collection.name, "id",
+                      "{s:s, s:I, s:i, s:o, s:I, s:b}", "name", collection.name, "id",
                       (json_int_t)collection.id, "replicas", collection.replicas, "separator",
                       collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
-                      (json_int_t)collection.since, "audit", !collection.unaudited, "hold",
-                      collection.held)));
+                      (json_int_t)collection.since, "audit", !collection.unaudited)));
     }
     return list;
 }

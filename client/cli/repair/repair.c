@@ -117,8 +117,6 @@ static int expire_wait(struct connection *connection, struct expiry *expiry)
     struct waited_status waited = {.done = false};
     if (expiry->only != NULL && !connection_has_collection(connection, expiry->only))
         return KHO_ENOCOLLECTION;
-    if (expiry->only != NULL && connection_collection_held(connection, expiry->only))
-        return KHO_EHELD;
     /* Query the nodes first, because expiry needs the nodes' time, which their responses carry. */
     int rc = kho_status(connection->client, connection->deadline_ms, nodes_responded, &waited);
     if (rc != 0)
@@ -167,11 +165,9 @@ static int expire_command(const struct args *args)
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)
         return report_no_collection(expiry.only);
-    if (rc == KHO_EHELD)
-        return report_error(rc, "%s: %s", expiry.only, kho_strerror(rc));
     if (rc == -ENOENT)
-        report_message("no record can expire, because that needs a retention or expiry times, and "
-                       "no legal hold; see 'kho help collection set'");
+        report_message("no record can expire, because that needs a retention or expiry times; "
+                       "see 'kho help collection set'");
     else if (rc != 0)
         return report_error(rc, "cannot get the time from a majority of the nodes: %s",
                             kho_strerror(rc));

@@ -18,7 +18,7 @@
 
 enum {
     SETTINGS_ALL = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA |
-                   KHO_SET_AUDIT | KHO_SET_HOLD | KHO_SET_COMPRESSION | KHO_SET_STATE
+                   KHO_SET_AUDIT | KHO_SET_COMPRESSION | KHO_SET_STATE
 };
 
 struct collection {
@@ -126,8 +126,6 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     if (collection_is_protected(collection) ||
         (holder != NULL && (collection_is_protected(holder) || holder->kind != collection->kind)))
         return -EPERM;
-    if (holder != NULL && holder->held)
-        return KHO_EHELD;
     dataset_rename(parts, collection, wanted->new_name, holder, wanted->take_over);
     if (holder != NULL)
         dataset_drop(client, change, parts, holder, false);
@@ -159,16 +157,14 @@ static int collection_edit_set(struct client *client, struct map_update *change,
         collection->expiry = wanted->settings.expiry;
     if ((wanted->which & KHO_SET_AUDIT) != 0)
         collection->unaudited = wanted->settings.unaudited;
-    if ((wanted->which & KHO_SET_HOLD) != 0)
-        collection->held = wanted->settings.held;
     if ((wanted->which & KHO_SET_COMPRESSION) != 0)
         collection->zstd = wanted->settings.zstd;
     bool changed = collection->retention_s != before.retention_s ||
                    collection->keep_deletes_s != before.keep_deletes_s ||
                    collection->expiry != before.expiry ||
                    collection->quota_bytes != before.quota_bytes ||
-                   collection->unaudited != before.unaudited || collection->held != before.held ||
-                   collection->zstd != before.zstd || collection->state != before.state;
+                   collection->unaudited != before.unaudited || collection->zstd != before.zstd ||
+                   collection->state != before.state;
     return changed ? 0 : -EALREADY;
 }
 
@@ -180,7 +176,7 @@ static int collection_edit_drop(struct client *client, struct map_update *change
     struct map_collection *collection = collection_find(client, wanted, parts);
     if (collection == NULL)
         return seen ? -EALREADY : KHO_ENOCOLLECTION;
-    if (collection->held)
+    if (map_collection_is_sealed(collection))
         return KHO_EHELD;
     if (collection_is_protected(collection) && !wanted->permanently)
         return -EPERM;
@@ -265,7 +261,7 @@ int client_collection_check(const struct kho_collection_info *settings)
         return KHO_ECOLLECTIONNAME;
     if (settings->separator < -1 || settings->separator > 255 ||
         settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->expiry > 1 ||
-        (unsigned)settings->unaudited > 1 || (unsigned)settings->held > 1 ||
+        (unsigned)settings->unaudited > 1 ||
         (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
         settings->kind > KHO_COLLECTION_LEDGER || settings->state > KHO_COLLECTION_MIRRORED ||
         settings->state == KHO_COLLECTION_TRASHED)
@@ -281,7 +277,6 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
         .quota_bytes = settings->quota_bytes,
         .unaudited = settings->unaudited != 0,
-        .held = settings->held != 0,
         .kind = settings->kind,
         .state = settings->state,
         .dataset = settings->dataset,

@@ -303,7 +303,6 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
                                   .keep_deletes_s = settings->keep_deletes_s,
                                   .quota_bytes = settings->quota_bytes,
                                   .unaudited = settings->unaudited,
-                                  .held = settings->held,
                                   .compression = (int)settings->compression,
                                   .deadline_ms = deadline_ms};
     return call(client, request, false, NULL);

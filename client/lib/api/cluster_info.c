@@ -36,7 +36,6 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .expiry = c.expiry,
             .quota_bytes = c.quota_bytes,
             .unaudited = c.unaudited,
-            .held = c.held,
             .kind = c.kind,
             .state = c.state,
             .dataset = c.dataset,

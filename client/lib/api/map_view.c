@@ -62,7 +62,6 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
     map_collection(&view, index, &collection);
     *ret_collection = (struct kho_map_collection){
         .unaudited = collection.unaudited,
-        .held = collection.held,
         .id = collection.id,
         .replicas = collection.replicas,
         .separator = collection.separator == KHO_NO_SEPARATOR ? -1 : (int)collection.separator,

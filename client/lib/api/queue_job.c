@@ -97,7 +97,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_LIST_GROUP ||
-        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || request->reserved_32 != 0)
+        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || request->reserved != 0)
         return -EINVAL;
     if (has_items(request)) {
         uint64_t bytes;

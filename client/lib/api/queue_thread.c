@@ -274,7 +274,6 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
             .expiry = request->expiry,
             .quota_bytes = request->quota_bytes,
             .unaudited = request->unaudited,
-            .held = (uint8_t)request->held,
             .compression = (enum kho_compression)request->compression};
         s.error = client_collection_create_with(client->core, &settings, deadline_ms, s.callback,
                                                 now, &s.call);

@@ -134,7 +134,7 @@ static int claim_resolve(const struct client *client, struct erasure_call *call)
     claim->cluster = map->cluster;
     claim->node = node.incarnation;
     claim->scheme = map_key_scheme(map, collection.id);
-    return collection.held ? KHO_EHELD : 0;
+    return map_collection_is_sealed(&collection) ? KHO_EHELD : 0;
 }
 
 static uint64_t cluster_time_ms(const struct client *client, struct kho_now now)

@@ -225,7 +225,7 @@ static struct version ballot_draw(struct client *client, uint64_t floor, uint64_
 }
 
 /* Returns true if the ballot needs no promises (R8.10). The key must be newly generated, and:
- * - The write did not begin with a read (`own_saved`), as it does under a legal hold.
+ * - The write did not begin with a read (`own_saved`).
  * - The ballot is not ahead of `wall_ms`, or it could overrule a later delete by a client that
  *   knows only the wall clocks.
  * - The partition is not being rebalanced, because a joining replica may lack a feed's fences. */

@@ -5,8 +5,6 @@
  * whether it is a tombstone. If that does not prove the condition, a read decides (chosen.c), so a
  * write never fails against a version that is not chosen.
  *
- * Under a legal hold, every write begins with that read, and ends there if the key has a record.
- *
  * A proposal that may be stored but is not known to be chosen is never sent again. The write reads
  * a record at or above the proposal's ballot, whose lineage gives the verdict. If the proposal can
  * never be applied, the write starts again with a new ballot. A write with a token asks only for
@@ -301,11 +299,7 @@ static void cas_check_condition(struct client *client, struct key_op *key_op, st
         return;
     }
     key_op->highest_version = version_max(key_op->highest_version, key_op->version);
-    if (key_op_held(key_op, !key_op->tombstone)) {
-        key_op_abort(client, key_op, KHO_EHELD, now);
-        return;
-    }
-    proposer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS || key_op->call->held;
+    proposer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS;
     proposer->bound = key_op->version;
     proposer->base_origin = origin;
     proposer->must_read = false;
@@ -422,7 +416,6 @@ void cas_start(struct client *client, struct key_op *key_op, struct kho_now now)
         return;
     proposer_of(key_op)->step = PROPOSER_IDLE;
     proposer_of(key_op)->far_replicas = 0;
-    proposer_of(key_op)->must_read |= key_op->call->held;
     cas_attempt(client, key_op, now);
 }
 

@@ -114,9 +114,7 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
 {
     uint32_t collection = key_op->call->collection;
     if (!version_is_zero(view->highest)) {
-        /* Under a legal hold, nodes accept a service's rewrite only if it is attested. */
-        if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now) ||
-            (key_op->call->held && client_is_restricted(client)))
+        if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now))
             return reader_want_attestation(client, key_op, now);
         reader_want_value(client, key_op, now);
         return true;

@@ -75,12 +75,6 @@ static inline bool key_op_in_doubt(const struct key_op *key_op)
 {
     return key_op->has_token || key_op->sent_before;
 }
-/* Returns true if a legal hold forbids the write (R14). `live` says whether the key has a record.
- * Call it only after a node has responded, because a newer map may have lifted the legal hold. */
-static inline bool key_op_held(const struct key_op *key_op, bool live)
-{
-    return key_op->call->held && (live || key_op->call->verb == CLIENT_DEL);
-}
 
 /* --- Prefetching ------------------------------------------------------------------------------ */
 

@@ -191,8 +191,6 @@ static int check_before_writing(struct restore *restore)
     int rc = remote_find(&restore->remote, restore->options->name, &existing);
     if (rc == 0 && existing.id != 0 && !restore->options->take_over)
         rc = KHO_ECOLLECTIONEXISTS;
-    if (rc == 0 && existing.id != 0 && existing.held)
-        rc = KHO_EHELD;
     if (rc != 0)
         return fail(restore, rc);
     if (existing.id != 0 && snprintf(restore->result.replaced, COLLECTION_NAME_SIZE, "%s.%u",

@@ -31,7 +31,7 @@ struct restore_result {
     char replaced[COLLECTION_NAME_SIZE]; /* the new name of the previous collection, or "" */
 };
 
-/* Returns 0, KHO_ECOLLECTIONEXISTS, KHO_EHELD, KHO_ECANCELED, or an error of the catalog or the
+/* Returns 0, KHO_ECOLLECTIONEXISTS, KHO_ECANCELED, or an error of the catalog or the
  * cluster. */
 int restore_run(const struct target *target, const struct restore_options *options,
                 struct restore_result *ret_result, struct ops_error *error);

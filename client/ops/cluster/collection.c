@@ -93,7 +93,7 @@ int collection_rename(struct connection *connection, const char *name, const cha
                         "a collection named %s already exists; add --take-over to rename that one "
                         "out of the way",
                         to);
-    return describe(rc == KHO_ECOLLECTIONNAME || rc == KHO_EHELD ? to : name, rc, error);
+    return describe(rc == KHO_ECOLLECTIONNAME ? to : name, rc, error);
 }
 
 struct measurement {
@@ -138,8 +138,6 @@ int collection_plan_drop(struct connection *connection, const char *name,
                          struct collection_size *ret_size, struct ops_error *error)
 {
     struct kho_verify_result sum = {0};
-    if (connection_collection_held(connection, name))
-        return describe(name, KHO_EHELD, error);
     int rc = collection_verify(connection, name, &sum);
     if (rc == 0)
         *ret_size = (struct collection_size){sum.records, sum.bytes};

@@ -26,7 +26,7 @@ int collection_verify(struct connection *connection, const char *name,
 struct collection_size {
     uint64_t records, bytes;
 };
-/* Counts what a drop would delete. Fails with KHO_EHELD if the collection is under a legal hold. */
+/* Counts what a drop would delete. */
 int collection_plan_drop(struct connection *connection, const char *name,
                          struct collection_size *ret_size, struct ops_error *error);
 int collection_drop(struct connection *connection, const char *name, struct ops_error *error);

@@ -294,12 +294,6 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
     return found != NULL ? found->id : 0;
 }
 
-bool connection_collection_held(struct connection *connection, const char *collection)
-{
-    const struct kho_collection_info *found = connection_collection(connection, collection);
-    return found != NULL && found->held != 0;
-}
-
 int connection_create_collection(struct connection *connection, const char *collection)
 {
     const struct kho_collection_info settings = {.name = collection,

@@ -96,8 +96,6 @@ void connection_refresh_if_missing(struct connection *connection, const char *co
 uint32_t connection_collection_id(struct connection *connection, const char *name);
 #define HEALTH_COLLECTION "kho.health" /* see ops/cluster/reserved.h */
 
-/* Returns true if the client's map has this collection, and it is under a legal hold. */
-bool connection_collection_held(struct connection *connection, const char *collection);
 /* Creates a collection with the default settings, unless it exists. Returns 0 or an error code.
  * kho.health is not audited, because it has no personal data and the probes would fill the log. */
 int connection_create_collection(struct connection *connection, const char *collection);

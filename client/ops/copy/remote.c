@@ -202,8 +202,7 @@ int remote_enable_expiry(struct remote *remote, const char *name,
     struct waited_status waited = {.done = false};
     struct kho_collection_info named = *settings;
     named.name = name;
-    const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY |
-                           (settings->held ? KHO_SET_HOLD : 0);
+    const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY;
     int rc = kho_collection_set(admin_client(remote), &named, which, 0, waited_status_cb, &waited);
     return connection_await(remote->connection, rc, &waited);
 }

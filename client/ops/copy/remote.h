@@ -55,8 +55,8 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
  *
  * Expiry and retention stay off until remote_enable_expiry(). If the copy deleted an expired record
  * by itself, that deletion would get a new version. It would then shadow a later change from the
- * source, such as one that has extended the record's life. remote_enable_expiry() also places the
- * source's legal hold. A copy is always audited, because the settings in a backup or in another
+ * source, such as one that has extended the record's life. A copy is always audited,
+ * because the settings in a backup or in another
  * cluster must not be able to turn auditing off. */
 int remote_create_copy(struct remote *remote, const char *name,
                        const struct kho_collection_info *settings);

@@ -60,13 +60,6 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
                         "with 'kho receipt check %s --online'",
                         kho_strerror(status), erase->directory);
     switch (status) {
-    case KHO_EHELD:
-        return ops_fail(
-            erase->error, status,
-            "the collection '%s' is under a legal hold, so its records cannot be "
-            "erased; an admin can lift the hold with 'kho collection set %s "
-            "--hold off'; if the hold began during this command, some may already be deleted",
-            name, name);
     case KHO_EUNSIGNED:
         return ops_fail(erase->error, status,
                         "nothing was deleted, because only the nodes of a secured "

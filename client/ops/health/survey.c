@@ -90,7 +90,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         struct snapshot_collection *collection = LIST_PUSH(snapshot->collections);
         snprintf(collection->name, sizeof collection->name, "%s", from->name);
         collection->replicas = from->replicas;
-        collection->held = from->held;
+        collection->held = from->kind == KHO_COLLECTION_HOLD && from->state == KHO_COLLECTION_LIVE;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;
     }

@@ -20,9 +20,9 @@
 #include "client/ops/copy/copy.h"
 
 #define STATE_COLLECTION "kho.mirror"
-#define STATE_MEMBERS    "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:I, s:I, s:I, s:I, s:I, s:I}"
+#define STATE_MEMBERS    "{s:i, s:s, s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:I, s:I}"
 
-enum { STATE_FORMAT = 2, WATCH_MS = 100, HOST_SIZE = 65 };
+enum { STATE_FORMAT = 3, WATCH_MS = 100, HOST_SIZE = 65 };
 
 /* --- The record ------------------------------------------------------------------------------- */
 
@@ -34,12 +34,11 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     hex_encode(state->cursor.bytes, sizeof state->cursor, cursor);
     json_t *json = abort_if_null(json_pack(
         STATE_MEMBERS, "format", STATE_FORMAT, "holder", holder, "source", source, "staging",
-        state->staging, "cursor", cursor, "expiry", state->settings.expiry, "held",
-        state->settings.held, "named_id", (json_int_t)state->named_id, "copied_until_ms",
-        (json_int_t)state->copied_until_ms, "staging_id", (json_int_t)state->staging_id,
-        "staging_since_ms", (json_int_t)state->staging_since_ms, "retention_s",
-        (json_int_t)state->settings.retention_s, "keep_deletes_s",
-        (json_int_t)state->settings.keep_deletes_s));
+        state->staging, "cursor", cursor, "expiry", state->settings.expiry, "named_id",
+        (json_int_t)state->named_id, "copied_until_ms", (json_int_t)state->copied_until_ms,
+        "staging_id", (json_int_t)state->staging_id, "staging_since_ms",
+        (json_int_t)state->staging_since_ms, "retention_s", (json_int_t)state->settings.retention_s,
+        "keep_deletes_s", (json_int_t)state->settings.keep_deletes_s));
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
     return text;
@@ -55,12 +54,11 @@ static int state_decode(const struct kho_result *record, const char *name,
     json_int_t named_id, copied_until_ms, staging_id, staging_since_ms, retention_s, keep_deletes_s;
     struct mirror_state state = {.named_id = 0};
     int format;
-    int rc = json_unpack(json, STATE_MEMBERS, "format", &format, "holder", &holder, "source",
-                         &source, "staging", &staging, "cursor", &cursor, "expiry",
-                         &state.settings.expiry, "held", &state.settings.held, "named_id",
-                         &named_id, "copied_until_ms", &copied_until_ms, "staging_id", &staging_id,
-                         "staging_since_ms", &staging_since_ms, "retention_s", &retention_s,
-                         "keep_deletes_s", &keep_deletes_s);
+    int rc = json_unpack(
+        json, STATE_MEMBERS, "format", &format, "holder", &holder, "source", &source, "staging",
+        &staging, "cursor", &cursor, "expiry", &state.settings.expiry, "named_id", &named_id,
+        "copied_until_ms", &copied_until_ms, "staging_id", &staging_id, "staging_since_ms",
+        &staging_since_ms, "retention_s", &retention_s, "keep_deletes_s", &keep_deletes_s);
     bool valid = rc == 0 && format == STATE_FORMAT &&
                  (staging[0] == '\0' || remote_is_staging_name(staging, name, MIRROR_STAGING)) &&
                  hex_decode(source, state.source, sizeof state.source) &&

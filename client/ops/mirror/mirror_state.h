@@ -25,7 +25,7 @@ struct mirror_state {
     uint32_t staging_id;
     uint64_t staging_since_ms;
     struct kho_feed_cursor cursor; /* how far `staging`, or else the named collection, is copied */
-    /* The source's retention_s, keep_deletes_s, expiry and held, which apply after a promotion. */
+    /* The source's retention_s, keep_deletes_s and expiry, which apply after a promotion. */
     struct kho_collection_info settings;
 };
 

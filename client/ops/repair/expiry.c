@@ -3,7 +3,7 @@
  * The pass scans one collection at a time. It deletes the expired records of a page in one call,
  * pauses, and fetches the next page. The pause is proportional to the time that the page took, so
  * the pass slows down when the nodes are busy. The collection's settings are read again for each
- * page, so that an admin can stop a mistaken retention. A collection under a legal hold is skipped.
+ * page, so that an admin can stop a mistaken retention. Legal holds are skipped.
  *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
  * page fails, the pass continues with the next collection. */
@@ -52,8 +52,8 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     }
     for (size_t i = 0; i < info.collection_count; i++) {
         const struct kho_collection_info *one = &info.collections[i];
-        if (one->id >= id && one->state == KHO_COLLECTION_LIVE && !one->held &&
-            (one->retention_s != 0 || one->expiry) &&
+        if (one->id >= id && one->state == KHO_COLLECTION_LIVE &&
+            one->kind != KHO_COLLECTION_HOLD && (one->retention_s != 0 || one->expiry) &&
             (expiry->only == NULL || strcmp(one->name, expiry->only) == 0))
             return one;
     }

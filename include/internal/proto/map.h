@@ -67,7 +67,7 @@
  *                        cursors from before it are refused (R9)
  *    92   1 expiry       1 if records may have an expiry time of their own, else 0
  *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0
- *    94   1 held         1 if it is under a legal hold (R14), else 0
+ *    94   1 reserved     0
  *    95   1 zstd         1 if compaction compresses its records with zstd, and 0 if with LZ4
  *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
  *   104   8 dataset      the id of its data set (kho.h), or 0 for map_default_dataset()
@@ -150,7 +150,7 @@ struct map_collection {
     uint64_t trashed_s;
     uint8_t kind, state;
     uint64_t quota_bytes;
-    bool unaudited, held, zstd;
+    bool unaudited, zstd;
     uint32_t retention_s, keep_deletes_s, loss_epoch;
     uint8_t expiry;
 };
@@ -344,7 +344,6 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->state = p[121];
     ret->quota_bytes = kho_load64(p + 96);
     ret->unaudited = p[93] != 0;
-    ret->held = p[94] != 0;
     ret->zstd = p[95] != 0;
     ret->retention_s = kho_load32(p + 80);
     ret->keep_deletes_s = kho_load32(p + 84);
@@ -357,6 +356,12 @@ static inline bool map_collection_is_current(const struct map_collection *c)
 {
     return c->kind == KHO_COLLECTION_ORDINARY &&
            (c->state == KHO_COLLECTION_LIVE || c->state == KHO_COLLECTION_MIRRORED);
+}
+/* Returns true if the collection is the complete copy of a legal hold that has not been released.
+ * Its records never change (R14.7). */
+static inline bool map_collection_is_sealed(const struct map_collection *c)
+{
+    return c->kind == KHO_COLLECTION_HOLD && c->state == KHO_COLLECTION_LIVE;
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
@@ -734,7 +739,6 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store16(p + 70, c->separator);
         kho_store64(p + 72, c->since);
         p[93] = c->unaudited;
-        p[94] = c->held;
         p[95] = c->zstd;
         kho_store64(p + 96, c->quota_bytes);
         if (c->dataset != map_default_dataset(&parts->cluster, c->id))

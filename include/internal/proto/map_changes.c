@@ -279,9 +279,6 @@ static void privacy_compare(struct changes *changes)
         if (old.unaudited != collection.unaudited)
             add(changes, "auditing of '%s' turned %s", collection.name,
                 collection.unaudited ? "off" : "on");
-        if (old.held != collection.held)
-            add(changes, "legal hold on '%s' %s", collection.name,
-                collection.held ? "placed" : "lifted");
     }
     lost_compare(changes, before, after, "declared destroyed");
     lost_compare(changes, after, before, "listed as lost");

@@ -311,7 +311,7 @@
  * ERASE asks for a signed statement; erasure.h has both formats (R14). For a
  * BOUNDARY, the shard responds once it has durably scheduled the rewrite of the older segments. It
  * refuses a BOUNDARY with KHO_ENOTDELETED if it is a replica of a key and may lack its tombstone,
- * and with KHO_EHELD if the collection is under a legal hold. Every ERASE request fails with
+ * and with KHO_EHELD if the collection is a sealed legal hold. Every ERASE request fails with
  * KHO_EUNSIGNED unless the map is signed.
  *   request   { the request of erasure.h }, and `count` keys
  *   response  { statement 224 }, count 1

@@ -82,7 +82,7 @@ static const char *legal_hold_refusal(const struct map *current, const struct ma
     for (uint32_t i = 0; i < current->collection_count; i++) {
         struct map_collection collection;
         map_collection(current, i, &collection);
-        if (collection.held && map_collection_by_id(next, collection.id) < 0)
+        if (map_collection_is_sealed(&collection) && map_collection_by_id(next, collection.id) < 0)
             return "it drops a collection that is under a legal hold";
     }
     return NULL;

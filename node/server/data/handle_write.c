@@ -65,18 +65,6 @@ static int write_decode(struct server *server, const struct wire_header *header,
                                                                    : KHO_EMALFORMED;
 }
 
-/* Checks a put or delete in a collection under a legal hold: it must not replace a live record. A
- * rewrite of the same value is harmless, but a client can make any write look like a rewrite.
- * Rewrites are therefore exempt only for an unrestricted client, which could bypass the hold
- * anyway. A restricted client must send its rewrites with attestations. */
-static int check_legal_hold(struct conn *conn, const struct store_entry *entry)
-{
-    const struct record *record = &entry->record;
-    if (version_compare(record_origin(record), record->version) != 0 && !access_restricted(conn))
-        return 0;
-    return store_check_legal_hold(conn->shared->store, entry);
-}
-
 /* Finds each record's partition, and sets its status if it may not be stored here. Returns the
  * number of refused records. The first loop prefetches the partition data that the second loop and
  * the store read. */
@@ -95,8 +83,6 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
         if (policy->quota_bytes != 0 && kind == ACCESS_WRITE &&
             access_is_replica(server, e->partition, e->replicas))
             e->status = quota_check(server, policy, e);
-        if (policy->held && kind == ACCESS_WRITE && e->status == 0)
-            e->status = check_legal_hold(conn, e);
         store_prefetch_partition(server->store, e->record.collection, e->partition);
     }
     for (struct store_entry *e = entries; e < entries + count; e++) {

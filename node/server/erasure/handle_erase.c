@@ -5,7 +5,7 @@
  * the statement has the erasure generation of that moment. The request then waits in
  * server->awaiting_boundary until the store has made the boundary durable.
  *
- * Nothing is signed if this shard may lack a key's tombstone, if the collection is under a legal
+ * Nothing is signed if this shard may lack a key's tombstone, if the collection is a sealed legal
  * hold, if the request cannot be audited, or if the boundary cannot be stored. If a newer map is
  * installed during the wait, the response is KHO_EEPOCHOLD (R5). */
 #include "node/server/erasure/handle_erase.h"
@@ -38,7 +38,7 @@ static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *key
     struct access_policy policy = {0};
     if (access_policy_load(server, &policy, collection) != 0)
         return collection == KHO_ALL && count > 0 ? KHO_EMALFORMED : 0;
-    if (policy.held && !KHO_MUTATION(held_erased))
+    if (policy.sealed && !KHO_MUTATION(held_erased))
         return KHO_EHELD;
     for (uint32_t i = 0; i < count; i++) {
         struct erasure_key key = erasure_key_decode(keys + (size_t)i * ERASURE_KEY_SIZE);

@@ -213,12 +213,11 @@ func TestCollectionReportsCompression(t *testing.T) {
 	}
 }
 
-func TestCollectionReportsAuditAndHold(t *testing.T) {
+func TestCollectionReportsAudit(t *testing.T) {
 	client, name := setUp(t)
 	expect(t, client.CreateCollection(background, kho.Collection{Name: name + ".u", Unaudited: true}), nil)
-	expect(t, client.CreateCollection(background, kho.Collection{Name: name + ".h", Held: true}), nil)
 	for _, c := range must(client.Collections(background)) {
-		if c.Unaudited != (c.Name == name+".u") && c.Name != "kho.health" || c.Held != (c.Name == name+".h") {
+		if c.Unaudited != (c.Name == name+".u") && c.Name != "kho.health" {
 			t.Fatalf("the settings are %+v", c)
 		}
 	}

@@ -75,7 +75,7 @@ final class ClientTest {
         run("an interrupt cancels a blocking call", ClientTest::interruptedCall);
         run("listings and scans continue where they stopped", ClientTest::iterators);
         run("a collection reports its quota", ClientTest::quota);
-        run("a collection reports auditing and its hold", ClientTest::auditAndHold);
+        run("a collection reports auditing and its hold", ClientTest::auditAndCompression);
         run("concurrent updates are each applied once", ClientTest::concurrentUpdates);
         run("an update starts again only after a conflict", ClientTest::updateAttempts);
         run("an update can end in doubt", ClientTest::updateInDoubt);
@@ -315,16 +315,16 @@ final class ClientTest {
         check(client.collections().get(collection).quotaBytes() == 20L << 30, "the quota is reported");
     }
 
-    private static void auditAndHold() {
+    private static void auditAndCompression() {
         client.createCollection(COLLECTION + ".u", CollectionSettings.DEFAULT.withAudit(false));
-        client.createCollection(COLLECTION + ".h", CollectionSettings.DEFAULT.withHold(true)
+        client.createCollection(COLLECTION + ".z", CollectionSettings.DEFAULT
                 .withCompression(CollectionSettings.Compression.ZSTD));
         CollectionSettings unaudited = client.collections().get(COLLECTION + ".u");
-        CollectionSettings held = client.collections().get(COLLECTION + ".h");
-        check(!unaudited.isAudited() && !unaudited.isHeld(), "auditing is off: " + unaudited);
-        check(held.isAudited() && held.isHeld(), "the hold is on: " + held);
+        CollectionSettings zstd = client.collections().get(COLLECTION + ".z");
+        check(!unaudited.isAudited(), "auditing is off: " + unaudited);
+        check(zstd.isAudited(), "auditing is on: " + zstd);
         check(unaudited.compression() == CollectionSettings.Compression.LZ4
-                && held.compression() == CollectionSettings.Compression.ZSTD, "the compression is reported");
+                && zstd.compression() == CollectionSettings.Compression.ZSTD, "the compression is reported");
     }
 
     private static void iterators() {

@@ -341,11 +341,11 @@ class ClientTest(Checks, unittest.TestCase):
         self.assertEqual(function.call_count, 40, "they do not compete")
         self.assertEqual(self.client.get(CAS, "counter"), b"40")
 
-    def test_a_collection_reports_auditing_and_its_hold(self):
+    def test_a_collection_reports_auditing(self):
         self.client.create_collection("unaudited", audit=False)
-        self.client.create_collection("held", hold=True)
-        found = {c.name: (c.audit, c.hold) for c in self.client.collections()}
-        self.assertEqual((found["unaudited"], found["held"]), ((False, False), (True, True)))
+        self.client.create_collection("audited")
+        found = {c.name: c.audit for c in self.client.collections()}
+        self.assertEqual((found["unaudited"], found["audited"]), (False, True))
 
     def test_a_collection_reports_its_compression(self):
         self.client.create_collection("cold", compression="zstd")

@@ -713,12 +713,6 @@ int store_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_i
     (void)ret_id;
     return KHO_EMALFORMED;
 }
-int store_check_legal_hold(const struct store *store, const struct store_entry *entry)
-{
-    (void)store;
-    (void)entry;
-    return KHO_EHELD;
-}
 bool store_is_deleted(struct store *store, uint32_t collection, const struct erasure_key *key)
 {
     (void)store;

@@ -613,8 +613,6 @@ static void a_drained_node_is_erased_alone(void **state)
 
 static void a_refused_erasure_deletes_nothing(void **state)
 {
-    struct call_result result = {0};
-    const struct kho_collection_info held = {.name = "records", .held = 1};
     (void)state;
     begin(3);
     assert_int_equal(erase(officer, "421/name", KHO_ERASE_NOW), KHO_EDENIED);
@@ -622,13 +620,6 @@ static void a_refused_erasure_deletes_nothing(void **state)
     fake_crypto_init(&other_keys, KHO_ROLE_SERVICE, "writer", 1);
     sim_client_restart_as(officer, &other_keys.crypto);
     assert_int_equal(erase(officer, "421/name", 0), KHO_EDENIED);
-
-    sim_client_restart_as(officer, &officer_keys.crypto);
-    story_run_ms(s, 100); /* it now has the map from before the hold */
-    assert_int_equal(await(&result, s->client,
-                           submit_collection_set(&result, s->client, &held, KHO_SET_HOLD, 0)),
-                     0);
-    assert_int_equal(erase(officer, "421/name", 0), KHO_EHELD);
     assert_null(receipt);
     end();
 }

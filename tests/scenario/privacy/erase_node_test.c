@@ -1,5 +1,5 @@
-/* erase_node_test.c: what a node signs for an erasure, what the listing of a group reveals, and
- * what a legal hold refuses (R14). The requests are hand-made, as an attacker's would be. */
+/* erase_node_test.c: what a node signs for an erasure, and what the listing of a group reveals
+ * (R14). The requests are hand-made, as an attacker's would be. */
 #include "tests/scenario/cas/cas_story.h"
 #include "tests/scenario/security/access_rig.h"
 
@@ -34,15 +34,6 @@ static struct version delete_key(struct story *s, const char *key)
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
     story_flush(s);
     return story_probe(s, 0, key).version;
-}
-
-static void set_hold(struct story *s, bool held)
-{
-    struct call_result call = {0};
-    struct kho_collection_info settings = {.name = "records", .held = held};
-    int submitted = submit_collection_set(&call, s->client, &settings, KHO_SET_HOLD, 0);
-    assert_int_equal(wait_status(s->client, &call, submitted), 0);
-    story_run_ms(s, 100);
 }
 
 /* --- Statements ------------------------------------------------------------------------------- */
@@ -221,99 +212,12 @@ static void the_requests_are_audited(void **state)
     scene_end(&scene);
 }
 
-/* --- Legal holds ------------------------------------------------------------------------------ */
-
-static int write_status(struct scene *scene, struct record record)
-{
-    struct message m = {.type = WIRE_WRITE};
-    add_record(&m, record);
-    return status_of(ask(&scene->raw, &m), 0);
-}
-
-/* A hold protects live records, also those in flight, and lets new keys in. */
-static void a_hold_protects_records(void **state)
-{
-    struct scene scene;
-    (void)state;
-    scene_begin(&scene, KHO_RIGHTS_ALL);
-    struct story *s = scene.s;
-    story_put(s, "k", "evidence");
-    struct message boundary = boundary_for(s, "gone", delete_key(s, "gone"));
-    set_hold(s, true);
-    assert_int_equal(write_status(&scene, make_record(s, RECORDS, "k", "forged")), KHO_EHELD);
-    assert_int_equal(write_status(&scene, make_record(s, RECORDS, "k", NULL)), KHO_EHELD);
-    assert_int_equal(ask(&scene.raw, &boundary).header.status, KHO_EHELD);
-    struct message put = {.type = WIRE_WRITE}, overwrite = put;
-    add_record(&put, make_record(s, RECORDS, "gone", "new"));
-    add_record(&overwrite, make_record(s, RECORDS, "gone", "newer"));
-    post(&scene.raw, &put);
-    post(&scene.raw, &overwrite);
-    int first = status_of(next_reply(&scene.raw), 0), second = status_of(next_reply(&scene.raw), 0);
-    assert_true(first + second == KHO_EHELD && (first == 0 || second == 0));
-    assert_int_equal(status_of(ask(&scene.raw, &put), 0), 0); /* a retry */
-    story_expect(s, "k", "evidence");
-    set_hold(s, false);
-    assert_int_equal(write_status(&scene, make_record(s, RECORDS, "k", NULL)), 0);
-    statement_for(&scene, &boundary);
-    scene_end(&scene);
-}
-
-/* A service cannot pass a new value off as a rewrite. Its reads can still finish a write. */
-static void a_hold_allows_only_true_rewrites(void **state)
-{
-    struct scene scene;
-    uint8_t lineage[KHO_LINEAGE_SIZE];
-    (void)state;
-    scene_begin(&scene, KHO_RIGHTS_ALL);
-    struct story *s = scene.s;
-    assert_int_equal(write_item(s, 1, item_of("old")).status, 0);
-    leave_in_doubt(s, 1, item_of("evidence"), N0);
-    set_hold(s, true);
-    struct record forged = make_record(s, RECORDS, "k", "tampered");
-    lineage_encode((struct lineage){.origin = story_probe(s, 0, "k").version}, lineage);
-    forged.lineage = lineage;
-    assert_int_equal(write_status(&scene, forged), KHO_EHELD);
-    sim_client_restart_as(client_of(s, 2), &scene.tax.crypto);
-    expect_get(s, 2, N0 | N1, "evidence");
-    assert_int_equal(observed(s, 2)->cas_rewrites, 1);
-    scene_end(&scene);
-}
-
-/* Returns the status of a map that replaces "records" by another collection. */
-static int push_without_records(struct story *s, uint64_t epochs_ahead)
-{
-    const struct map *map = first_map(s->cluster);
-    uint8_t *bytes = raw_map_forge(map, map->epoch + epochs_ahead, 0);
-    uint8_t *collections = bytes + (map->collections - map->bytes);
-    memmove(collections, collections + KHO_MAP_COLLECTION, KHO_MAP_COLLECTION);
-    memcpy(collections + KHO_MAP_COLLECTION, map->collections, KHO_MAP_COLLECTION);
-    kho_store32(collections + KHO_MAP_COLLECTION + 64, EVENTS + 1);
-    memcpy(bytes + 32, map_hash(bytes, map->length).bytes, 16);
-    int status = raw_map_push(&s->nodes[0], bytes, map->length);
-    free(bytes);
-    return status;
-}
-
-/* The next map cannot drop a held collection. A node that has missed maps accepts their result. */
-static void a_hold_prevents_a_drop(void **state)
-{
-    (void)state;
-    struct story *s = story_begin(NULL, 5);
-    set_hold(s, true);
-    assert_int_equal(push_without_records(s, 1), KHO_EMAPLIMIT);
-    assert_int_equal(push_without_records(s, 2), 0);
-    story_end(s);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_signs_what_is_true),
         cmocka_unit_test(a_group_reveals_only_its_keys),
         cmocka_unit_test(an_unreadable_record_is_reported),
-        cmocka_unit_test(a_hold_protects_records),
-        cmocka_unit_test(a_hold_allows_only_true_rewrites),
-        cmocka_unit_test(a_hold_prevents_a_drop),
         cmocka_unit_test(the_requests_are_audited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -294,14 +294,6 @@ static void receipt_advance(struct eraser *e, struct receipt_state *state, bool 
                                            deadline_ms(e)));
 }
 
-static void hold_set(struct eraser *e, bool held)
-{
-    const struct kho_collection_info settings = {.name = "persons", .held = held};
-    sim_trace(e->w->sim, "eraser: %s the legal hold", held ? "sets" : "lifts");
-    call_started(e, submit_collection_set(call_prepare(e, ACTION_MAP_CHANGE), e->admin, &settings,
-                                          KHO_SET_HOLD, deadline_ms(e)));
-}
-
 static void lost_declare_destroyed(struct eraser *e, const struct kho_receipt_node *lost)
 {
     struct kho_security_change change = {.struct_size = sizeof change,
@@ -317,13 +309,6 @@ static void lost_declare_destroyed(struct eraser *e, const struct kho_receipt_no
 }
 
 /* --- While faults are injected ---------------------------------------------------------------- */
-
-static bool is_held(const struct map *map)
-{
-    struct map_collection persons;
-    map_collection(map, (uint32_t)map_collection_by_id(map, CLUSTER_PERSONS), &persons);
-    return persons.held;
-}
 
 /* Returns a random open receipt, or NULL. */
 static struct receipt_state *open_receipt_pick(struct eraser *e)
@@ -342,13 +327,7 @@ static void call_choose(struct eraser *e, const struct map *map)
     uint32_t person = e->person_count > 0 ? recent_person(e) : 0;
     bool may_change_map = w->admin_calls <= w->plan.admin_calls_max;
     bool may_erase = e->receipts_left > 0 && e->receipt_count < RECEIPTS_MAX && e->person_count > 0;
-    if (may_change_map && is_held(map) && one_in(e, 3)) {
-        hold_set(e, false);
-    } else if (may_change_map && w->injectors[SIM_FAULT_legal_hold].enabled && one_in(e, 24)) {
-        sim_fault(w->sim, SIM_FAULT_legal_hold);
-        hold_set(e, true);
-    } else if (may_change_map && open != NULL && open->wait == KHO_WAIT_LOST_DIRECTORY &&
-               one_in(e, 3)) {
+    if (may_change_map && open != NULL && open->wait == KHO_WAIT_LOST_DIRECTORY && one_in(e, 3)) {
         lost_declare_destroyed(e, &open->receipt->nodes[open->receipt->node_count - 1]);
     } else if (open != NULL && !one_in(e, 3)) {
         receipt_advance(e, open, one_in(e, 3));
@@ -440,10 +419,6 @@ static void receipt_finish(struct eraser *e, struct receipt_state *state)
             return;
         }
         cluster_run(w->cluster, tries * tries * 50 * SIM_MS);
-        if (is_held(workload_newest_map(w))) {
-            hold_set(e, false);
-            (void)call_wait(e);
-        }
         receipt_advance(e, state, false);
         status = call_wait(e);
         if (status == KHO_ERECEIPT && !majority_has_signed(e, state->receipt)) {

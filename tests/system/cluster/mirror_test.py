@@ -187,9 +187,9 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     main.kho("mirror", "people", *to(spare), "--once", "--take-over")
     check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
 
-    say("a promoted copy keeps the source's legal hold, and is audited even if the source is not")
-    main.kho("collection", "set", "people", "--hold", "on", "--audit", "off")
+    say("a promoted copy is audited even if the source is not")
+    main.kho("collection", "set", "people", "--audit", "off")
     main.kho("mirror", "people", *to(spare), "--once")
     spare.kho("mirror", "people", "--promote")
     promoted = collections(spare)["people"]
-    assert promoted["hold"] and promoted["audit"], "the settings are safe: %s" % promoted
+    assert promoted["audit"], "the settings are safe: %s" % promoted

@@ -103,12 +103,9 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     assert erased | kept <= on_disk(cluster, *"abcd"), "the decoder finds every version before the erasure"
     expected = {key: row for key, row in records(cluster, "citizens").items() if key[:3] not in ERASED}
 
-    say("a legal hold and a missing right stop the erasure before it deletes")
+    say("a missing right stops the erasure before it deletes")
     erase = ("erase", "citizens", "--keys", "-", "--group", "--receipt", "receipts", "--json", *OFFICER)
     groups = "\r\n".join(ERASED).encode()
-    cluster.kho("collection", "set", "citizens", "--hold", "on")
-    refused(cluster.kho(*erase, stdin=groups, expect=6), "EHELD", "legal hold", "--hold off")
-    cluster.kho("collection", "set", "citizens", "--hold", "off")
     refused(cluster.kho(*erase, "--now", stdin=groups, expect=10), "EDENIED", "role admin")
     refused(cluster.kho("erase", "filler", "x", "--receipt", "receipts", "--json", *OFFICER, expect=10),
             "EDENIED", "the right 'erase'")

@@ -1,4 +1,4 @@
-"""Auditors, legal holds and lost data directories can be set from the command line, and `kho status`
+"""Auditors and lost data directories can be set from the command line, and `kho status`
 reports them with their next steps."""
 
 import resource
@@ -41,23 +41,14 @@ def test_cluster_without_an_auditor_is_healthy_but_has_a_warning(cluster):
     assert status(cluster)["warnings"] == [], "the warning has ended"
 
 
-def test_legal_hold_preserves_the_records(cluster):
-    """The settings are listed, and only kho.health is unaudited by default."""
+def test_only_kho_health_is_unaudited_by_default(cluster):
     status(cluster)  # This creates kho.health.
-    cluster.kho("put", "records", "k", "evidence")
     cluster.kho("collection", "create", "readings", "--audit", "off")
-    cluster.kho("collection", "set", "records", "--hold", "on", "--retention", "1s")
-    settings = {row["name"]: (row["audit"], row["hold"])
+    settings = {row["name"]: row["audit"]
                 for row in cluster.kho("cluster", "map", "--json").json()["collections"]}
-    assert settings == {"kho.health": (False, False), "records": (True, True), "readings": (False, False)}, \
+    assert settings == {"kho.health": False, "records": True, "readings": False}, \
         "the map has the settings: %s" % settings
-    words = cluster.kho("collection", "ls").text.split()
-    assert (words.count("AUDIT"), words.count("HOLD")) == (1, 1), "the list shows them"
-    for command in ("put records k forged", "del records k", "expire records", "collection drop records",
-                    "collection rename readings records --take-over"):
-        assert code(cluster, *command.split(), expect=6) == "EHELD", command + " is refused"
-    assert cluster.kho("expire", "--json").json()["collections"] == 0, "an expiry pass skips the collection"
-    assert cluster.kho("get", "records", "k").out == b"evidence", "the record is unchanged"
+    assert cluster.kho("collection", "ls").text.split().count("AUDIT") == 1, "the list shows them"
 
 
 def test_compression_can_be_set_and_listed(cluster):
@@ -74,7 +65,6 @@ def test_old_directory_of_a_readmitted_node_is_lost_until_it_is_declared_destroy
     cluster.kho("auditor", "add", "inspectorate")
     cluster.kho("put", "records", "k", "evidence")
     cluster.kho("collection", "create", "readings", "--audit", "off")
-    cluster.kho("collection", "set", "records", "--hold", "on", "--retention", "1s")
     old = cluster.status()["c"]["incarnation"]
     cluster.kill("c")
     shutil.rmtree(cluster.data("c"))
@@ -86,7 +76,7 @@ def test_old_directory_of_a_readmitted_node_is_lost_until_it_is_declared_destroy
     assert ([lost["incarnation"] for lost in snapshot["security"]["erasure"]["lost_directories"]] == [old] and
             snapshot["next"]["command"] == "kho node destroyed " + old[:8]), "status names it: %s" % snapshot
     text = cluster.kho("status", "--details", "--deadline", "20s").text
-    for phrase in ("1 auditor;", "1 collection not audited", "legal hold on records", "AUDIT LOG"):
+    for phrase in ("1 auditor;", "1 collection not audited", "AUDIT LOG"):
         assert phrase in text, "the text has '%s': %s" % (phrase, text)
     cluster.kho("node", "destroyed", "c", expect=2)
     cluster.kho("node", "destroyed", "b", "--yes", expect=7)

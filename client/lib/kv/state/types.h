@@ -165,7 +165,6 @@ struct kv_call {
     bool is_catch_up;      /* the call brings writes to replicas that refused them (catch_up.c) */
     bool has_expiry;       /* some item has an expiry time */
     bool has_backed_off;   /* a key op has backed off, so writes are not deferred (send.c) */
-    bool held;             /* the collection is under a legal hold in the current map */
     int unresolved_error;  /* why the current map does not let the call start */
     uint32_t collection;
     struct key_scheme key_scheme;

@@ -122,6 +122,9 @@ MEMBER(result, expires_s);
 MEMBER(result, deleted);
 MEMBER(result, reserved);
 
+CONSTANT(COLLECTION_ORDINARY);
+CONSTANT(COLLECTION_LIVE);
+CONSTANT(COLLECTION_MIRRORED);
 SIZE(collection_info);
 MEMBER(collection_info, name);
 MEMBER(collection_info, id);
@@ -133,8 +136,9 @@ MEMBER(collection_info, expiry);
 MEMBER(collection_info, compression);
 MEMBER(collection_info, quota_bytes);
 MEMBER(collection_info, unaudited);
-MEMBER(collection_info, held);
-MEMBER(collection_info, reserved);
+MEMBER(collection_info, kind);
+MEMBER(collection_info, state);
+MEMBER(collection_info, dataset);
 
 SIZE(counter);
 MEMBER(counter, name);
@@ -166,9 +170,8 @@ MEMBER(request, retention_s);
 MEMBER(request, keep_deletes_s);
 MEMBER(request, quota_bytes);
 MEMBER(request, unaudited);
-MEMBER(request, held);
 MEMBER(request, compression);
-MEMBER(request, reserved_32);
+MEMBER(request, reserved);
 
 SIZE(completion);
 MEMBER(completion, tag);

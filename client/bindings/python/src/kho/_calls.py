@@ -356,7 +356,6 @@ class CreateCollection(Command):
         keep_deletes: float | None,
         quota_bytes: int | None,
         audit: bool,
-        hold: bool,
         compression: Compression,
         exist_ok: bool,
         timeout: float | None,
@@ -373,7 +372,6 @@ class CreateCollection(Command):
         )
         # Only False turns auditing off, so that None selects the default.
         self.request.unaudited = audit is False
-        self.request.held = bool(hold)
         if compression not in _COMPRESSION_CODES:
             raise ValueError(
                 f"invalid compression {compression!r}: use lz4 or zstd"
@@ -402,10 +400,11 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 info.keep_deletes_s or None,
                 info.quota_bytes or None,
                 not info.unaudited,
-                bool(info.held),
                 "lz4" if info.compression == native.COMPRESSION_LZ4 else "zstd",
             )
             for info in completion.collections[0:completion.count]
+            if info.kind == native.COLLECTION_ORDINARY
+            and info.state in (native.COLLECTION_LIVE, native.COLLECTION_MIRRORED)
         ]
 
 

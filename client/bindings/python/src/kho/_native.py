@@ -63,8 +63,9 @@ struct kho_collection_info {
     int compression;
     uint64_t quota_bytes;
     int unaudited;
-    int held;
-    uint64_t reserved[1];
+    uint8_t kind;
+    uint8_t state;
+    uint64_t dataset;
 };
 
 struct kho_counter {
@@ -99,9 +100,8 @@ struct kho_request {
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
     int unaudited;
-    int held;
     int compression;
-    uint32_t reserved_32;
+    uint64_t reserved;
 };
 
 struct kho_completion {
@@ -181,6 +181,10 @@ IN_DOUBT = 2
 ALWAYS = 0
 IF_VERSION = 1
 IF_ABSENT = 2
+
+COLLECTION_ORDINARY = 0
+COLLECTION_LIVE = 0
+COLLECTION_MIRRORED = 3
 
 COMPRESSION_LZ4 = 0
 COMPRESSION_ZSTD = 1

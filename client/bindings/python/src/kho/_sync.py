@@ -313,7 +313,6 @@ class Client:
         keep_deletes: float | None = None,
         quota_bytes: int | None = None,
         audit: bool = True,
-        hold: bool = False,
         compression: Compression = "lz4",
         exist_ok: bool = False,
         timeout: float | None = None,
@@ -332,8 +331,6 @@ class Client:
             quota_bytes: Puts fail with EQUOTA once the records take about this
                 size. None or 0 means no quota.
             audit: Whether a secured cluster logs each access to a record.
-            hold: A legal hold. New keys can be added, but replacing or deleting
-                a record fails with EHELD, and no record expires.
             compression: How the nodes compress small records in the
                 background. "zstd" takes less disk space and more CPU time.
             exist_ok: Accept an existing collection, whatever its settings,
@@ -349,7 +346,6 @@ class Client:
                 keep_deletes,
                 quota_bytes,
                 audit,
-                hold,
                 compression,
                 exist_ok,
                 timeout,

@@ -82,7 +82,6 @@ class Collection:
     keep_deletes: int | None
     quota_bytes: int | None
     audit: bool
-    hold: bool
     compression: Compression
 
 

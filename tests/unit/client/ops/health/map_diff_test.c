@@ -151,12 +151,12 @@ static void test_privacy(void **state)
     after.security.auditors = auditor;
     after.security.lost = lost;
     after.security.auditor_count = after.security.lost_count = 1;
-    after.collections[0].unaudited = after.collections[0].held = true;
+    after.collections[0].unaudited = true;
     expect(&before, &after,
-           "auditing of 'x' turned off; legal hold on 'x' placed; data directory ab000000 of node "
+           "auditing of 'x' turned off; data directory ab000000 of node "
            "c listed as lost; auditor lan added");
     expect(&after, &before,
-           "auditor lan removed; auditing of 'x' turned on; legal hold on 'x' lifted; data "
+           "auditor lan removed; auditing of 'x' turned on; data "
            "directory ab000000 of node c declared destroyed");
     expect(&after, &after, "nodes and collections are unchanged");
 }

@@ -169,8 +169,7 @@ static void privacy(void **state)
     map_lost_directory_encode(&(struct kho_lost_directory){{0xAB}, "n1", 9}, lost);
     before.parts.security = after.parts.security = empty;
     after.parts.security.auditor_count = after.parts.security.lost_count = 1;
-    after.collections[0].held = true;
-    expect("legal hold on 'notes' placed; data directory ab000000 of node n1 listed as lost; "
+    expect("data directory ab000000 of node n1 listed as lost; "
            "auditor lan added");
     before.parts.security = after.parts.security = empty;
     before.parts.security.auditor_count = before.parts.security.lost_count = 1;

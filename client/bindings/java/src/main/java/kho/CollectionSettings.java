@@ -16,9 +16,9 @@ public final class CollectionSettings {
         ZSTD
     }
 
-    /** The default number of replicas, LZ4, audited, with no separator, expiry, quota or hold. */
+    /** The default number of replicas, LZ4, audited, with no separator, expiry or quota. */
     public static final CollectionSettings DEFAULT =
-            new CollectionSettings(-1, 0, false, 0, 0, 0, true, false, Compression.LZ4);
+            new CollectionSettings(-1, 0, false, 0, 0, 0, true, Compression.LZ4);
 
     private final int separator;
     private final int replicas;
@@ -27,11 +27,10 @@ public final class CollectionSettings {
     private final long keepDeletesS;
     private final long quotaBytes;
     private final boolean audit;
-    private final boolean hold;
     private final Compression compression;
 
     CollectionSettings(int separator, int replicas, boolean expiry, long retentionS,
-            long keepDeletesS, long quotaBytes, boolean audit, boolean hold, Compression compression) {
+            long keepDeletesS, long quotaBytes, boolean audit, Compression compression) {
         this.separator = separator;
         this.replicas = replicas;
         this.expiry = expiry;
@@ -39,7 +38,6 @@ public final class CollectionSettings {
         this.keepDeletesS = keepDeletesS;
         this.quotaBytes = quotaBytes;
         this.audit = audit;
-        this.hold = hold;
         this.compression = requireNonNull(compression, "the compression is null");
     }
 
@@ -54,8 +52,7 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
         }
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     /**
@@ -68,8 +65,7 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
         }
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     /**
@@ -83,39 +79,25 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     /** Returns settings in which a secured cluster logs each access to a record, or does not. */
     public CollectionSettings withAudit(boolean audit) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
-    }
-
-    /**
-     * Returns settings with or without a legal hold. Under a hold, new keys can be added, but
-     * replacing or deleting a record fails with {@code EHELD}, and no record expires.
-     */
-    public CollectionSettings withHold(boolean hold) {
-        return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     /** Returns settings with this compression of cold data. */
     public CollectionSettings withCompression(Compression compression) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     /**
@@ -125,8 +107,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withRetention(Duration period) {
         return new CollectionSettings(
-                separator, replicas, expiry, seconds(period), keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, seconds(period), keepDeletesS, quotaBytes, audit, compression);
     }
 
     /**
@@ -136,8 +117,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withKeepDeletes(Duration period) {
         return new CollectionSettings(
-                separator, replicas, expiry, retentionS, seconds(period), quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, seconds(period), quotaBytes, audit, compression);
     }
 
     private static long seconds(Duration period) {
@@ -182,11 +162,6 @@ public final class CollectionSettings {
         return audit;
     }
 
-    /** Returns whether the collection is under a legal hold. */
-    public boolean isHeld() {
-        return hold;
-    }
-
     /** Returns the compression of cold data. */
     public Compression compression() {
         return compression;
@@ -202,15 +177,13 @@ public final class CollectionSettings {
                 && keepDeletesS == that.keepDeletesS
                 && quotaBytes == that.quotaBytes
                 && audit == that.audit
-                && hold == that.hold
                 && compression == that.compression;
     }
 
     @Override
     public int hashCode() {
         return Objects.hash(
-                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold,
-                compression);
+                separator, replicas, expiry, retentionS, keepDeletesS, quotaBytes, audit, compression);
     }
 
     @Override
@@ -218,6 +191,6 @@ public final class CollectionSettings {
         return "CollectionSettings[separator=" + separator + ", replicas=" + replicas
                 + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
                 + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + ", audit=" + audit
-                + ", hold=" + hold + ", compression=" + compression + "]";
+                + ", compression=" + compression + "]";
     }
 }

@@ -111,6 +111,12 @@ record Completion(Request request, long struct) {
         Map<String, CollectionSettings> collections = new LinkedHashMap<>();
         for (int i = 0, count = count(); i < count; i++) {
             long info = element(i, CCollectionInfo.SIZE);
+            byte kind = CMemory.getBytes(info + CCollectionInfo.KIND, 1)[0];
+            byte state = CMemory.getBytes(info + CCollectionInfo.STATE, 1)[0];
+            boolean usable = state == CCollectionInfo.STATE_LIVE || state == CCollectionInfo.STATE_MIRRORED;
+            if (kind != CCollectionInfo.KIND_ORDINARY || !usable) {
+                continue;
+            }
             collections.put(stringAt(info + CCollectionInfo.NAME), new CollectionSettings(
                     CMemory.getInt(info + CCollectionInfo.SEPARATOR),
                     CMemory.getInt(info + CCollectionInfo.REPLICAS),
@@ -119,7 +125,6 @@ record Completion(Request request, long struct) {
                     unsignedAt(info + CCollectionInfo.KEEP_DELETES_S),
                     CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
                     CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
-                    CMemory.getInt(info + CCollectionInfo.HELD) != 0,
                     CollectionSettings.Compression.values()[
                             CMemory.getInt(info + CCollectionInfo.COMPRESSION)]));
         }

@@ -63,8 +63,8 @@ final class Libkho {
         static final int TAG = 0, OPERATION = 8, FLAGS = 12, DEADLINE_MS = 16, REPLICAS = 20;
         static final int COLLECTION = 24, ITEMS = 32, COUNT = 40, CURSOR = 48, SCAN = 64;
         static final int SEPARATOR = 72, FEED_CURSOR = 80, EXPIRY = 88, RETENTION_S = 92;
-        static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112, HELD = 116;
-        static final int COMPRESSION = 120, SIZE = 128;
+        static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112;
+        static final int COMPRESSION = 116, SIZE = 128;
         static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4;
     }
 
@@ -87,7 +87,8 @@ final class Libkho {
     static final class CCollectionInfo {
         static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, RETENTION_S = 20;
         static final int KEEP_DELETES_S = 24, EXPIRY = 28, QUOTA_BYTES = 40, UNAUDITED = 48;
-        static final int COMPRESSION = 32, HELD = 52, SIZE = 64;
+        static final int COMPRESSION = 32, KIND = 52, STATE = 53, SIZE = 64;
+        static final int KIND_ORDINARY = 0, STATE_LIVE = 0, STATE_MIRRORED = 3;
     }
 
     static final class CCounter {

@@ -130,7 +130,6 @@ final class Request {
         CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());
         CMemory.putLong(struct + CRequest.QUOTA_BYTES, settings.quotaBytes());
         CMemory.putInt(struct + CRequest.UNAUDITED, settings.isAudited() ? 0 : 1);
-        CMemory.putInt(struct + CRequest.HELD, settings.isHeld() ? 1 : 0);
         CMemory.putInt(struct + CRequest.COMPRESSION, settings.compression().ordinal());
         settings.separator().ifPresent(
                 separator -> attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator}));
