@@ -22,7 +22,8 @@ extern "C" {
 
 enum {
     KHO_ERASE_NOW = 1, /* the nodes start their rewrites at once; only an admin may ask for that */
-    KHO_ERASE_GROUPS = 2 /* each item selects its whole group, as in kho_list_group */
+    KHO_ERASE_GROUPS = 2, /* each item selects its whole group, as in kho_list_group */
+    KHO_ERASE_NO_KEYS = 4 /* there are no items; the nodes only rewrite their files */
 };
 
 /* What to erase: either records of a collection, or all that is left on a drained node. */

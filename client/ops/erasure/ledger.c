@@ -1,0 +1,448 @@
+/* ledger.c: owns the union of ledgers in memory, and moves it to and from a cluster (ledger.h).
+ *
+ * The union is a hash table with one slot per key or group, which keeps the highest version. An
+ * entry has only a hash of its key, so applying a ledger tests each key of the collection.
+ *
+ * The first error ends an operation. A record that cannot be read is an error too, because it may
+ * be an entry, or a record that is erased. */
+#include "client/ops/erasure/ledger.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include <internal/proto/ledger.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/erasure/receipt_call.h"
+
+enum { PAGE_RECORDS = 4096, BATCH_RECORDS = 1024, NOTED_MAX = 16384 };
+
+/* How far an entry has been applied to the collection. */
+enum slot_state {
+    SLOT_NEW,
+    SLOT_DELETED, /* its records are deleted, but some node has not accepted the rewrite */
+    SLOT_APPLIED
+};
+
+struct ledger_slot {
+    struct ledger_entry entry; /* its counter is 0 if the slot is free */
+    enum slot_state state;
+};
+
+/* --- The union -------------------------------------------------------------------------------- */
+
+static bool slot_is_used(const struct ledger_slot *slot)
+{
+    return slot->entry.version.counter != 0;
+}
+
+/* Returns the slot of the entry's key or group, or the free slot for it. The table must exist. */
+static struct ledger_slot *slot_find(const struct ledger *ledger, const struct ledger_entry *entry)
+{
+    for (uint64_t at = XXH3_64bits(entry->subject, sizeof entry->subject);; at++) {
+        struct ledger_slot *slot = &ledger->slots[at & (ledger->capacity - 1)];
+        if (!slot_is_used(slot) ||
+            (slot->entry.separator == entry->separator &&
+             memcmp(slot->entry.subject, entry->subject, sizeof entry->subject) == 0))
+            return slot;
+    }
+}
+
+static void table_grow(struct ledger *ledger)
+{
+    struct ledger_slot *old = ledger->slots;
+    size_t old_capacity = ledger->capacity;
+    ledger->capacity = kho_max(2 * old_capacity, 64);
+    ledger->slots = abort_if_null(calloc(ledger->capacity, sizeof *old));
+    for (size_t i = 0; i < old_capacity; i++)
+        if (slot_is_used(&old[i]))
+            *slot_find(ledger, &old[i].entry) = old[i];
+    free(old);
+}
+
+/* Returns true if the ledger has the entry, or one with a higher version for its key or group. */
+static bool ledger_implies(const struct ledger *ledger, const struct ledger_entry *entry)
+{
+    return ledger->count > 0 &&
+           version_compare(slot_find(ledger, entry)->entry.version, entry->version) >= 0;
+}
+
+static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, uint64_t counter_max)
+{
+    struct ledger_entry entry;
+    if (!ledger_entry_decode(key, key_len, &entry) || entry.version.counter > counter_max) {
+        ledger->refused++;
+        return false;
+    }
+    if (ledger_implies(ledger, &entry))
+        return false;
+    if (2 * ledger->count >= ledger->capacity)
+        table_grow(ledger);
+    struct ledger_slot *slot = slot_find(ledger, &entry);
+    ledger->count += !slot_is_used(slot);
+    *slot = (struct ledger_slot){.entry = entry};
+    if (entry.separator != KHO_NO_SEPARATOR)
+        ledger->separators[entry.separator] = true;
+    return true;
+}
+
+bool ledger_add(struct ledger *ledger, const void *key, size_t key_len)
+{
+    uint64_t limit_ms = (uint64_t)time(NULL) * 1000 + LEDGER_AHEAD_MS;
+    return add_up_to(ledger, key, key_len, version_counter_at(limit_ms));
+}
+
+static struct ledger_slot *slot_of_key(const struct ledger *ledger, uint16_t separator,
+                                       const void *key, size_t key_len)
+{
+    struct ledger_entry entry = ledger_entry_of(separator, key, key_len, (struct version){0});
+    return slot_find(ledger, &entry);
+}
+
+/* Returns the version below which the key's values are erased, or zero. */
+static struct version erased_below(const struct ledger *ledger, const void *key, size_t key_len)
+{
+    if (ledger->count == 0 || key_len > KHO_KEY_MAX)
+        return (struct version){0};
+    struct version below = slot_of_key(ledger, KHO_NO_SEPARATOR, key, key_len)->entry.version;
+    for (uint16_t separator = 0; separator <= UINT8_MAX; separator++)
+        if (ledger->separators[separator])
+            below = version_max(below, slot_of_key(ledger, separator, key, key_len)->entry.version);
+    return below;
+}
+
+bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
+                       struct kho_version version)
+{
+    return version_compare((struct version){version.counter, version.writer},
+                           erased_below(ledger, key, key_len)) < 0;
+}
+
+void ledger_fini(struct ledger *ledger)
+{
+    for (size_t i = 0; ledger->noted != NULL && i < NOTED_MAX; i++)
+        free((void *)ledger->noted[i].key);
+    free(ledger->noted);
+    free(ledger->slots);
+    *ledger = (struct ledger){0};
+}
+
+/* --- Calls ------------------------------------------------------------------------------------ */
+
+struct listing {
+    void (*visit)(void *arg, const struct kho_result *record);
+    void *arg;
+    struct kho_cursor cursor;
+    bool complete;
+    struct waited_status waited;
+    struct ops_progress progress;
+};
+
+static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
+                    const struct kho_cursor *next, int done, void *arg)
+{
+    struct listing *listing = arg;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        status = results[i].status;
+        if (status == 0)
+            listing->visit(listing->arg, &results[i]);
+    }
+    if (status == 0)
+        listing->cursor = *next;
+    listing->complete = done != 0;
+    listing->progress.records += count;
+    waited_status_cb(client, status, &listing->waited);
+}
+
+/* Calls `visit` for each record of the collection. Returns 0 or an error of kho_list(). */
+static int list_all(struct connection *connection, const char *name, struct listing listing,
+                    const struct ops_observer *observer)
+{
+    int status = 0;
+    while (status == 0 && !listing.complete) {
+        status = kho_list(connection->client, name, &listing.cursor, PAGE_RECORDS, 0, 0, page_cb,
+                          &listing, NULL);
+        status = connection_await(connection, status, &listing.waited);
+        ops_progress(observer, &listing.progress);
+    }
+    ops_progress(observer, NULL);
+    return status;
+}
+
+static void written_cb(struct kho *client, const struct kho_result *results, size_t count,
+                       void *waited)
+{
+    int status = 0;
+    for (size_t i = 0; i < count && status == 0; i++)
+        status = results[i].status == KHO_ECHANGED ? 0 : results[i].status;
+    waited_status_cb(client, status, waited);
+}
+
+/* A list of items that own their keys. */
+struct items {
+    struct kho_item *items;
+    size_t count;
+};
+
+static struct kho_item *items_add(struct items *list, const void *key, size_t key_len)
+{
+    struct kho_item *item = ARRAY_PUSH(list->items, list->count);
+    *item = (struct kho_item){.key = ops_copy(key, key_len), .key_len = key_len};
+    return item;
+}
+
+static void items_fini(struct items *list)
+{
+    for (size_t i = 0; i < list->count; i++)
+        free((void *)list->items[i].key);
+    free(list->items);
+}
+
+/* Puts or deletes the items in batches. Returns 0, or the first error other than KHO_ECHANGED. */
+static int items_write(const struct items *list, struct connection *connection, const char *name,
+                       bool deletes)
+{
+    struct waited_status waited = {0};
+    int status = 0;
+    for (size_t at = 0; at < list->count && status == 0; at += BATCH_RECORDS) {
+        status = (deletes ? kho_del : kho_put)(connection->client, name, list->items + at,
+                                               kho_min(list->count - at, BATCH_RECORDS), 0,
+                                               written_cb, &waited, NULL);
+        status = connection_await(connection, status, &waited);
+    }
+    return status;
+}
+
+/* --- Loading and storing ---------------------------------------------------------------------- */
+
+const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
+                                              size_t index)
+{
+    struct kho_cluster_info info = {0};
+    kho_cluster(connection->client, &info);
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (info.collections[i].kind == KHO_COLLECTION_LEDGER &&
+            info.collections[i].dataset == dataset && index-- == 0)
+            return &info.collections[i];
+    return NULL;
+}
+
+/* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */
+static void load_entry(void *ledger, const struct kho_result *record)
+{
+    add_up_to(ledger, record->key, record->key_len, KHO_COUNTER_MAX);
+}
+
+int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                struct ops_error *error)
+{
+    const struct kho_collection_info *found;
+    connection_refresh(connection);
+    for (size_t i = 0; (found = ledger_find(connection, dataset, i)) != NULL; i++) {
+        char name[KHO_NAME_MAX + 1];
+        snprintf(name, sizeof name, "%s", found->name);
+        int status =
+            list_all(connection, name, (struct listing){.visit = load_entry, .arg = ledger}, NULL);
+        if (status != 0)
+            return ops_fail(error, status, "cannot read the ledger of erasures '%s': %s", name,
+                            ops_strerror(status));
+    }
+    return 0;
+}
+
+/* Finds the name of one of the data set's ledgers, and creates that ledger if there is none. */
+static int ledger_prepare(struct connection *connection, uint64_t dataset,
+                          char ret_name[KHO_NAME_MAX + 1])
+{
+    const struct kho_collection_info settings = {
+        .name = ret_name, .separator = -1, .kind = KHO_COLLECTION_LEDGER, .dataset = dataset};
+    const struct kho_collection_info *found;
+    struct waited_status waited = {0};
+    for (uint64_t tag = dataset; (found = ledger_find(connection, dataset, 0)) == NULL; tag++) {
+        snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT, (unsigned long long)tag);
+        int status =
+            kho_collection_create_with(connection->client, &settings, 0, waited_status_cb, &waited);
+        status = connection_await(connection, status, &waited);
+        if (status != KHO_ECOLLECTIONEXISTS)
+            return status;
+    }
+    snprintf(ret_name, KHO_NAME_MAX + 1, "%s", found->name);
+    return 0;
+}
+
+int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                 struct ops_error *error)
+{
+    struct ledger stored = {0};
+    struct items missing = {0};
+    char name[KHO_NAME_MAX + 1];
+    int status = ledger->count > 0 ? ledger_load(&stored, connection, dataset, error) : 0;
+    for (size_t i = 0; i < ledger->capacity && status == 0; i++) {
+        uint8_t key[LEDGER_ENTRY_SIZE];
+        ledger_entry_encode(&ledger->slots[i].entry, key);
+        if (slot_is_used(&ledger->slots[i]) && !ledger_implies(&stored, &ledger->slots[i].entry))
+            items_add(&missing, key, sizeof key);
+    }
+    if (missing.count > 0) {
+        status = ledger_prepare(connection, dataset, name);
+        if (status == 0)
+            status = items_write(&missing, connection, name, false);
+        if (status != 0)
+            ops_fail(error, status, "cannot write the ledger of erasures '%s': %s", name,
+                     ops_strerror(status));
+    }
+    items_fini(&missing);
+    ledger_fini(&stored);
+    return status;
+}
+
+/* --- Applying --------------------------------------------------------------------------------- */
+
+struct applying {
+    struct ledger *ledger;
+    struct items keys; /* the keys to erase, each on the condition that its record is older */
+    bool node_missing; /* some node has not accepted a rewrite */
+};
+
+static void applying_add(struct applying *applying, const void *key, size_t key_len)
+{
+    struct version below = erased_below(applying->ledger, key, key_len);
+    struct kho_item *item = items_add(&applying->keys, key, key_len);
+    item->condition = KHO_IF_NEWER;
+    item->version = (struct kho_version){below.counter, below.writer};
+}
+
+static void applying_visit(void *arg, const struct kho_result *record)
+{
+    struct applying *applying = arg;
+    if (ledger_suppresses(applying->ledger, record->key, record->key_len, record->version))
+        applying_add(applying, record->key, record->key_len);
+}
+
+static int applying_receipt(int status, const struct kho_receipt *receipt, void *arg)
+{
+    struct applying *applying = arg;
+    for (size_t i = 0; receipt != NULL && i < receipt->node_count; i++)
+        applying->node_missing |= receipt->nodes[i].wait > KHO_WAIT_REWRITE &&
+                                  receipt->nodes[i].wait != KHO_WAIT_LOST_DIRECTORY;
+    return status;
+}
+
+/* Erases the collected keys, or only asks for the rewrite if there are none. */
+static int applying_erase(struct applying *applying, struct connection *connection,
+                          const char *name)
+{
+    const struct items *keys = &applying->keys;
+    struct kho_erasure erasure = {.collection = name};
+    int status = 0;
+    if (keys->count == 0) {
+        erasure.flags = KHO_ERASE_NO_KEYS;
+        status = receipt_call_erase_parts(connection, erasure, applying_receipt, applying);
+    }
+    for (size_t at = 0; at < keys->count && status == 0; at += BATCH_RECORDS) {
+        erasure.items = keys->items + at;
+        erasure.count = kho_min(keys->count - at, BATCH_RECORDS);
+        status = receipt_call_erase_parts(connection, erasure, applying_receipt, applying);
+    }
+    /* The nodes of an insecure cluster cannot erase, so the records are only deleted. */
+    return status == KHO_EUNSIGNED ? items_write(keys, connection, name, true) : status;
+}
+
+/* Moves all entries that have not reached `state` to it. */
+static void slots_advance(struct ledger *ledger, enum slot_state state)
+{
+    for (size_t i = 0; i < ledger->capacity; i++)
+        if (ledger->slots[i].state < state)
+            ledger->slots[i].state = state;
+}
+
+void ledger_mark_applied(struct ledger *ledger)
+{
+    slots_advance(ledger, SLOT_APPLIED);
+}
+
+/* Erases the collected keys and frees them. With `list`, it first adds the keys of all suppressed
+ * records. With `rewrite`, the nodes rewrite their files even if there is no key. */
+static int applying_run(struct applying *applying, struct connection *connection, const char *name,
+                        bool list, bool rewrite, const struct ops_observer *observer,
+                        uint64_t *erased, struct ops_error *error)
+{
+    struct listing listing = {.visit = applying_visit, .arg = applying, .progress.what = "ledger"};
+    int status = list ? list_all(connection, name, listing, observer) : 0;
+    if (status == 0 && (rewrite || applying->keys.count > 0))
+        status = applying_erase(applying, connection, name);
+    if (status == 0 && erased != NULL)
+        *erased += applying->keys.count;
+    items_fini(&applying->keys);
+    if (status != 0)
+        return ops_fail(error, status, "cannot apply the ledger of erasures to '%s': %s", name,
+                        ops_strerror(status));
+    slots_advance(applying->ledger, applying->node_missing ? SLOT_DELETED : SLOT_APPLIED);
+    return 0;
+}
+
+int ledger_apply(struct ledger *ledger, struct connection *connection, const char *name,
+                 const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
+{
+    struct applying applying = {.ledger = ledger};
+    int status = applying_run(&applying, connection, name, ledger->count > 0, false, observer,
+                              erased, error);
+    if (status == 0 && applying.node_missing)
+        ops_warn(observer,
+                 "warning: erased records of '%s' are deleted, but a node that is away or behind "
+                 "keeps their values on its disk until the rewrite of a later erasure",
+                 name);
+    return status;
+}
+
+int ledger_enforce(struct connection *connection, uint64_t dataset, const char *name,
+                   const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
+{
+    struct ledger ledger = {0};
+    int status = ledger_load(&ledger, connection, dataset, error);
+    if (status == 0)
+        status = ledger_apply(&ledger, connection, name, observer, erased, error);
+    ledger_fini(&ledger);
+    return status;
+}
+
+void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len)
+{
+    if (ledger->noted == NULL)
+        ledger->noted = abort_if_null(calloc(NOTED_MAX, sizeof *ledger->noted));
+    struct kho_item *item = &ledger->noted[ledger->noted_count++ % NOTED_MAX];
+    free((void *)item->key);
+    *item = (struct kho_item){.key = ops_copy(key, key_len), .key_len = key_len};
+}
+
+/* Returns true if some entry is below `state`. With `keys_only`, those of groups do not count. */
+static bool some_slot_below(const struct ledger *ledger, enum slot_state state, bool keys_only)
+{
+    for (size_t i = 0; i < ledger->capacity; i++)
+        if (slot_is_used(&ledger->slots[i]) && ledger->slots[i].state < state &&
+            (!keys_only || ledger->slots[i].entry.separator == KHO_NO_SEPARATOR))
+            return true;
+    return false;
+}
+
+int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
+                     const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
+{
+    struct applying applying = {.ledger = ledger};
+    if (!some_slot_below(ledger, SLOT_APPLIED, false))
+        return 0;
+    for (size_t i = 0; i < kho_min(ledger->noted_count, NOTED_MAX); i++) {
+        const struct kho_item *noted = &ledger->noted[i];
+        struct ledger_slot *slot =
+            slot_of_key(ledger, KHO_NO_SEPARATOR, noted->key, noted->key_len);
+        if (!slot_is_used(slot) || slot->state == SLOT_APPLIED)
+            continue;
+        slot->state = SLOT_DELETED;
+        applying_add(&applying, noted->key, noted->key_len);
+    }
+    /* The erasure of a group also has an entry for each key that it has deleted. */
+    bool list = some_slot_below(ledger, SLOT_DELETED, true);
+    return applying_run(&applying, connection, name, list, true, observer, erased, error);
+}

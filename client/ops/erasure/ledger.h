@@ -1,0 +1,79 @@
+/* ledger.h: reads, stores and applies the ledgers of a data set's erasures (R14).
+ *
+ * A `struct ledger` is the union of any number of ledgers, in memory. It *suppresses* the values
+ * that are older than an erasure of their key or group. Whoever makes old contents live fills it
+ * from all ledgers within reach, and then leaves out or erases what it suppresses.
+ *
+ * The functions with a connection block. They return 0, or a negative status with `error` filled
+ * in, and are safe to repeat. They also work in an insecure cluster. */
+#ifndef KHO_CLIENT_OPS_ERASURE_LEDGER_H
+#define KHO_CLIENT_OPS_ERASURE_LEDGER_H
+
+#include "client/ops/cluster/connection.h"
+
+/* A zeroed struct is empty. */
+struct ledger {
+    size_t count;   /* the number of distinct keys and groups */
+    size_t refused; /* records that ledger_add() has ignored; the caller should warn of them */
+
+    /* Private state. */
+    struct ledger_slot *slots; /* a hash table with `capacity` slots */
+    size_t capacity;
+    bool separators[256];   /* true for each byte that is the separator of some group's entry */
+    struct kho_item *noted; /* a ring of the latest keys from ledger_note_deletion(), or NULL */
+    size_t noted_count;
+};
+
+/* Frees the ledger's memory, and leaves it empty. */
+void ledger_fini(struct ledger *ledger);
+
+/* Adds the entry in the key of a ledger collection's record, which may come from a backup. Returns
+ * true if the union has changed. A key that is no entry, or whose version is in the future, is only
+ * counted in `refused`. Such an entry could suppress a record that is yet to be written. */
+bool ledger_add(struct ledger *ledger, const void *key, size_t key_len);
+/* Returns true if the value with this key and version is erased. The version zero matches every
+ * erasure of the key. Never ask this about the records of a hold. */
+bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
+                       struct kho_version version);
+
+/* Returns the data set's ledger collection with this index (from 0) in the client's map, or NULL.
+ * It is valid as long as a result of kho_cluster(). */
+const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
+                                              size_t index);
+/* Adds the entries of all ledgers of the data set in the newest map. There may be none. It needs
+ * the right `list` on the data set's collection. */
+int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                struct ops_error *error);
+/* Writes the entries that the data set's ledgers lack, and creates a ledger if one is needed. It
+ * erases nothing. It needs an admin. */
+int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                 struct ops_error *error);
+
+/* Erases the records of the ordinary collection `name` that the ledger suppresses: it deletes them
+ * with KHO_IF_NEWER, and makes the nodes rewrite their files. The same records are erased in the
+ * data set's trash, but never in another live collection. It lists all keys of the collection,
+ * unless the ledger is empty. It adds the number of erased records to *erased, and reports progress
+ * to the observer; both may be NULL. It needs an admin. */
+int ledger_apply(struct ledger *ledger, struct connection *connection, const char *name,
+                 const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
+/* Applies the ledgers of the data set `dataset`, in the same cluster, to the collection `name`. */
+int ledger_enforce(struct connection *connection, uint64_t dataset, const char *name,
+                   const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
+
+/* --- For a copy that follows its source --------------------------------------------------------
+ */
+
+/* Remembers the key of a deletion that was copied. The latest 16,384 keys are kept. */
+void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len);
+/* Declares that the present entries have been applied, for example by an earlier process. */
+void ledger_mark_applied(struct ledger *ledger);
+/* Works like ledger_apply(), for the entries that have not been applied yet. It also erases the
+ * values that copied deletions have already hidden. Call it after a round of the source's feed that
+ * began after the entries were added. The noted deletions then normally supply all keys, so that no
+ * listing is needed. It contacts no node if there is no new entry. If a node has not accepted the
+ * rewrite, the entries stay new, and the next call asks again. */
+int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
+                     const struct ops_observer *observer, uint64_t *erased,
+                     struct ops_error *error);
+
+#endif
