@@ -61,6 +61,9 @@ static void client_apply_options(struct client *client, const struct client_opti
     client->trust_due_ns = CLIENT_NEVER;
     if (options->purpose != NULL)
         memcpy(client->purpose, options->purpose, strnlen(options->purpose, KHO_PURPOSE_MAX));
+    if (options->actor != NULL)
+        memcpy(client->default_actor, options->actor, strnlen(options->actor, KHO_ACTOR_MAX));
+    client_set_actor(client, NULL);
     client->entropy.fill = options->entropy;
     client->has_etcd = options->etcd != NULL;
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
@@ -77,6 +80,7 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
         return -ENOMEM;
     client->hooks = &client_hooks;
     client->writes_due_ns = CLIENT_NEVER;
+    client->claim.call = (uint32_t)XXH3_64bits(&seed, sizeof seed);
     client_apply_options(client, options);
     kho_random_init(&client->random, seed);
     client->change_serial = kho_random_next(&client->random) << 32;
@@ -317,6 +321,15 @@ uint64_t client_deadline(const struct client *client)
         at = kho_min(at, session_deadline(client, session));
     }
     return at;
+}
+
+int client_set_actor(struct client *client, const char *actor)
+{
+    const char *text = actor != NULL ? actor : client->default_actor;
+    bool valid = claim_actor_valid(text);
+    client->claim.actor_len = valid ? (uint8_t)strlen(text) : 0;
+    memcpy(client->claim.actor, text, client->claim.actor_len);
+    return valid ? 0 : -EINVAL;
 }
 
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now)

@@ -89,6 +89,8 @@ struct client_op *client_next_op(struct client *client);
  * with the latest error from fetching the map, or else with KHO_EDEADLINE. */
 int client_opened(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                   kho_call_id *ret_call);
+/* Implements kho_set_actor(). */
+int client_set_actor(struct client *client, const char *actor);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
 /* Requests a single CLIENT_CAPACITY result. It is delivered once at most half of
  * `inflight_bytes_max` is in flight, and the smallest call that was refused for lack of capacity

@@ -33,6 +33,11 @@ KHO_API void kho_blocking_close(struct kho_blocking *client);
  * to add to kho_strerror. It is valid until the thread's next blocking call. */
 KHO_API const char *kho_blocking_detail(void);
 
+/* Names the actor (kho_set_actor) of the calling thread's later calls, on all blocking clients. A
+ * scan or a feed keeps the actor of its first page. A thread that serves many officials sets the
+ * actor for each request. Returns 0, or -EINVAL, after which the thread's calls name no actor. */
+KHO_API int kho_blocking_set_actor(const char *actor);
+
 /* These work like kho_put, kho_del, kho_append, kho_get and kho_stat with one item, and return the
  * record's own status. So a get of an absent key returns KHO_ENOTFOUND, and a write that is in
  * doubt returns KHO_EINDOUBT. The result is ret->records[0]. It exists if ret->count is 1, which is

@@ -189,6 +189,18 @@ KHO_API void kho_close(struct kho *client, kho_done_cb closed, void *arg);
  * ended has no effect. */
 KHO_API void kho_cancel(struct kho *client, kho_call_id call);
 
+/* Names the *actor* of the calls that are submitted from now on: the official for whom the service
+ * acts, and the case. The audit log of a secured cluster records it as the service's claim, and
+ * nothing verifies it. Each call keeps the actor that it began with, and a scan or a feed the one
+ * that it was opened with. A client that serves many officials sets the actor before each call.
+ *
+ * `actor` is copied. It has at most KHO_ACTOR_MAX bytes of UTF-8, without control characters. The
+ * empty text names no actor, and NULL selects the option actor again.
+ *
+ * Returns 0, KHO_ECLOSED or -EINVAL. After -EINVAL, calls name no actor, so that they are not
+ * attributed to the previous one. */
+KHO_API int kho_set_actor(struct kho *client, const char *actor);
+
 /* --- Records ---------------------------------------------------------------------------------- */
 
 /* kho_put stores records, and kho_del deletes them. Deleting an absent key succeeds, and writes a

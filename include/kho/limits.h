@@ -9,5 +9,7 @@
 #define KHO_VALUE_MAX (16u << 20)
 /* The most records in one call. A larger batch causes -EINVAL. */
 #define KHO_BATCH_MAX 65536u
+/* The most bytes in an actor (kho_set_actor). A longer one causes -EINVAL. */
+#define KHO_ACTOR_MAX 128u
 
 #endif

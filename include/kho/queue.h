@@ -106,7 +106,9 @@ struct kho_request {
     uint64_t quota_bytes;
     int unaudited;
     int compression;
-    uint64_t reserved; /* must be zero */
+    /* The actor of this request, as for kho_set_actor; NULL selects the option actor. A scan or a
+     * feed keeps the actor of its first request. */
+    const char *actor;
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

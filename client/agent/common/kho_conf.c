@@ -24,6 +24,7 @@ const struct option_spec args_globals[] = {
     {"certs", "DIR",
      "Directory with cert.pem, key.pem and ca.pem (default: KHO_CERTS or kho.conf)."},
     {"purpose", "NAME", "Use only the grants with this purpose (default: all grants)."},
+    {"actor", "TEXT", "The official and the case, for the audit log (default: KHO_ACTOR)."},
     {"deadline", "TIME", "Time limit of one operation (default: 10s)."},
     {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD or kho.conf)."},
     {"etcd-user", "NAME", "User name for etcd."},
@@ -179,7 +180,8 @@ static bool apply(struct args *args, const struct settings *settings)
                                          (args_flag(args, "dir") || access(LOCAL_DIR, F_OK) == 0));
     if (!args_add_default(args, "etcd", is_local ? NULL : args_environment("KHO_ETCD"),
                           "KHO_ETCD") ||
-        !args_add_default(args, "certs", args_environment("KHO_CERTS"), "KHO_CERTS"))
+        !args_add_default(args, "certs", args_environment("KHO_CERTS"), "KHO_CERTS") ||
+        !args_add_default(args, "actor", args_environment("KHO_ACTOR"), "KHO_ACTOR"))
         return false;
     for (size_t i = 0; i < settings->values.default_count; i++) {
         const struct args_default *setting = &settings->values.defaults[i];

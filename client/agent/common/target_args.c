@@ -145,6 +145,7 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
         .local_dir = local_dir,
         .certs = args_text(args, "certs"),
         .purpose = args_text(args, "purpose"),
+        .actor = args_text(args, "actor"),
         .etcd = {.user = args_text(args, "etcd-user"),
                  .ca = args_text(args, "etcd-ca"),
                  .cert = args_text(args, "etcd-cert"),
@@ -160,6 +161,8 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
     int rc = check_option(args, "certs", error);
     if (rc == 0)
         rc = check_option(args, "purpose", error);
+    if (rc == 0)
+        rc = check_option(args, "actor", error);
     if (rc == 0)
         rc = find_etcd(args, ret_target, error);
     return rc != 0 ? rc : read_etcd_password(args, ret_target, error);

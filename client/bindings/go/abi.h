@@ -187,7 +187,7 @@ struct abi_request {
     uint64_t quota_bytes;
     int unaudited;
     int compression;
-    uint64_t reserved;
+    const char *actor;
 };
 
 struct abi_completion {

@@ -32,8 +32,8 @@ that cluster instead of the one that the files name.
 
 # ENVIRONMENT
 
-*KHO_CLUSTER*, *KHO_CERTS*, *KHO_ETCD*
-	Override the settings *cluster*, *certs* and *etcd*.
+*KHO_CLUSTER*, *KHO_CERTS*, *KHO_ETCD*, *KHO_ACTOR*
+	Override the settings *cluster*, *certs*, *etcd* and *actor*.
 
 *KHO_CONFIG*
 	The only file to read. _/dev/null_ turns the files off.

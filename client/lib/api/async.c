@@ -418,6 +418,11 @@ void kho_cancel(struct kho *client, kho_call_id call)
     net_request_step(&client->net);
 }
 
+int kho_set_actor(struct kho *client, const char *actor)
+{
+    return async_usable(client) ? client_set_actor(client->core, actor) : KHO_ECLOSED;
+}
+
 /* --- Records --------------------------------------------------------------------------------- */
 
 int async_records(struct kho *client, enum client_verb verb, const char *collection,

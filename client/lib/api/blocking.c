@@ -12,6 +12,7 @@
 
 #include "client/lib/admin/collection.h"
 #include "client/lib/api/queue_internal.h"
+#include "client/lib/base/claim.h"
 #include "client/lib/feed/cursor.h"
 #include "client/lib/io/os.h"
 
@@ -26,6 +27,8 @@ struct kho_blocking_scan {
 
 static atomic_uint_fast64_t scans_opened;
 static _Thread_local char thread_detail[1024];
+static _Thread_local char thread_actor_text[KHO_ACTOR_MAX + 1];
+static _Thread_local const char *thread_actor; /* `thread_actor_text`, or NULL */
 
 static struct kho_queue *queue_of(struct kho_blocking *client)
 {
@@ -42,6 +45,15 @@ static void detail_set(const char *detail)
 const char *kho_blocking_detail(void)
 {
     return thread_detail;
+}
+
+int kho_blocking_set_actor(const char *actor)
+{
+    bool valid = claim_actor_valid(actor);
+    snprintf(thread_actor_text, sizeof thread_actor_text, "%s",
+             actor != NULL && valid ? actor : "");
+    thread_actor = actor != NULL ? thread_actor_text : NULL;
+    return valid ? 0 : -EINVAL;
 }
 
 /* Returns the detail of the completion, or of its first record that has one. */
@@ -69,6 +81,7 @@ static int call(struct kho_blocking *client, struct kho_request request, bool si
     struct kho_completion completion;
     request.tag = (uintptr_t)&completion; /* unique among the calls in flight */
     request.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE;
+    request.actor = thread_actor;
     int status = kho_queue_submit(queue_of(client), &request);
     if (status == 0)
         status = kho_queue_wait(queue_of(client), request.tag, -1, &completion);

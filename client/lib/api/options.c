@@ -13,6 +13,7 @@
 #include <internal/base/base.h>
 #include <internal/base/units.h>
 
+#include "client/lib/base/claim.h"
 #include "client/lib/io/certs.h"
 
 enum { MESSAGE_SIZE = 600, ZONE_MAX = 32, QUOTED_MAX = 80 };
@@ -62,6 +63,13 @@ static const char *parse_purpose(struct setting *s)
 {
     if (!kho_purpose_valid(s->text))
         return "a purpose has 1 to 48 printable ASCII characters, and no spaces";
+    return parse_text(s);
+}
+
+static const char *parse_actor(struct setting *s)
+{
+    if (!claim_actor_valid(s->text))
+        return "an actor has at most 128 bytes of UTF-8, and no control characters";
     return parse_text(s);
 }
 
@@ -135,6 +143,7 @@ static const struct option {
     OPTION(cluster_id, parse_id),
     {"certs", NULL, 0, 0},
     OPTION(purpose, parse_purpose),
+    OPTION(actor, parse_actor),
     OPTION(deadline_ms, parse_ms),
     OPTION(unavailable_after_ms, parse_ms),
     OPTION(hedge_ms, parse_ms_or_off),

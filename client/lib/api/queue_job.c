@@ -9,6 +9,7 @@
 
 #include <internal/proto/key.h>
 
+#include "client/lib/base/claim.h"
 #include "client/lib/io/os.h"
 #include "client/lib/kv/kv_call.h"
 
@@ -97,7 +98,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_LIST_GROUP ||
-        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || request->reserved != 0)
+        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 || !claim_actor_valid(request->actor))
         return -EINVAL;
     if (has_items(request)) {
         uint64_t bytes;
@@ -154,6 +155,8 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
                      const struct kho_request *request)
 {
     job->request = *request;
+    if (request->actor != NULL)
+        job->request.actor = memcpy(job->actor, request->actor, strlen(request->actor) + 1);
     if (!has_collection(request))
         return 0;
     size_t name_size = strlen(request->collection) + 1;

@@ -43,6 +43,7 @@ struct job {
     uint64_t deadline_ns;
     struct kho_request request; /* a copy of the caller's request; its data is in `input` */
     void *input;
+    char actor[KHO_ACTOR_MAX + 1]; /* request.actor points here, unless it is NULL */
     kho_call_id call;
     struct kho_completion completion;
     /* `input` points here if the request fits. That saves an allocation, which would be slow to

@@ -290,6 +290,7 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
         return KHO_EDEADLINE;
     uint32_t left_ms = (uint32_t)((job->deadline_ns - now.mono_ns + MS_NS - 1) / MS_NS);
     unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
+    kho_set_actor(client, request->actor); /* job_check() has found it valid */
     switch (request->operation) {
     case KHO_OP_LIST:
         return kho_list(client, request->collection, &request->cursor, request->count, list_flags,

@@ -23,6 +23,7 @@
 
 #include "client/lib/base/call.h"
 #include "client/lib/base/call_pool.h"
+#include "client/lib/base/claim.h"
 #include "client/lib/base/etcd_op.h"
 #include "client/lib/base/observations.h"
 #include "client/lib/base/op.h"
@@ -156,6 +157,8 @@ struct client {
     uint32_t crypto_serial;      /* counts the replacements of `crypto` */
     uint64_t trust_due_ns;       /* when trust_step() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
+    char default_actor[KHO_ACTOR_MAX + 1];
+    struct claim claim;      /* the actor of the next call, and the id of the latest one */
     char *seed_list;         /* a copy of options.cluster */
     struct endpoint **seeds; /* NULL unless the seeds are being queried */
     uint64_t seeds_until_ns; /* after the first map, slower seeds may respond until this time */
@@ -274,6 +277,15 @@ static inline struct kho_id client_random_id(struct client *client)
         client->entropy.left = KHO_COUNT_OF(client->entropy.ids);
     }
     return client->entropy.ids[--client->entropy.left];
+}
+
+/* Makes the claim of a new call. Only a secured cluster has an audit log, so a client without a
+ * certificate makes none. */
+static inline void client_claim(struct client *client, struct claim *ret_claim)
+{
+    if (++client->claim.call == 0)
+        client->claim.call = 1;
+    *ret_claim = client->crypto != NULL ? client->claim : (struct claim){0};
 }
 
 static inline bool client_has_map(const struct client *client)

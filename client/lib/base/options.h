@@ -31,7 +31,7 @@ struct client_options {
     const struct certs *certs; /* for the driver; NULL if the client has no certificate */
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */
     const struct crypto *crypto;
-    const char *purpose;
+    const char *purpose, *actor;
     const char *etcd;
     const char *etcd_user, *etcd_password;
     const char *etcd_ca, *etcd_cert, *etcd_key;

@@ -5,37 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-size_t utf8_length(const uint8_t *at, const uint8_t *end)
-{
-    uint8_t c = *at;
-    if (c < 0x80)
-        return c >= 0x20 && c != 0x7F;
-    size_t len = c >= 0xF0 && c <= 0xF4  ? 4
-                 : c >= 0xE0 && c < 0xF0 ? 3
-                 : c >= 0xC2 && c < 0xE0 ? 2
-                                         : 0;
-    if (len == 0 || (size_t)(end - at) < len)
-        return 0;
-    uint32_t code = c & (0x7Fu >> len);
-    for (size_t i = 1; i < len; i++) {
-        if ((at[i] & 0xC0) != 0x80)
-            return 0;
-        code = code << 6 | (at[i] & 0x3Fu);
-    }
-    static const uint32_t min_code_point[5] = {0, 0, 0x80, 0x800, 0x10000};
-    bool surrogate = code >= 0xD800 && code < 0xE000;
-    bool control = code < 0xA0 || code == 0x2028 || code == 0x2029;
-    return code < min_code_point[len] || code > 0x10FFFF || surrogate || control ? 0 : len;
-}
-
-static bool is_text(const uint8_t *at, const uint8_t *end)
-{
-    for (size_t part; at < end; at += part)
-        if ((part = utf8_length(at, end)) == 0)
-            return false;
-    return true;
-}
-
 /* Returns true for bytes that need neither an escape in a binary key nor quotes in a shell. */
 static bool is_unreserved_byte(uint8_t c)
 {
@@ -48,7 +17,7 @@ const char *bytes_escape(const void *bytes, size_t len, struct key_text *text)
     static const char digits[] = "0123456789ABCDEF";
     const uint8_t *at = bytes, *end = at + len;
     char *to = text->text, *to_end = text->text + sizeof text->text - 3;
-    bool printable = is_text(at, end);
+    bool printable = utf8_is_text(at, end);
     for (; at < end && to < to_end; at++) {
         if (printable ? *at != '%' : is_unreserved_byte(*at) && !(at == bytes && *at == '-')) {
             *to++ = (char)*at;
@@ -98,7 +67,7 @@ bool uuid_parse(const char *text, uint8_t *ret_bytes)
 
 static bool prints_as_uuid(const uint8_t *key, size_t len)
 {
-    return len == UUID_SIZE && !is_text(key, key + len);
+    return len == UUID_SIZE && !utf8_is_text(key, key + len);
 }
 
 /* Escapes the first hyphen of a text that looks like a UUID. Returns true if it did. */

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <internal/base/utf8.h>
 #include <kho/limits.h>
 
 /* A buffer for the printable form of a key or of other bytes. */
@@ -36,8 +37,5 @@ int key_unescape(const char *text, uint8_t *to, size_t max);
 void hex_encode(const uint8_t *bytes, size_t len, char *to);
 /* Returns false unless the text is exactly 2 * len hex digits. */
 bool hex_decode(const char *text, uint8_t *to, size_t len);
-
-/* Returns the length of the UTF-8 sequence at `at`, or 0 if it is invalid or not printable. */
-size_t utf8_length(const uint8_t *at, const uint8_t *end);
 
 #endif

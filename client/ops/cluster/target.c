@@ -47,6 +47,8 @@ int target_options(const struct target *target, struct kho_options **ret_options
     const char *owner = rc != 0 && target->certs == NULL ? "the local cluster's admin: " : "";
     if (rc == 0)
         rc = kho_options_set(options, "purpose", target->purpose);
+    if (rc == 0)
+        rc = kho_options_set(options, "actor", target->actor);
     if (rc != 0) {
         ops_fail(error, rc, "%s%s", owner, kho_options_error(options));
         kho_options_destroy(options);

@@ -18,7 +18,7 @@ struct target {
     /* The directory of a local cluster. Only nodes of that cluster are then accepted, and it
      * supplies the defaults for `certs` and the etcd endpoints. */
     const char *local_dir;
-    const char *certs, *purpose;
+    const char *certs, *purpose, *actor;
     struct target_etcd {
         const char *endpoints, *user, *password, *ca, *cert, *key;
     } etcd;

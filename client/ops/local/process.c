@@ -403,6 +403,7 @@ int local_start(const struct local *local, const struct local_node *const *nodes
     unsetenv("NOTIFY_SOCKET");
     unsetenv("JOURNAL_STREAM");
     unsetenv("KHO_CERTS"); /* the caller's certificate may belong to another cluster */
+    unsetenv("KHO_ACTOR");
     int rc = uv_loop_init(&loop);
     if (rc < 0)
         return ops_fail(error, rc, "cannot start the nodes: %s", kho_strerror(rc));

@@ -34,6 +34,7 @@ os.environ["KHO_CONFIG"] = os.devnull
 os.environ.pop("KHO_CLUSTER", None)
 os.environ.pop("KHO_ETCD", None)
 os.environ.pop("KHO_CERTS", None)
+os.environ.pop("KHO_ACTOR", None)
 
 sandboxes = []  # those that are open, with the innermost last
 

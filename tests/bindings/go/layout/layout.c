@@ -171,7 +171,7 @@ MEMBER(request, keep_deletes_s);
 MEMBER(request, quota_bytes);
 MEMBER(request, unaudited);
 MEMBER(request, compression);
-MEMBER(request, reserved);
+MEMBER(request, actor);
 
 SIZE(completion);
 MEMBER(completion, tag);

@@ -59,9 +59,9 @@ static void reserved_members_must_be_zero(void **state)
     struct kho_request request = {
         .tag = 1, .operation = KHO_OP_GET, .collection = "c", .items = items, .count = 2};
     (void)state;
-    request.reserved = UINT32_C(1) << 31;
+    request.actor = "two\nlines";
     assert_int_equal(kho_queue_submit(queue, &request), -EINVAL);
-    request.reserved = 0;
+    request.actor = NULL;
     for (size_t i = 0; i < KHO_COUNT_OF(items[1].reserved); i++) {
         items[1].reserved[i] = 1;
         assert_int_equal(kho_queue_submit(queue, &request), -EINVAL);
