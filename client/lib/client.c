@@ -55,6 +55,8 @@ static void client_apply_options(struct client *client, const struct client_opti
     client->retained_bytes_max =
         options->retained_bytes_max != 0 ? options->retained_bytes_max : CLIENT_BYTES_MAX;
     client->linger_ms = options->linger_ms;
+    client->bulk.rate = options->bulk_rate;
+    client->bulk.stall_ns = client->default_deadline_ms * CLIENT_MS_NS;
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));
     client->crypto = options->crypto;
@@ -316,6 +318,8 @@ uint64_t client_deadline(const struct client *client)
     uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
     at = kho_min(at, kho_min(client->trust_due_ns, client->writes_due_ns));
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
+    if (client->bulk.paused)
+        at = kho_min(at, client->bulk.resume_ns);
     QUEUE_FOREACH (link, &client->sessions) {
         const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
         at = kho_min(at, session_deadline(client, session));

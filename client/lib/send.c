@@ -378,7 +378,7 @@ static void session_flush(struct client *client, struct session *session, struct
     bool draining = session->renewal == SESSION_RENEWAL_DRAINING;
     bool accepts_key_ops =
         !session->incarnation_mismatch && session->paused_until_ns == 0 && !draining;
-    while (session->sends_in_flight < SESSION_SENDS_MAX) {
+    while (session->sends_in_flight < SESSION_SENDS_MAX && !client->bulk.paused) {
         bool has_replica_ops = accepts_key_ops && send_has_replica_ops(session);
         bool key_ops = has_replica_ops || (accepts_key_ops && !queue_empty(&session->large_writes));
         if (!key_ops && !session->streaming && (draining || queue_empty(&session->pending)))
@@ -408,6 +408,7 @@ static void session_flush(struct client *client, struct session *session, struct
                 session_break(client, session, status, now);
             return;
         }
+        bulk_charge(&client->bulk, block->len, now);
         send_emit(client, session, block);
         if (send_has_compression_batch(client, block))
             /* Let this batch go out before the next is compressed. The completion of the send
@@ -418,6 +419,7 @@ static void session_flush(struct client *client, struct session *session, struct
 
 void sessions_flush(struct client *client, struct kho_now now)
 {
+    client->bulk.paused = now.mono_ns < client->bulk.resume_ns;
     client->writes_due |= now.mono_ns >= client->writes_due_ns;
     if (client->writes_due)
         client->writes_due_ns = CLIENT_NEVER;

@@ -43,6 +43,12 @@
  * linger_ms (1 to 86,400,000)
  *     A closing client stops sending retained writes to lagging replicas after this long. By
  *     default, it sends each until its deadline, so a node that is down delays the close.
+ * bulk_rate (a size of at least 64K, or "unlimited")
+ *     For programs that copy much data, and must finish over a slow link. The client sends and
+ *     receives this many bytes per second on average, to and from all replicas together. A call
+ *     that reads or writes records then outlasts its deadline, by up to an hour, until the client
+ *     has transferred no data for deadline_ms. By default, there is no limit, and deadlines are
+ *     fixed.
  * compress_min (a size up to 16M, or "off"; default 8000)
  *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
  *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers

@@ -407,6 +407,10 @@ void auditing_job_end(struct request *request)
     if (auditing->job != request)
         return;
     auditing->job = NULL;
+    /* A feed that finds no change learns no more than a digest shows. Idle feeds poll many times
+     * per second, and would fill the log. */
+    if (request->type == WIRE_CHANGES && request->page_entries == 0)
+        return;
     struct audit_key first = auditing->job_from, last = cursor_of(request);
     if (first.partition == last.partition &&
         key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)

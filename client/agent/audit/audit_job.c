@@ -138,6 +138,7 @@ const struct option_spec audit_options[] = {
     {"skip-after", "TIME",
      "Skip a block that a node cannot read for this long (default 10m); --once skips only with "
      "0s."},
+    BULK_RATE_OPTION,
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };

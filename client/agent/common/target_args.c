@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <internal/base/address.h>
+#include <internal/base/units.h>
 #include <internal/program/args.h>
 #include <internal/program/logger.h>
 #include <internal/security/credentials.h>
@@ -137,6 +138,25 @@ static void event_cb(struct kho *client, const struct kho_event *event, void *ar
                      "%s", event->message);
 }
 
+const char bulk_rate_help[] =
+    "Bytes per second on the network, for all replicas together (default: unlimited).";
+
+static int find_bulk_rate(const struct args *args, struct target *target, struct ops_error *error)
+{
+    const char *similar;
+    const struct option_spec *spec = args_spec_find(args, "max-rate", &similar);
+    if (spec == NULL)
+        return 0;
+    const char *rate = spec->help == bulk_rate_help ? args_text(args, "max-rate") : NULL;
+    uint64_t bytes;
+    target->bulk_rate = rate != NULL ? rate : "unlimited";
+    if (strcmp(target->bulk_rate, "unlimited") == 0 ||
+        (units_parse_size(rate, &bytes) && bytes >= 64 << 10))
+        return 0;
+    return ops_fail(error, OPS_EUSAGE, "%s takes a size of at least 64K, or 'unlimited', not '%s'",
+                    args_source(args, "max-rate"), rate);
+}
+
 int target_from_args_at(const struct args *args, const char *seeds, const char *local_dir,
                         struct target *ret_target, struct ops_error *error)
 {
@@ -163,6 +183,8 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
         rc = check_option(args, "purpose", error);
     if (rc == 0)
         rc = check_option(args, "actor", error);
+    if (rc == 0)
+        rc = find_bulk_rate(args, ret_target, error);
     if (rc == 0)
         rc = find_etcd(args, ret_target, error);
     return rc != 0 ? rc : read_etcd_password(args, ret_target, error);

@@ -7,6 +7,14 @@
 
 struct args;
 
+/* A command that has an option --max-rate is a bulk job: it does not time out while data is moving.
+ * This is that option for the commands that have no throttle of their own. */
+extern const char bulk_rate_help[];
+#define BULK_RATE_OPTION                                                                           \
+    {                                                                                              \
+        "max-rate", "SIZE", bulk_rate_help                                                         \
+    }
+
 /* Fills in the target from the option "cluster", or else from the local cluster, and checks it. The
  * target borrows strings from `args`, and the caller calls target_fini() if this succeeds. Every
  * failure is an error in the options, even if its status is that of an unreadable file. */

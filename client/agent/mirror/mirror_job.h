@@ -9,7 +9,7 @@
     {"to", "ADDRESSES", "Seed nodes of the target cluster, as HOST:PORT,..."},                     \
         {"to-certs", "DIR", "Certificate directory for the target (default: that of --certs)."},   \
         {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},     \
-        JOB_OPTIONS
+        BULK_RATE_OPTION, JOB_OPTIONS
 
 /* The mirror job. Its job.state is the struct ops_observer that receives the progress. */
 extern const struct job_type mirror_job;

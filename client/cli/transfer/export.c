@@ -94,6 +94,7 @@ static const struct option_spec export_options[] = {
     {"no-header", NULL, "CSV: write no header row. Import the file with --no-header."},
     {"ordered", NULL,
      "Write the records in the order of their key hashes, which is repeatable but slower."},
+    BULK_RATE_OPTION,
     {"memory", "SIZE",
      "Memory limit (default: 512M). The export slows down if this is less than 30 bytes times the "
      "number of records in one shard of a node."},

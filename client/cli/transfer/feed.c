@@ -253,6 +253,7 @@ static const struct option_spec feed_options[] = {
     {"cursor", "FILE", "Resume from the cursor in FILE if it exists, and keep it up to date."},
     {"from", "start|now", "Without a stored cursor: begin with all records (default), or now."},
     {"follow", NULL, "Keep printing changes until interrupted."},
+    BULK_RATE_OPTION,
     {"part", "K/N", "Print only part K of N, so that N consumers can share the work."},
     {NULL, NULL, NULL},
 };

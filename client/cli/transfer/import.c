@@ -293,6 +293,7 @@ static const struct option_spec import_options_table[] = {
     {"create", NULL, "Create the collection if it does not exist."},
     {"no-expiry", NULL, "Drop the expiry times that a file of the format records has."},
     {"rate", "N", "Import at most N records per second."},
+    BULK_RATE_OPTION,
     {"batch", "N", "Records per call (default: 1000)."},
     {"all", NULL, "Store every record without checking whether the cluster already has it."},
     {"erased", "DIR", "Leave out the keys that the receipts in DIR have erased."},

@@ -117,6 +117,15 @@ static const char *parse_size(struct setting *s)
     return NULL;
 }
 
+static const char *parse_rate(struct setting *s)
+{
+    uint64_t rate = UINT64_MAX;
+    if (strcmp(s->text, "unlimited") != 0 && (!units_parse_size(s->text, &rate) || rate < 64 << 10))
+        return "write the bytes per second, such as 2M and at least 64K, or 'unlimited'";
+    *(uint64_t *)s->member = rate;
+    return NULL;
+}
+
 static const char *parse_value_size_or_off(struct setting *s)
 {
     uint64_t bytes;
@@ -150,6 +159,7 @@ static const struct option {
     OPTION(inflight_bytes_max, parse_size),
     OPTION(retained_bytes_max, parse_size),
     OPTION(linger_ms, parse_ms),
+    OPTION(bulk_rate, parse_rate),
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
     OPTION(etcd, parse_etcd),

@@ -250,11 +250,21 @@ static struct call *timers_first(const struct call_timers *timers)
     return heaped != NULL && timer_before(heaped, first) ? heaped : first;
 }
 
+/* Returns true if the time that a call needs depends on how much data it transfers. */
+static bool call_transfers_data(const struct call *call)
+{
+    enum client_verb verb = call->done.verb;
+    return !call->ended && (verb <= CLIENT_FLUSH || verb == CLIENT_AUDIT);
+}
+
 void call_timers_run(struct client *client, struct kho_now now)
 {
     struct call *call;
     while ((call = timers_first(&client->timers)) != NULL && call->timer_ns <= now.mono_ns) {
         call_timer_set(client, call, CLIENT_NEVER);
+        if (call_transfers_data(call))
+            call->deadline_ns =
+                bulk_call_deadline(&client->bulk, call->started_ns, call->deadline_ns);
         call->kind->timer(client, call, now);
     }
 }

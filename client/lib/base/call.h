@@ -9,7 +9,7 @@ struct call;
 /* The callbacks of one kind of call. Only `timer`, `cancel` and `release` are required. */
 struct call_kind {
     /* Runs once at the time given to call_timer_set(), and may set the timer again. If the deadline
-     * has passed, it must end the call. */
+     * has passed, it must end the call. The deadline may have been postponed meanwhile (bulk.h). */
     void (*timer)(struct client *client, struct call *call, struct kho_now now);
     /* Runs when the application cancels the call. It must end the call with KHO_ECANCELED before it
      * returns. */

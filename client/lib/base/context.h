@@ -21,6 +21,7 @@
 #include <internal/proto/map.h>
 #include <internal/proto/wire_codec.h>
 
+#include "client/lib/base/bulk.h"
 #include "client/lib/base/call.h"
 #include "client/lib/base/call_pool.h"
 #include "client/lib/base/claim.h"
@@ -132,6 +133,7 @@ struct client {
     uint64_t retained_bytes_max;
     uint32_t linger_ms; /* how long closing waits for lagging replicas; 0 means no limit */
     uint32_t compress_min;
+    struct bulk bulk;
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;
     struct queue outbox; /* the struct client_op entries that the driver has yet to take */

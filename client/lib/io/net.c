@@ -31,6 +31,9 @@ enum {
     RECEIVE_BYTES = 256 << 10,
     /* Limits recv calls so that other sockets get a turn; the poll is level-triggered. */
     RECEIVES_PER_EVENT = 4,
+    /* The kernel would accept megabytes, so on a slow link a completed send would not show that the
+     * data is on its way. This limits the bytes that it holds without having sent them. */
+    UNSENT_BYTES_MAX = 256 << 10,
     SEND_VECTORS = 64,
     ADDRESSES_MAX = 8,
     CONNS_MAX = 1 << 20,
@@ -188,7 +191,7 @@ static int sock_open(struct conn *conn, unsigned index)
 {
     const struct sockaddr *address = (const void *)&conn->addresses[index];
     struct net *net = conn->net;
-    int one = 1, error;
+    int one = 1, unsent = UNSENT_BYTES_MAX, error;
     struct sock *sock = os_allocate_zeroed(&net->heap, sizeof *sock);
     if (sock == NULL)
         return -ENOMEM;
@@ -198,6 +201,7 @@ static int sock_open(struct conn *conn, unsigned index)
         goto out_free;
     }
     setsockopt(sock->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+    setsockopt(sock->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent);
     setsockopt(sock->fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
     socklen_t len =
         address->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);

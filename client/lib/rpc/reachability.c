@@ -137,8 +137,9 @@ static uint64_t handshake_ns(const struct client *client, const struct session *
 static uint64_t timeout_at(const struct client *client, const struct session *session)
 {
     if (session->state == SESSION_UP && session->inflight_count > 0)
-        return kho_max(session->waiting_since_ns, session->last_received_ns) +
-               silence_ns(client, session);
+        return bulk_request_deadline(&client->bulk,
+                                     kho_max(session->waiting_since_ns, session->last_received_ns) +
+                                         silence_ns(client, session));
     if (session->state == SESSION_BACKOFF && !session->parked)
         return session->retry_ns;
     if (attempt_accepted(session))

@@ -213,20 +213,21 @@ void session_epoch_changed(struct client *client, struct session *session, struc
 }
 
 /* Returns true if the request has expired. Also lowers *earliest to the request's expiry time. */
-static bool request_expired(const struct request *request, uint64_t slack_ns, struct kho_now now,
-                            uint64_t *earliest)
+static bool request_expired(const struct client *client, const struct request *request,
+                            uint64_t slack_ns, struct kho_now now, uint64_t *earliest)
 {
     bool extended =
         request->stall_ns != 0 && !request->strict && request->deadline_ns != CLIENT_NEVER;
-    uint64_t at = request->deadline_ns + (extended ? slack_ns : 0);
+    uint64_t at =
+        bulk_request_deadline(&client->bulk, request->deadline_ns + (extended ? slack_ns : 0));
     *earliest = kho_min(*earliest, at);
     return now.mono_ns >= at;
 }
 
 /* Detaches and returns a request whose deadline has passed. If there is none, it returns NULL, and
  * *ret_earliest is the earliest deadline. */
-static struct request *request_next_expired(struct session *session, struct kho_now now,
-                                            uint64_t *ret_earliest)
+static struct request *request_next_expired(const struct client *client, struct session *session,
+                                            struct kho_now now, uint64_t *ret_earliest)
 {
     struct queue *lists[2] = {&session->pending, &session->large_writes};
     uint64_t longest_ns = latency_window_percentile(&session->response_times, 100, now.mono_ns);
@@ -235,7 +236,7 @@ static struct request *request_next_expired(struct session *session, struct kho_
     for (int i = 0; i < 2; i++) {
         QUEUE_FOREACH (link, lists[i]) {
             struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-            if (request_expired(request, slack_ns, now, ret_earliest)) {
+            if (request_expired(client, request, slack_ns, now, ret_earliest)) {
                 queue_remove(link);
                 return request;
             }
@@ -243,7 +244,7 @@ static struct request *request_next_expired(struct session *session, struct kho_
     }
     for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++) {
         struct request *request = session->inflights[i].request;
-        if (request != NULL && request_expired(request, slack_ns, now, ret_earliest)) {
+        if (request != NULL && request_expired(client, request, slack_ns, now, ret_earliest)) {
             session->inflights[i].request = NULL;
             return request;
         }
@@ -256,7 +257,7 @@ void request_expire(struct client *client, struct session *session, struct kho_n
     struct request *request;
     uint64_t earliest;
     int status = session_overloaded(session) ? session->error : KHO_EDEADLINE;
-    while ((request = request_next_expired(session, now, &earliest)) != NULL)
+    while ((request = request_next_expired(client, session, now, &earliest)) != NULL)
         request_finish(client, request, status, now);
     session->pending_deadline_ns = earliest;
 }

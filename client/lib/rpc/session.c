@@ -324,6 +324,8 @@ static void session_sent(struct client *client, struct session *session, struct 
      * the complete value, and until then each completed send shows that it is alive. */
     if (block->serial == session->first_send_serial || (block->has_large_value && result >= 0))
         session->waiting_since_ns = kho_max(session->waiting_since_ns, now.mono_ns);
+    if (block->len >= BULK_FRAME_MIN && result >= 0)
+        bulk_note_progress(&client->bulk, now);
     client->hooks->session_sent(session, block->serial, now);
     send_buffer_put(client, block);
     KHO_ASSERT(session->sends_in_flight > 0);
@@ -583,6 +585,9 @@ static bool session_buffer_input(struct session *session, const uint8_t **bytes,
 void session_received(struct client *client, struct session *session, const uint8_t *bytes,
                       size_t len, struct kho_now now)
 {
+    bulk_charge(&client->bulk, len, now);
+    if (len >= BULK_FRAME_MIN || session->partial_input != NULL)
+        bulk_note_progress(&client->bulk, now);
     session->last_received_ns = now.mono_ns;
     session->timeout_extended = false;
     while (len > 0 && session_connected(session)) {

@@ -693,8 +693,10 @@ static void list_timer(struct client *client, struct call *call, struct kho_now 
         list_retry_one_by_one(client, list, now);
     } else if (list->phase == LIST_WAIT) {
         list_start_range(client, list, now);
-    } else {
+    } else if (list->phase == LIST_MERGE) {
         list_hedge(client, list, now);
+    } else {
+        call_timer_set(client, call, call->deadline_ns);
     }
 }
 

@@ -55,6 +55,7 @@ int target_options(const struct target *target, struct kho_options **ret_options
         return rc;
     }
     set_etcd(target, options);
+    kho_options_set(options, "bulk_rate", target->bulk_rate);
     kho_options_set(options, "cluster", target->seeds);
     if (target->deadline_ms != 0) {
         snprintf(text, sizeof text, "%u",

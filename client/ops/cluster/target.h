@@ -19,6 +19,7 @@ struct target {
      * supplies the defaults for `certs` and the etcd endpoints. */
     const char *local_dir;
     const char *certs, *purpose, *actor;
+    const char *bulk_rate; /* the option of that name in <kho/options.h> */
     struct target_etcd {
         const char *endpoints, *user, *password, *ca, *cert, *key;
     } etcd;

@@ -72,7 +72,12 @@ int remote_submit(struct remote *remote, struct kho_request request, uint64_t *r
 {
     request.tag = ++remote->last_tag;
     request.flags = KHO_REQUEST_PRIVATE | KHO_REQUEST_BLOCK;
-    int rc = kho_queue_submit(remote->queue, &request);
+    /* On a slow link, the wait for room can outlast the deadline. The requests that occupy the room
+     * time out by themselves if they make no progress. */
+    int rc;
+    do
+        rc = kho_queue_submit(remote->queue, &request);
+    while (rc == KHO_EDEADLINE);
     if (rc == 0)
         *ret_tag = request.tag;
     return rc;

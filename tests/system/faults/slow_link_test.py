@@ -1,0 +1,84 @@
+"""Bulk jobs finish over a link on which one record takes longer than the deadline, and they keep to
+--max-rate. A node that hangs still makes them fail."""
+
+import os
+import pathlib
+import signal
+
+import pytest
+
+from harness import KHO, path, run, wait_for
+from members import free_ports
+import network
+
+SCAN = os.urandom(12 << 20)
+DEADLINE = "--deadline", "2s"  # one copy of SCAN takes 2.5 s on the link, and three take 7.5 s
+
+
+def load(cluster):
+    pathlib.Path(path("scan")).write_bytes(SCAN)
+    cluster.kho("put", "records", "scan", "@scan")
+    cluster.kho("put", "records", "small", "value")
+    return cluster
+
+
+@pytest.fixture
+def remote(clusters):
+    """A cluster with one large record. Its attribute `afar` runs kho behind a link of 40 Mbit/s."""
+    network.need()
+    machine = network.Machine("office")
+    for device, call in ("eth0", machine.run), ("kho-office", run):
+        if call("tc", "qdisc", "add", "dev", device, "root", "handle", "1:", "htb", "default", "1",
+                expect=None).code != 0:
+            pytest.skip("the kernel cannot shape traffic with htb")
+        call("tc", "class", "add", "dev", device, "parent", "1:", "classid", "1:1", "htb", "rate", "40mbit",
+             "quantum", "1500")
+    cluster = load(clusters.of([clusters.member(name, "10.77.0.254:%d" % port)
+                                for name, port in zip("abc", free_ports(3))]))
+    cluster.afar = lambda *args: machine.run(KHO, "--cluster", cluster.cluster, *args, *DEADLINE, within=120)
+    cluster.machine = machine
+    return cluster
+
+
+def test_export_feed_verification_and_import_finish(remote):
+    assert len(remote.afar("feed", "records").out.splitlines()) == 2, "the feed has both records"
+    remote.afar("verify", "records", "--deep")
+    remote.afar("export", "records", "ordered.kho", "--ordered")
+    remote.afar("export", "records", "records.kho")
+    remote.afar("import", "copy", "records.kho", "--create")
+    assert remote.kho("get", "copy", "scan").out == SCAN
+
+
+def test_repair_finishes(remote):
+    remote.members[2].stop()
+    remote.kho("put", "records", "later", "@scan")
+    remote.members[2].start()
+    remote.afar("repair")
+    remote.kho("verify")
+
+
+def test_mirror_finishes(clusters, remote):
+    spare = clusters.of([clusters.member(name, "10.77.0.254:%d" % port)
+                         for name, port in zip("def", free_ports(3))], "other")
+    remote.afar("mirror", "records", "--to", spare.cluster, "--once")
+    assert spare.kho("get", "records", "scan").out == SCAN
+
+
+def test_rate_limit_is_kept_and_does_not_cause_a_timeout(clusters):
+    cluster = load(clusters.local())
+    cluster.kho("export", "records", "records.kho")
+    result = cluster.kho("import", "copy", "records.kho", "--create", "--max-rate", "6M", *DEADLINE)
+    assert result.seconds > 3.5, "the two copies of a quorum take 4 s: %s" % result
+    assert cluster.kho("get", "copy", "scan").out == SCAN
+    assert "at least 64K" in cluster.kho("feed", "records", "--max-rate", "20", expect=2).text
+
+
+def test_a_job_that_makes_no_progress_still_fails(clusters):
+    cluster = load(clusters.local())
+    cluster.kho("export", "records", "records.kho")
+    job = cluster.kho_background("import", "copy", "records.kho", "--create", "--max-rate", "4M", *DEADLINE)
+    wait_for("the collection", lambda: "copy" in cluster.kho("collection", "ls").text)
+    for name in "ab":
+        cluster.signal(name, signal.SIGSTOP)
+    assert job.wait(expect=None).code != 0
+    cluster.kill("a", "b")
