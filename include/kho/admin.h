@@ -685,6 +685,27 @@ KHO_API void kho_map_auditor(const struct kho_map *map, uint32_t index,
 KHO_API void kho_map_lost_directory(const struct kho_map *map, uint32_t index,
                                     struct kho_lost_directory *ret_lost);
 
+/* A grant whose collection may not exist yet. `grant.collection` is ignored. */
+struct kho_policy_grant {
+    char collection[65];
+    struct kho_grant grant;
+};
+struct kho_auditor {
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+};
+/* The policy is all that admins have decided, apart from the nodes. No array has duplicates. */
+struct kho_policy {
+    /* Each is created. If its name exists, it is changed as by kho_collection_set with all flags.
+     * The map's other collections stay as they are. */
+    struct kho_collection_info *collections;
+    /* These replace the map's lists. The revocations must include those of the map. */
+    struct kho_policy_grant *grants;
+    struct kho_limit *limits;
+    struct kho_auditor *auditors;
+    struct kho_revocation *revocations;
+    size_t collection_count, grant_count, limit_count, auditor_count, revocation_count;
+};
+
 enum kho_security_action {
     /* Adds the connected nodes' key ids to the map, and signs it with this client's key. */
     KHO_SECURITY_SIGN = 1,
@@ -702,7 +723,12 @@ enum kho_security_action {
     KHO_SECURITY_REMOVE_AUDITOR,
     /* Declares that the lost data directory `incarnation` has been destroyed, and removes its
      * entry. kho cannot check that, and receipts of erasures rely on it. */
-    KHO_SECURITY_DESTROYED
+    KHO_SECURITY_DESTROYED,
+    /* Commits `policy` if the current map still has the hash `map_hash` (kho_cluster). Otherwise
+     * the call ends with KHO_ECHANGED, possibly after its own change was committed, and the caller
+     * compares the policy with the new map. It can also fail like kho_collection_create_with and
+     * kho_collection_set. An insecure cluster accepts a policy that has only collections. */
+    KHO_SECURITY_POLICY
 };
 struct kho_security_change {
     size_t struct_size;
@@ -717,10 +743,12 @@ struct kho_security_change {
     int reserved;                             /* must be 0 */
     char auditor[KHO_PRINCIPAL_NAME_MAX + 1]; /* the name in an auditor's certificate */
     uint8_t incarnation[16];
+    const struct kho_policy *policy; /* borrowed, with its arrays, until the call ends */
+    uint64_t map_hash;
 };
 /* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
- * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN always commits a
- * new epoch.
+ * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN and
+ * KHO_SECURITY_POLICY always commit a new epoch.
  *
  * The call returns -EINVAL if a name, a purpose or the rights are invalid. It can end
  * with the errors of kho_collection_drop(), and with these:

@@ -24,7 +24,7 @@ enum {
 struct collection {
     struct admin_call base;
     char name[KHO_NAME_MAX + 1];
-    struct map_collection settings; /* the requested settings; `name` and `id` are unset */
+    struct map_collection settings; /* the requested settings; `id` is unset */
     unsigned which;                 /* the settings to set: enum kho_collection_setting */
     map_update_edit_fn edit;
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
@@ -66,26 +66,7 @@ static int collection_edit_create(struct client *client, struct map_update *chan
                              existing->separator == wanted->settings.separator;
         return created_by_us ? -EALREADY : KHO_ECOLLECTIONEXISTS;
     }
-    uint16_t count = parts->parts.collection_count;
-    uint8_t replicas =
-        wanted->settings.replicas != 0 ? wanted->settings.replicas : parts->parts.replicas;
-    if (replicas > parts->parts.width)
-        return -EINVAL;
-    if (count == KHO_MAP_COLLECTIONS_MAX)
-        return KHO_ETOOLARGE;
-    struct map_collection *collection = &parts->collections[count];
-    *collection = wanted->settings;
-    memcpy(collection->name, wanted->name, sizeof wanted->name);
-    /* The new epoch serves as the id. Epochs only grow, so no dropped collection had this id. */
-    collection->id = (uint32_t)parts->parts.epoch;
-    if (count > 0)
-        collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
-    collection->replicas = replicas;
-    collection->since = parts->parts.epoch;
-    int status = dataset_join(parts, collection);
-    if (status == 0)
-        parts->parts.collection_count++;
-    return status;
+    return dataset_add(parts, &wanted->settings);
 }
 
 /* Returns the collection, even if it has been renamed since the call first saw it. Returns NULL if
@@ -132,33 +113,30 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     return 0;
 }
 
-static int collection_edit_set(struct client *client, struct map_update *change,
-                               struct map_update_parts *parts)
+/* Applies the settings that `which` selects. Returns -EALREADY if nothing changes. */
+static int settings_apply(struct map_update_parts *parts, struct map_collection *collection,
+                          const struct map_collection *settings, unsigned which)
 {
-    struct collection *wanted = change->owner;
-    struct map_collection *collection = collection_find(client, wanted, parts);
-    if (collection == NULL)
-        return KHO_ENOCOLLECTION;
     const struct map_collection before = *collection;
-    if ((wanted->which & KHO_SET_STATE) != 0) {
+    if ((which & KHO_SET_STATE) != 0) {
         if (before.state == KHO_COLLECTION_TRASHED)
             return -EPERM;
-        collection->state = wanted->settings.state;
+        collection->state = settings->state;
         if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
             return KHO_ECOLLECTIONEXISTS;
     }
-    if ((wanted->which & KHO_SET_QUOTA) != 0)
-        collection->quota_bytes = wanted->settings.quota_bytes;
-    if ((wanted->which & KHO_SET_RETENTION) != 0)
-        collection->retention_s = wanted->settings.retention_s;
-    if ((wanted->which & KHO_SET_KEEP_DELETES) != 0)
-        collection->keep_deletes_s = wanted->settings.keep_deletes_s;
-    if ((wanted->which & KHO_SET_EXPIRY) != 0)
-        collection->expiry = wanted->settings.expiry;
-    if ((wanted->which & KHO_SET_AUDIT) != 0)
-        collection->unaudited = wanted->settings.unaudited;
-    if ((wanted->which & KHO_SET_COMPRESSION) != 0)
-        collection->zstd = wanted->settings.zstd;
+    if ((which & KHO_SET_QUOTA) != 0)
+        collection->quota_bytes = settings->quota_bytes;
+    if ((which & KHO_SET_RETENTION) != 0)
+        collection->retention_s = settings->retention_s;
+    if ((which & KHO_SET_KEEP_DELETES) != 0)
+        collection->keep_deletes_s = settings->keep_deletes_s;
+    if ((which & KHO_SET_EXPIRY) != 0)
+        collection->expiry = settings->expiry;
+    if ((which & KHO_SET_AUDIT) != 0)
+        collection->unaudited = settings->unaudited;
+    if ((which & KHO_SET_COMPRESSION) != 0)
+        collection->zstd = settings->zstd;
     bool changed = collection->retention_s != before.retention_s ||
                    collection->keep_deletes_s != before.keep_deletes_s ||
                    collection->expiry != before.expiry ||
@@ -166,6 +144,16 @@ static int collection_edit_set(struct client *client, struct map_update *change,
                    collection->unaudited != before.unaudited || collection->zstd != before.zstd ||
                    collection->state != before.state;
     return changed ? 0 : -EALREADY;
+}
+
+static int collection_edit_set(struct client *client, struct map_update *change,
+                               struct map_update_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    struct map_collection *collection = collection_find(client, wanted, parts);
+    if (collection == NULL)
+        return KHO_ENOCOLLECTION;
+    return settings_apply(parts, collection, &wanted->settings, wanted->which);
 }
 
 static int collection_edit_drop(struct client *client, struct map_update *change,
@@ -272,7 +260,7 @@ int client_collection_check(const struct kho_collection_info *settings)
 /* Converts settings that have passed client_collection_check() to their form in the map. */
 static struct map_collection settings_convert(const struct kho_collection_info *settings)
 {
-    return (struct map_collection){
+    struct map_collection collection = {
         .replicas = (uint8_t)settings->replicas,
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
         .quota_bytes = settings->quota_bytes,
@@ -284,6 +272,22 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .retention_s = settings->retention_s,
         .keep_deletes_s = settings->keep_deletes_s,
         .expiry = (uint8_t)settings->expiry};
+    memcpy(collection.name, settings->name, strlen(settings->name));
+    return collection;
+}
+
+int collection_create_or_set(const struct map *map, const struct kho_collection_info *settings,
+                             struct map_update_parts *parts)
+{
+    int status = client_collection_check(settings);
+    if (status != 0)
+        return status;
+    struct map_collection wanted = settings_convert(settings);
+    int index = map_collection_by_name(map, wanted.name);
+    if (index < 0)
+        return dataset_add(parts, &wanted);
+    status = settings_apply(parts, &parts->collections[index], &wanted, SETTINGS_ALL);
+    return status == -EALREADY ? 0 : status;
 }
 
 int client_collection_create_with(struct client *client, const struct kho_collection_info *settings,

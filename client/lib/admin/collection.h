@@ -3,9 +3,15 @@
 #define KHO_CLIENT_LIB_ADMIN_COLLECTION_H
 
 #include "client/lib/base/result.h"
+#include "client/lib/map/map_update.h"
 
 /* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME or -EINVAL. */
 int client_collection_check(const struct kho_collection_info *settings);
+/* Creates a collection in `parts`, a draft of `map`. If its name exists, it gets all the settings
+ * that can change. Returns 0, or an error of kho_collection_create_with() or kho_collection_set().
+ */
+int collection_create_or_set(const struct map *map, const struct kho_collection_info *settings,
+                             struct map_update_parts *parts);
 int client_collection_create_with(struct client *client, const struct kho_collection_info *settings,
                                   uint32_t deadline_ms, void *context, struct kho_now now,
                                   kho_call_id *ret_call);

@@ -5,6 +5,7 @@
  * it back cannot revive a grant that was withdrawn meanwhile. */
 #include "client/lib/admin/dataset.h"
 
+#include "client/lib/map/map_draft.h"
 #include "client/lib/rpc/clock_skew.h"
 
 bool dataset_has_other_current(const struct map_update_parts *parts,
@@ -41,14 +42,18 @@ static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint6
             parts->collections[i].dataset = to;
 }
 
-int dataset_join(struct map_update_parts *parts, struct map_collection *collection)
+int dataset_add(struct map_update_parts *parts, const struct map_collection *settings)
 {
+    int status = map_draft_add_collection(parts, settings);
+    if (status != 0)
+        return status;
+    struct map_collection *collection = &parts->collections[parts->parts.collection_count - 1];
     const struct map_collection *predecessor = predecessor_find(parts, collection->name);
     if (map_collection_is_current(collection) && dataset_has_other_current(parts, collection))
         return KHO_ECOLLECTIONEXISTS;
     if (predecessor == NULL || collection->kind != KHO_COLLECTION_ORDINARY)
         return 0;
-    if (collection->dataset == 0)
+    if (settings->dataset == 0)
         collection->dataset = predecessor->dataset;
     dataset_relabel(parts, predecessor->dataset, collection->dataset);
     return 0;

@@ -26,20 +26,7 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
         struct map_collection c;
         map_collection(map, i, &c);
         memcpy(names[i], c.name, sizeof names[i]);
-        collections[i] = (struct kho_collection_info){
-            .name = names[i],
-            .id = c.id,
-            .replicas = c.replicas,
-            .separator = c.separator == KHO_NO_SEPARATOR ? -1 : (int)c.separator,
-            .retention_s = c.retention_s,
-            .keep_deletes_s = c.keep_deletes_s,
-            .expiry = c.expiry,
-            .quota_bytes = c.quota_bytes,
-            .unaudited = c.unaudited,
-            .kind = c.kind,
-            .state = c.state,
-            .dataset = c.dataset,
-            .compression = c.zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
+        collections[i] = map_collection_info(&c, names[i]);
     }
     struct map_node authority;
     map_node(map, map->authority, &authority);

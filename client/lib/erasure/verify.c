@@ -42,8 +42,8 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
         return receipt_check_drained(map, &claim->node) == 0;
     struct key_scheme scheme = map_key_scheme(map, claim->scheme.collection);
     if (map_collection_by_id(map, scheme.collection) < 0)
-        /* The collection must have been dropped. Its id is the epoch in which it was created. */
-        return scheme.collection < map->epoch;
+        /* The collection must have been dropped. A later one would have a higher id. */
+        return scheme.collection < map->epoch || scheme.collection <= map->last_id;
     return KHO_MUTATION(receipt_scheme) || scheme.separator == claim->scheme.separator;
 }
 

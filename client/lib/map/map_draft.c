@@ -21,6 +21,7 @@ static void draft_unpack(const struct map *map, struct map_update_parts *to, str
         .etcd_since = map->etcd_since,
         .watermark = map->watermark,
         .term = kho_max(map->term, 1u),
+        .last_id = map->last_id,
         .node_count = map->node_count,
         .collection_count = map->collection_count,
         .nodes = to->nodes,
@@ -68,6 +69,30 @@ static struct map_update_parts *draft_allocate(struct client *client)
     return NULL;
 }
 
+int map_draft_add_collection(struct map_update_parts *draft, const struct map_collection *settings)
+{
+    struct map_parts *parts = &draft->parts;
+    if (settings->replicas > parts->width)
+        return -EINVAL;
+    if (parts->collection_count == KHO_MAP_COLLECTIONS_MAX)
+        return KHO_ETOOLARGE;
+    /* Ids run ahead of the epoch if one change creates several collections. `last_id` outlives a
+     * drop, so no dropped collection had the new id. */
+    if (parts->collection_count > 0)
+        parts->last_id =
+            kho_max(parts->last_id, draft->collections[parts->collection_count - 1].id);
+    parts->last_id = kho_max(parts->last_id + 1, (uint32_t)parts->epoch);
+    struct map_collection *collection = &draft->collections[parts->collection_count++];
+    *collection = *settings;
+    collection->id = parts->last_id;
+    collection->since = parts->epoch;
+    if (collection->replicas == 0)
+        collection->replicas = parts->replicas;
+    if (collection->dataset == 0)
+        collection->dataset = map_default_dataset(&parts->cluster, collection->id);
+    return 0;
+}
+
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now)
 {
@@ -77,7 +102,7 @@ int map_draft_create(struct client *client, struct map_update *update,
         draft_unpack(&client->map, parts, now);
         parts->parts.change_id = ++client->change_serial;
         update->now = now;
-        rc = signing_unpack(client, &parts->parts, &parts->entries);
+        rc = signing_unpack(client, &parts->parts, 1 + update->entries_added_max, &parts->entries);
     }
     if (rc == 0)
         rc = update->edit(client, update, parts);

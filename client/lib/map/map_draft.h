@@ -8,6 +8,10 @@
  * KHO_EMAP if the epoch has reached its maximum. After an error, *ret_parts is NULL. */
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now);
+/* Appends a collection, whose name the draft must not have yet, and gives it its `id` and `since`.
+ * A `replicas` or `dataset` of 0 selects the default. Returns 0, -EINVAL if it has more replicas
+ * than the cluster, or KHO_ETOOLARGE. */
+int map_draft_add_collection(struct map_update_parts *draft, const struct map_collection *settings);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,
  * KHO_ETOOLARGE, or an error of map_decode(), signing_complete() or signing_sign(). */
 int map_draft_encode(struct client *client, struct map_update *update,

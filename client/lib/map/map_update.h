@@ -75,6 +75,7 @@ struct map_update {
      * the map does not list its data directory as lost. */
     struct kho_id erased;
     bool unconfirmed; /* sign without checking that the nodes hold the current map (signing.h) */
+    size_t entries_added_max; /* set it if the edit may add several security entries of a kind */
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
     uint64_t wake_ns;

@@ -137,7 +137,7 @@ int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t s
 
 /* --- The next map ----------------------------------------------------------------------------- */
 
-int signing_unpack(struct client *client, struct map_parts *parts,
+int signing_unpack(struct client *client, struct map_parts *parts, size_t room,
                    struct signing_entries *ret_entries)
 {
     struct map_security *s = &parts->security;
@@ -149,16 +149,17 @@ int signing_unpack(struct client *client, struct map_parts *parts,
            auditors = (size_t)s->auditor_count * MAP_AUDITOR,
            lost = (size_t)s->lost_count * MAP_LOST;
     struct signing_entries entries;
-    entries.grants = client_allocate(client, grants + MAP_GRANT + limits + MAP_LIMIT + revocations +
-                                                 MAP_REVOCATION + auditors + MAP_AUDITOR + lost +
-                                                 (size_t)client->map.node_count * MAP_LOST);
+    entries.grants =
+        client_allocate(client, grants + limits + revocations + auditors +
+                                    room * (MAP_GRANT + MAP_LIMIT + MAP_REVOCATION + MAP_AUDITOR) +
+                                    lost + (size_t)client->map.node_count * MAP_LOST);
     if (entries.grants == NULL)
         return -ENOMEM;
-    entries.limits = map_put_bytes(entries.grants, s->grants, grants) + MAP_GRANT;
-    entries.revocations = map_put_bytes(entries.limits, s->limits, limits) + MAP_LIMIT;
+    entries.limits = map_put_bytes(entries.grants, s->grants, grants) + room * MAP_GRANT;
+    entries.revocations = map_put_bytes(entries.limits, s->limits, limits) + room * MAP_LIMIT;
     entries.auditors =
-        map_put_bytes(entries.revocations, s->revocations, revocations) + MAP_REVOCATION;
-    entries.lost = map_put_bytes(entries.auditors, s->auditors, auditors) + MAP_AUDITOR;
+        map_put_bytes(entries.revocations, s->revocations, revocations) + room * MAP_REVOCATION;
+    entries.lost = map_put_bytes(entries.auditors, s->auditors, auditors) + room * MAP_AUDITOR;
     map_put_bytes(entries.lost, s->lost, lost);
     s->grants = entries.grants;
     s->limits = entries.limits;
@@ -198,7 +199,7 @@ static void signing_prune_grants(struct map_parts *parts, const struct signing_e
 static void signing_prune_revocations(struct map_parts *parts, uint8_t *entries, uint64_t time_ms)
 {
     struct map_security *s = &parts->security;
-    while (s->revocation_count > SIGNING_REVOCATIONS_KEPT ||
+    while (s->revocation_count > MAP_REVOCATIONS_KEPT ||
            map_size(parts) > signing_size_max(parts)) {
         uint64_t until_s = UINT64_MAX;
         size_t oldest = 0;

@@ -6,13 +6,12 @@
 
 #include "client/lib/base/context.h"
 
-#define SIGNING_RULES_BYTES_MAX  (64u << 10) /* the most bytes for a map's grants and limits */
-#define SIGNING_RESERVE_BYTES    (4u << 10)  /* space in a map that is kept free for revocations */
-#define SIGNING_REVOCATIONS_KEPT 256u        /* expired revocations are pruned above this count */
+#define SIGNING_RULES_BYTES_MAX (64u << 10) /* the most bytes for a map's grants and limits */
+#define SIGNING_RESERVE_BYTES   (4u << 10)  /* space in a map that is kept free for revocations */
 
 /* Editable copies of a map's security entries, encoded as in map_security.h. Each array has room
- * for one more entry, and `lost` for one more per node. `grants` is the start of their shared
- * allocation. */
+ * for the entries that the edit adds, and `lost` for one more per node. `grants` is the start of
+ * their shared allocation. */
 struct signing_entries {
     uint8_t *grants, *limits, *revocations, *auditors, *lost;
 };
@@ -41,9 +40,9 @@ bool signing_renewal_due(const struct client *client, struct kho_now now);
  * Returns 0, -EAGAIN while it waits for nodes, KHO_EUNSIGNED or -ENOMEM. */
 int signing_prepare(struct client *client, uint32_t lost, bool force, uint64_t since_ns,
                     struct kho_now now);
-/* Gives `parts` the security section of the current map, before an edit. The caller releases
- * ret_entries->grants. Returns 0 or -ENOMEM. */
-int signing_unpack(struct client *client, struct map_parts *parts,
+/* Gives `parts` the security section of the current map, before an edit, with room for `room` more
+ * entries of each kind. The caller releases ret_entries->grants. Returns 0 or -ENOMEM. */
+int signing_unpack(struct client *client, struct map_parts *parts, size_t room,
                    struct signing_entries *ret_entries);
 /* Sets the timestamp of an edited map, and removes obsolete entries. The data directories of
  * removed nodes are listed as lost, except the one with the id `erased` (which may be zero).

@@ -21,7 +21,7 @@
  *    66   2 collection_count  0 to 1,024
  *    68   2 authority    index of the node that commits map changes, unless etcd does
  *    70   2 flags        bit 5: the map is signed. All other bits are 0
- *    72   4 reserved
+ *    72   4 last_id      the highest id that a collection has ever had, or 0 in a first map
  *    76   4 length       of the whole map
  *    80   8 changed_ms   the wall time of this change; R10 limits it in a signed map
  *    88   4 previous_count  the number of previous rows; 0 unless the cluster is rebalancing
@@ -55,8 +55,9 @@
  * Collections (collection_count entries of 128 bytes, sorted by id)
  *     0  64 name         NUL-padded, and unique outside the trash. A collection in the trash keeps
  *                        its name here, but is decoded and looked up as kho.trash.ID
- *    64   4 id           the epoch of creation, so it is at least 1 and never reused. The epoch
- *                        of a first map with several collections is at least their highest id
+ *    64   4 id           the epoch of creation, or last_id + 1 if that is higher, so it is at
+ *                        least 1 and never reused. The epoch of a first map with several
+ *                        collections is at least their highest id
  *    68   1 R            1 to width, or 0 for the cluster's R
  *    69   1 reserved     0
  *    70   2 separator    the byte that ends the placement key, or 0xFFFF for none
@@ -170,7 +171,7 @@ struct map {
     uint64_t etcd_id, etcd_since; /* etcd_since is 0 if a node is the authority */
     uint64_t change_id;
     uint64_t watermark;
-    uint32_t term;
+    uint32_t term, last_id;
     bool has_zstd; /* some collection is compressed with zstd */
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* the previous placement: previous_count rows of map_row_size() */
@@ -362,6 +363,25 @@ static inline bool map_collection_is_current(const struct map_collection *c)
 static inline bool map_collection_is_sealed(const struct map_collection *c)
 {
     return c->kind == KHO_COLLECTION_HOLD && c->state == KHO_COLLECTION_LIVE;
+}
+/* Converts a collection to its public form, which borrows `name`. */
+static inline struct kho_collection_info map_collection_info(const struct map_collection *c,
+                                                             const char *name)
+{
+    return (struct kho_collection_info){
+        .name = name,
+        .id = c->id,
+        .replicas = c->replicas,
+        .separator = c->separator == KHO_NO_SEPARATOR ? -1 : (int)c->separator,
+        .retention_s = c->retention_s,
+        .keep_deletes_s = c->keep_deletes_s,
+        .expiry = c->expiry,
+        .quota_bytes = c->quota_bytes,
+        .unaudited = c->unaudited,
+        .kind = c->kind,
+        .state = c->state,
+        .dataset = c->dataset,
+        .compression = c->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
@@ -602,6 +622,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .change_id = kho_load64(bytes + 108),
         .watermark = kho_load64(bytes + 116),
         .term = kho_load32(bytes + 124),
+        .last_id = kho_load32(bytes + 72),
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
     if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
@@ -658,7 +679,7 @@ struct map_parts {
     const uint32_t *since;
     const uint8_t *previous;
     uint32_t previous_count;
-    uint32_t term;
+    uint32_t term, last_id;
     struct map_security security;
 };
 
@@ -705,6 +726,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store16(to + 64, parts->node_count);
     kho_store16(to + 66, parts->collection_count);
     kho_store16(to + 68, parts->authority);
+    kho_store32(to + 72, parts->last_id);
     kho_store32(to + 76, (uint32_t)length);
     kho_store64(to + 80, parts->changed_ms);
     kho_store32(to + 88, parts->previous_count);

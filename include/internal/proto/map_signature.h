@@ -65,6 +65,8 @@ static inline int map_signer(const struct crypto *crypto, const struct map *map,
 
 /* How far the time of a signed map may be ahead of a node's clock. */
 #define MAP_TIME_AHEAD_S 86400u
+/* An admin prunes the revocations of expired certificates above this count. */
+#define MAP_REVOCATIONS_KEPT 256u
 /* As `now_s`, this skips the checks against the clock, such as expiry. Clients pass it. */
 #define MAP_NO_CLOCK UINT64_MAX
 

@@ -383,7 +383,7 @@ static void test_revocation_expires(void **state)
 {
     (void)state;
     struct story *s = begin_in_etcd(40);
-    for (uint64_t key = 0; key < SIGNING_REVOCATIONS_KEPT; key++) {
+    for (uint64_t key = 0; key < MAP_REVOCATIONS_KEPT; key++) {
         fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", key);
         fake_crypto_set_period(&service, 0, now_s(s) + 3 * DAY_S / 4);
         assert_int_equal(revoke_key(s->client, &service), 0);
@@ -392,10 +392,10 @@ static void test_revocation_expires(void **state)
     assert_int_equal(revoke_key(s->client, &other), 0);
     skip_days(s, 1);
     assert_int_equal(sign(s->client), 0);
-    assert_int_equal(node_map(s, 0)->security.revocation_count, SIGNING_REVOCATIONS_KEPT + 1);
+    assert_int_equal(node_map(s, 0)->security.revocation_count, MAP_REVOCATIONS_KEPT + 1);
     skip_days(s, 1);
     assert_int_equal(sign(s->client), 0);
-    assert_int_equal(node_map(s, 0)->security.revocation_count, SIGNING_REVOCATIONS_KEPT);
+    assert_int_equal(node_map(s, 0)->security.revocation_count, MAP_REVOCATIONS_KEPT);
     assert_false(map_is_revoked(&node_map(s, 0)->security, &other.crypto.self));
     const struct map *rival =
         forge(node_map(s, 0), (struct forgery){.signer = &other, .later_ms = -2 * DAY_MS});

@@ -6,6 +6,7 @@
 #include "client/lib/admin/security/change.h"
 
 #include "client/lib/admin/admin_call.h"
+#include "client/lib/admin/security/policy_edit.h"
 
 #define SECURITY_POLL_NS (20 * CLIENT_MS_NS)
 
@@ -144,9 +145,13 @@ static int security_edit(struct client *client, struct map_update *change,
 {
     const struct kho_security_change *wanted = &security_of(change->owner)->wanted;
     struct map_security *s = &parts->parts.security;
-    if (s->level == KHO_SECURITY_OFF)
+    if (s->level == KHO_SECURITY_OFF && wanted->action != KHO_SECURITY_POLICY)
         return KHO_EUNSIGNED;
     switch (wanted->action) {
+    case KHO_SECURITY_POLICY:
+        if (client->map.hash != wanted->map_hash)
+            return KHO_ECHANGED;
+        return policy_edit(&client->map, wanted->policy, parts);
     case KHO_SECURITY_SIGN:
         return security_record_keys(client, parts, change->now);
     case KHO_SECURITY_RENEW:
@@ -182,6 +187,8 @@ static void security_start(struct client *client, struct admin_call *base, struc
     }
     admin_call_prepare_change(base, &security->change, security_edit, admin_call_end_with_change);
     security->change.unconfirmed = security->wanted.force != 0;
+    if (security->wanted.action == KHO_SECURITY_POLICY)
+        security->change.entries_added_max = policy_edit_entries(security->wanted.policy);
     int rc = map_update_start(client, &security->change, now);
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
@@ -219,6 +226,8 @@ static bool security_change_valid(const struct kho_security_change *change)
     case KHO_SECURITY_ADD_AUDITOR:
     case KHO_SECURITY_REMOVE_AUDITOR:
         return kho_principal_name_valid(change->auditor);
+    case KHO_SECURITY_POLICY:
+        return change->policy != NULL;
     case KHO_SECURITY_SIGN:
     case KHO_SECURITY_RENEW:
     case KHO_SECURITY_DESTROYED:
