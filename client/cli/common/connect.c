@@ -1,6 +1,7 @@
 /* connect.c: see connect.h. */
 #include "client/cli/common/connect.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,6 +11,7 @@
 #include "client/cli/output/print.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/policy/withdrawal.h"
 
 /* Tells a user at a terminal that no node has responded yet. It does so only once, because a job
  * reconnects repeatedly. */
@@ -90,4 +92,22 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
 void report_unchanged(void)
 {
     report_message("nothing to do: the cluster map already contains this change");
+}
+
+int report_withdrawal(struct connection *connection)
+{
+    char *names = withdrawal_deliver(connection);
+    if (names == NULL)
+        return EXIT_OK;
+    int code = report_error(OPS_EUNHEALTHY,
+                            "the change is committed, but these nodes have not received it: %s; "
+                            "until the repair daemon "
+                            "or 'kho repair' delivers it, they still allow the withdrawn access",
+                            names);
+    json_t *list = abort_if_null(json_array());
+    for (char *rest = names; rest != NULL;)
+        json_array_append_new(list, json_string(strsep(&rest, ",")));
+    print_json_member("unreached", list);
+    free(names);
+    return code;
 }

@@ -18,5 +18,9 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
 bool certs_role_check(const struct args *args, const char *option, unsigned roles);
 /* Prints that there is nothing to do, because the cluster map already contains the change. */
 void report_unchanged(void);
+/* Ends a command that has withdrawn access in a secured cluster. A node without the new map still
+ * allows that access, so this delivers the map, and names each node that has not confirmed it, also
+ * as "unreached" in the JSON result. Returns EXIT_OK, or EXIT_DEGRADED if there is such a node. */
+int report_withdrawal(struct connection *connection);
 
 #endif

@@ -26,17 +26,6 @@ void policy_json_result(const struct connection *connection, json_t *members, bo
     print_json_member("epoch", json_integer((json_int_t)policy_map(connection).epoch));
 }
 
-static const char *rights_text(uint32_t granted, struct small_text *text)
-{
-    size_t len = 0;
-    text->text[0] = '\0';
-    for (size_t i = 0; i < POLICY_RIGHTS; i++)
-        if ((granted & policy_rights[i].right) != 0)
-            len += (size_t)snprintf(text->text + len, sizeof text->text - len, "%s%s",
-                                    len > 0 ? "," : "", policy_rights[i].name);
-    return text->text;
-}
-
 static bool selected(const char *service, const char *name)
 {
     return service == NULL || strcmp(service, name) == 0;
@@ -81,7 +70,7 @@ void policy_print_grants(const struct kho_map *map, const char *service, bool se
             continue;
         table_add(&table, grant.service);
         table_add(&table, rules_collection_name(map, grant.collection, &collection));
-        table_add(&table, rights_text(grant.rights, &text));
+        table_add(&table, policy_rights_text(grant.rights, &text));
         table_add(&table, grant.purpose);
         table_addf(&table, "%s%s", until_text(grant.until_s, &text),
                    grant_expired(&grant) ? " (expired)" : "");

@@ -99,7 +99,8 @@ static int revoke_run(const struct args *args)
 }
 
 static const struct option_spec revoke_options[] = {
-    {"force", NULL, "Revoke even the key that the map authority uses."},
+    {"force", NULL,
+     "Revoke even the key that the map authority uses, or a certificate that has expired."},
     {NULL, NULL, NULL},
 };
 

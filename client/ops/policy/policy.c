@@ -32,6 +32,17 @@ bool policy_parse_rights(const char *text, uint32_t *ret_rights)
     return true;
 }
 
+const char *policy_rights_text(uint32_t granted, struct small_text *text)
+{
+    size_t len = 0;
+    text->text[0] = '\0';
+    for (size_t i = 0; i < POLICY_RIGHTS; i++)
+        if ((granted & policy_rights[i].right) != 0)
+            len += (size_t)snprintf(text->text + len, sizeof text->text - len, "%s%s",
+                                    len > 0 ? "," : "", policy_rights[i].name);
+    return text->text;
+}
+
 struct kho_map policy_map(const struct connection *connection)
 {
     struct kho_map map;

@@ -7,6 +7,7 @@
 #ifndef KHO_CLIENT_OPS_POLICY_POLICY_H
 #define KHO_CLIENT_OPS_POLICY_POLICY_H
 
+#include "client/ops/base/text.h"
 #include "client/ops/cluster/connection.h"
 #include "client/ops/cluster/rules.h"
 
@@ -21,6 +22,7 @@ extern const struct policy_right {
 } policy_rights[POLICY_RIGHTS];
 /* Parses a list such as "read,write". Returns false if it is invalid. */
 bool policy_parse_rights(const char *text, uint32_t *ret_rights);
+const char *policy_rights_text(uint32_t granted, struct small_text *text);
 
 /* Returns a view of the client's map, which is valid until the event loop runs again. */
 struct kho_map policy_map(const struct connection *connection);

@@ -124,7 +124,7 @@ int revoker_revoke(const struct revoker *revoker, const char *path,
         ret_revocation->skipped = "its root is no longer in the CA's ca.pem";
     else if (rc != 0)
         return ops_fail(error, rc, "%s", cause);
-    else if (has_expired(principal))
+    else if (has_expired(principal) && !revoker->force)
         ret_revocation->skipped = "it has expired";
     if (ret_revocation->skipped != NULL)
         return 0;
@@ -134,6 +134,39 @@ int revoker_revoke(const struct revoker *revoker, const char *path,
     rc = check_not_authority(revoker, path, principal, error);
     return rc != 0 ? rc
                    : policy_commit(revoker->connection, change, &ret_revocation->changed, error);
+}
+
+static bool is_among(const struct kho_revocation *revocations, size_t count, const uint8_t *key)
+{
+    for (size_t i = 0; i < count; i++)
+        if (memcmp(revocations[i].fingerprint, key, KHO_FINGERPRINT_SIZE) == 0)
+            return true;
+    return false;
+}
+
+int revocations_check_unused(struct connection *connection,
+                             const struct kho_revocation *revocations, size_t count,
+                             struct ops_error *error)
+{
+    struct revoker revoker = {.connection = connection};
+    struct kho_map map = policy_map(connection);
+    int rc = revoker_init(&revoker, error);
+    if (rc == 0 && is_among(revocations, count, credentials_crypto(revoker.own)->self.fingerprint))
+        rc = ops_fail(error, -EPERM,
+                      "the policy revokes the key that you are using, so it would lock you out; "
+                      "use a certificate with another key");
+    for (uint32_t i = 0; rc == 0 && i < map.node_count; i++) {
+        struct kho_map_node node;
+        uint8_t key[KHO_FINGERPRINT_SIZE];
+        kho_map_node(&map, i, &node);
+        if (node_fingerprint(&revoker, &node, key) && is_among(revocations, count, key))
+            rc = ops_fail(error, -EPERM,
+                          "the policy revokes the key that node %s is using; first give that node "
+                          "a new certificate ('kho cert issue node %s --renew')",
+                          node.name, node.name);
+    }
+    revoker_fini(&revoker);
+    return rc;
 }
 
 /* --- The certificates that remain ------------------------------------------------------------- */

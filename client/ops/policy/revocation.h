@@ -10,7 +10,7 @@
 struct revoker {
     /* The caller sets these, and zeroes the rest. */
     struct connection *connection;
-    bool force; /* revoke even the key that the map authority uses */
+    bool force; /* revoke even the key that the map authority uses, or an expired certificate */
 
     struct path_list remaining; /* see revoker_find_remaining() */
     struct credentials *own;
@@ -33,5 +33,11 @@ int revoker_revoke(const struct revoker *revoker, const char *path,
  * connect. It adds each to `remaining` once, with a warning. */
 void revoker_find_remaining(struct revoker *revoker, const char *path,
                             const struct ops_observer *observer);
+
+/* Checks revocations that come without their certificates. Returns 0, an error of revoker_init(),
+ * or -EPERM if one names the key of this admin or of a reachable node. */
+int revocations_check_unused(struct connection *connection,
+                             const struct kho_revocation *revocations, size_t count,
+                             struct ops_error *error);
 
 #endif

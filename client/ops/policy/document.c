@@ -1,0 +1,139 @@
+/* document.c: see document.h. */
+#include "client/ops/policy/document.h"
+
+#include <stdlib.h>
+
+#include <internal/proto/map.h>
+
+#include "client/ops/base/memory.h"
+
+int policy_from_map(const void *bytes, size_t len, struct kho_policy *ret_policy)
+{
+    struct kho_policy policy = {0};
+    struct map_collection collection;
+    struct map map;
+    int rc = map_decode(bytes, len, &map);
+    if (rc != 0)
+        return rc;
+    for (uint32_t i = 0; i < map.collection_count; i++) {
+        map_collection(&map, i, &collection);
+        struct kho_collection_info info = map_collection_info(&collection, collection.name);
+        if (info.replicas == map.replicas)
+            info.replicas = 0;
+        policy_add_collection(&policy, &info);
+    }
+    const struct map_security *s = &map.security;
+    for (uint32_t i = 0; i < s->grant_count; i++) {
+        struct kho_policy_grant grant = {0};
+        map_grant(s, i, &grant.grant);
+        if (!map_find_collection(&map, grant.grant.collection, &collection))
+            continue;
+        memcpy(grant.collection, collection.name, sizeof grant.collection);
+        *ARRAY_PUSH(policy.grants, policy.grant_count) = grant;
+    }
+    for (uint32_t i = 0; i < s->limit_count; i++)
+        map_limit(s, i, ARRAY_PUSH(policy.limits, policy.limit_count));
+    for (uint32_t i = 0; i < s->auditor_count; i++)
+        map_auditor(s, i, ARRAY_PUSH(policy.auditors, policy.auditor_count)->name);
+    for (uint32_t i = 0; i < s->revocation_count; i++)
+        map_revocation(s, i, ARRAY_PUSH(policy.revocations, policy.revocation_count));
+    *ret_policy = policy;
+    return 0;
+}
+
+struct kho_policy policy_of_cluster(const struct connection *connection)
+{
+    struct kho_policy policy = {0};
+    const void *bytes;
+    size_t len;
+    int rc = kho_map_export(connection->client, &bytes, &len);
+    if (rc == 0)
+        rc = policy_from_map(bytes, len, &policy);
+    KHO_ASSERT(rc == 0);
+    return policy;
+}
+
+void policy_fini(struct kho_policy *policy)
+{
+    for (size_t i = 0; i < policy->collection_count; i++)
+        free((char *)policy->collections[i].name);
+    free(policy->collections);
+    free(policy->grants);
+    free(policy->limits);
+    free(policy->auditors);
+    free(policy->revocations);
+    *policy = (struct kho_policy){0};
+}
+
+struct kho_collection_info *policy_collection(const struct kho_policy *policy, const char *name)
+{
+    for (size_t i = 0; i < policy->collection_count; i++)
+        if (strcmp(policy->collections[i].name, name) == 0)
+            return &policy->collections[i];
+    return NULL;
+}
+
+struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
+                                                  const struct kho_collection_info *collection)
+{
+    struct kho_collection_info copy = *collection;
+    copy.name = ops_format("%s", collection->name);
+    *ARRAY_PUSH(policy->collections, policy->collection_count) = copy;
+    return &policy->collections[policy->collection_count - 1];
+}
+
+void policy_remove_grants(struct kho_policy *policy, const char *name)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < policy->grant_count; i++)
+        if (strcmp(policy->grants[i].collection, name) != 0)
+            policy->grants[kept++] = policy->grants[i];
+    policy->grant_count = kept;
+}
+
+void policy_remove(struct kho_policy *policy, const char *name)
+{
+    struct kho_collection_info *collection = policy_collection(policy, name);
+    if (collection == NULL)
+        return;
+    policy_remove_grants(policy, name);
+    free((char *)collection->name);
+    const struct kho_collection_info *last = &policy->collections[--policy->collection_count];
+    memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
+}
+
+void policy_select(struct kho_policy *policy, const char *name)
+{
+    for (size_t i = policy->collection_count; i-- > 0;)
+        if (name == NULL || strcmp(policy->collections[i].name, name) != 0)
+            policy_remove(policy, policy->collections[i].name);
+    if (name != NULL)
+        policy->limit_count = policy->auditor_count = 0;
+}
+
+void policy_remove_security(struct kho_policy *policy)
+{
+    policy->grant_count = policy->limit_count = 0;
+    policy->auditor_count = policy->revocation_count = 0;
+}
+
+struct kho_revocation *policy_revocation(const struct kho_policy *policy,
+                                         const uint8_t fingerprint[KHO_FINGERPRINT_SIZE])
+{
+    for (size_t i = 0; i < policy->revocation_count; i++)
+        if (memcmp(policy->revocations[i].fingerprint, fingerprint, KHO_FINGERPRINT_SIZE) == 0)
+            return &policy->revocations[i];
+    return NULL;
+}
+
+void policy_add_revocations(struct kho_policy *policy, const struct kho_revocation *revocations,
+                            size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct kho_revocation *known = policy_revocation(policy, revocations[i].fingerprint);
+        if (known == NULL)
+            *ARRAY_PUSH(policy->revocations, policy->revocation_count) = revocations[i];
+        else
+            known->until_s = kho_max(known->until_s, revocations[i].until_s);
+    }
+}

@@ -1,0 +1,41 @@
+/* document.h: reads a whole policy (struct kho_policy) from a map, and edits it in memory.
+ *
+ * Such a policy owns its arrays and the names of its collections. It starts zeroed, and its arrays
+ * grow with ARRAY_PUSH(). Adding or removing a collection invalidates the pointers to the others.
+ * plan.h applies a policy, trust.h chooses among signed ones, and entries.h has the text form. */
+#ifndef KHO_CLIENT_OPS_POLICY_DOCUMENT_H
+#define KHO_CLIENT_OPS_POLICY_DOCUMENT_H
+
+#include "client/ops/cluster/connection.h"
+
+/* Reads the policy of an encoded map, without verifying its signature. It has the collections of
+ * every kind and state. One with the map's default number of replicas gets `replicas` 0, so that it
+ * follows the default of another cluster. Returns 0 or an error of kho_map_decode(). */
+int policy_from_map(const void *bytes, size_t len, struct kho_policy *ret_policy);
+/* Returns the policy of the client's map. */
+struct kho_policy policy_of_cluster(const struct connection *connection);
+void policy_fini(struct kho_policy *policy);
+
+/* Returns the collection with this name, or NULL. */
+struct kho_collection_info *policy_collection(const struct kho_policy *policy, const char *name);
+/* Appends a copy of a collection, and returns the copy. */
+struct kho_collection_info *policy_add_collection(struct kho_policy *policy,
+                                                  const struct kho_collection_info *collection);
+/* Removes the grants on a collection. */
+void policy_remove_grants(struct kho_policy *policy, const char *name);
+/* Removes a collection, if the policy has it, and its grants. */
+void policy_remove(struct kho_policy *policy, const char *name);
+/* Keeps only the collection `name` with its grants. If `name` is NULL, keeps only the cluster-wide
+ * part: the limits and the auditors. The revocations stay in both cases. */
+void policy_select(struct kho_policy *policy, const char *name);
+/* Removes all but the collections, which is what an insecure cluster can take. */
+void policy_remove_security(struct kho_policy *policy);
+
+/* Returns the revocation of a key, or NULL. */
+struct kho_revocation *policy_revocation(const struct kho_policy *policy,
+                                         const uint8_t fingerprint[KHO_FINGERPRINT_SIZE]);
+/* Adds revocations. If a key is already revoked, the later end counts. */
+void policy_add_revocations(struct kho_policy *policy, const struct kho_revocation *revocations,
+                            size_t count);
+
+#endif

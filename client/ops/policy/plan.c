@@ -1,0 +1,337 @@
+/* plan.c: merges a policy into a copy of the cluster's, and compares the two (plan.h).
+ *
+ * The commit is a compare-and-swap on the map from which the plan was made. Repair and other admins
+ * also change the map, so a lost race is normal, and leads to a new plan. */
+#include "client/ops/policy/plan.h"
+
+#include <stdlib.h>
+#include <time.h>
+
+#include <internal/proto/map_signature.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/revocation.h"
+
+/* --- Merging ---------------------------------------------------------------------------------- */
+
+static int refuse_setting(struct policy_plan *plan, const char *collection, const char *word)
+{
+    plan->refused = (struct policy_entry){.subject = POLICY_SETTING, .word = word};
+    snprintf(plan->refused.collection, sizeof plan->refused.collection, "%s", collection);
+    return OPS_EUSAGE;
+}
+
+static int merge_collection(struct policy_plan *plan, struct kho_collection_info wanted,
+                            unsigned default_replicas, struct ops_error *error)
+{
+    struct kho_collection_info *existing = policy_collection(&plan->result, wanted.name);
+    bool has_records = wanted.kind == KHO_COLLECTION_HOLD && wanted.state != KHO_COLLECTION_FILLING;
+    if (wanted.state == KHO_COLLECTION_TRASHED || (existing == NULL && has_records))
+        return 0;
+    if (wanted.replicas > default_replicas)
+        return ops_fail(error, refuse_setting(plan, wanted.name, "replicas"),
+                        "%s: %u replicas exceed the cluster's %u; lower the number", wanted.name,
+                        wanted.replicas, default_replicas);
+    if (wanted.replicas == default_replicas)
+        wanted.replicas = 0;
+    if (existing == NULL) {
+        policy_add_collection(&plan->result, &wanted);
+        return 0;
+    }
+    if (existing->kind != wanted.kind)
+        return ops_fail(error, refuse_setting(plan, wanted.name, "kind"),
+                        "%s: the cluster uses this name for another kind of collection",
+                        wanted.name);
+    bool sealed = existing->kind == KHO_COLLECTION_HOLD && existing->state == KHO_COLLECTION_LIVE;
+    if ((plan->flags & POLICY_SET_STATES) == 0 || sealed)
+        wanted.state = existing->state;
+    wanted.name = existing->name;
+    wanted.id = existing->id;
+    wanted.dataset = existing->dataset;
+    if (collection_is_reserved(wanted.name))
+        existing->state = wanted.state;
+    else
+        *existing = wanted;
+    return 0;
+}
+
+static bool has_grant(const struct kho_policy *policy, const struct kho_policy_grant *wanted)
+{
+    for (size_t i = 0; i < policy->grant_count; i++) {
+        const struct kho_grant *a = &policy->grants[i].grant, *b = &wanted->grant;
+        if (strcmp(policy->grants[i].collection, wanted->collection) == 0 &&
+            strcmp(a->service, b->service) == 0 && strcmp(a->purpose, b->purpose) == 0 &&
+            a->rights == b->rights && a->until_s == b->until_s)
+            return true;
+    }
+    return false;
+}
+
+static void merge_grants(struct policy_plan *plan)
+{
+    const struct kho_policy *wanted = plan->wanted;
+    struct kho_policy *result = &plan->result;
+    bool replaces = (plan->flags & POLICY_REPLACE_GRANTS) != 0;
+    for (size_t i = 0; i < result->collection_count; i++) {
+        const struct kho_collection_info *one = &result->collections[i];
+        bool listed = policy_collection(wanted, one->name) != NULL;
+        if (replaces ? listed || one->state != KHO_COLLECTION_FILLING
+                     : listed && one->state != KHO_COLLECTION_TRASHED)
+            policy_remove_grants(result, one->name);
+    }
+    for (size_t i = 0; i < wanted->grant_count; i++) {
+        const struct kho_policy_grant *grant = &wanted->grants[i];
+        const struct kho_collection_info *one = policy_collection(result, grant->collection);
+        /* A name in the trash may stand for other records in another cluster. */
+        if (one != NULL && (one->state != KHO_COLLECTION_TRASHED ||
+                            (replaces && has_grant(&plan->current, grant))))
+            *ARRAY_PUSH(result->grants, result->grant_count) = *grant;
+    }
+}
+
+static void merge_cluster_wide(struct policy_plan *plan)
+{
+    const struct kho_policy *wanted = plan->wanted;
+    struct kho_policy *result = &plan->result;
+    if ((plan->flags & POLICY_REPLACE_CLUSTER_WIDE) != 0)
+        result->limit_count = result->auditor_count = 0;
+    for (size_t i = 0; i < wanted->limit_count; i++) {
+        size_t at = 0;
+        while (at < result->limit_count &&
+               strcmp(result->limits[at].service, wanted->limits[i].service) != 0)
+            at++;
+        if (at == result->limit_count)
+            (void)ARRAY_PUSH(result->limits, result->limit_count);
+        result->limits[at] = wanted->limits[i];
+    }
+    for (size_t i = 0; i < wanted->auditor_count; i++) {
+        size_t at = 0;
+        while (at < result->auditor_count &&
+               strcmp(result->auditors[at].name, wanted->auditors[i].name) != 0)
+            at++;
+        if (at == result->auditor_count)
+            *ARRAY_PUSH(result->auditors, result->auditor_count) = wanted->auditors[i];
+    }
+    /* A full list loses its expired revocations, so every run would add them again. */
+    bool full = result->revocation_count >= MAP_REVOCATIONS_KEPT;
+    for (size_t i = 0; i < wanted->revocation_count; i++)
+        if (!full ||
+            !map_time_outlives((uint64_t)time(NULL) * 1000, wanted->revocations[i].until_s))
+            policy_add_revocations(result, &wanted->revocations[i], 1);
+}
+
+/* --- Comparing -------------------------------------------------------------------------------- */
+
+struct entries {
+    struct policy_entry *items;
+    size_t count;
+};
+
+static const struct policy_entry *entries_find(struct entries list,
+                                               const struct policy_entry *entry)
+{
+    return list.count == 0
+               ? NULL
+               : bsearch(entry, list.items, list.count, sizeof *entry, policy_entry_compare);
+}
+
+static struct policy_change *step_add(struct policy_plan *plan, enum policy_action action,
+                                      const struct policy_entry *entry)
+{
+    struct policy_change *step = ARRAY_PUSH(plan->steps, plan->step_count);
+    *step = (struct policy_change){.action = action, .entry = *entry};
+    return step;
+}
+
+static int step_compare(const void *a, const void *b)
+{
+    return policy_entry_compare(&((const struct policy_change *)a)->entry,
+                                &((const struct policy_change *)b)->entry);
+}
+
+static int list_changes(struct policy_plan *plan, struct entries before, struct entries after,
+                        struct ops_error *error)
+{
+    for (size_t i = 0; i < after.count; i++) {
+        const struct policy_entry *entry = &after.items[i], *old = entries_find(before, entry);
+        if (old == NULL && !entry->is_default)
+            step_add(plan, POLICY_ADD, entry);
+        if (old == NULL || strcmp(old->value, entry->value) == 0)
+            continue;
+        if (entry->is_fixed)
+            return ops_fail(error, refuse_setting(plan, entry->collection, entry->word),
+                            "%s has '%s = %s', which cannot be changed to '%s'; see 'kho help "
+                            "collection rename'",
+                            entry->collection, entry->word, old->value, entry->value);
+        memcpy(step_add(plan, POLICY_CHANGE, entry)->before, old->value, sizeof old->value);
+    }
+    for (size_t i = 0; i < before.count; i++)
+        if (entries_find(after, &before.items[i]) == NULL)
+            step_add(plan, POLICY_REMOVE, &before.items[i]);
+    plan->change_count = plan->step_count;
+    if (plan->step_count > 0)
+        qsort(plan->steps, plan->step_count, sizeof *plan->steps, step_compare);
+    return 0;
+}
+
+/* Returns why an entry of the cluster stays although the policy lacks it. Returns NULL for the
+ * entries that are kho's own bookkeeping. */
+static const char *reason_to_stay(const struct policy_entry *entry)
+{
+    if (entry->subject == POLICY_REVOCATION)
+        return "a revocation cannot be undone";
+    if (entry->subject != POLICY_COLLECTION || strcmp(entry->value, "filling") == 0)
+        return NULL;
+    if (strcmp(entry->word, "hold") == 0)
+        return "the policy lacks it, but only 'kho hold release' lifts a hold";
+    if (collection_is_reserved(entry->collection))
+        return NULL;
+    return "the policy lacks it, but only 'kho collection drop' drops a collection";
+}
+
+static void list_left(struct policy_plan *plan, struct entries after)
+{
+    struct entries wanted;
+    wanted.items = policy_entries(plan->wanted, &wanted.count);
+    for (size_t i = 0; (plan->flags & POLICY_REPLACE_GRANTS) != 0 && i < after.count; i++) {
+        const struct policy_entry *entry = &after.items[i];
+        if (reason_to_stay(entry) != NULL && entries_find(wanted, entry) == NULL)
+            step_add(plan, POLICY_LEAVE, entry)->reason = reason_to_stay(entry);
+    }
+    for (size_t i = 0; i < wanted.count; i++) {
+        const struct policy_entry *entry = &wanted.items[i];
+        if (strcmp(entry->word, "hold") == 0 && entries_find(after, entry) == NULL)
+            step_add(plan, POLICY_LEAVE, entry)->reason =
+                "the cluster lacks it, and only 'kho hold add' or a restore copies its records";
+    }
+    free(wanted.items);
+}
+
+int policy_plan_init(struct policy_plan *plan, struct connection *connection,
+                     const struct kho_policy *wanted, unsigned flags, struct ops_error *error)
+{
+    struct kho_map map = policy_map(connection);
+    struct kho_cluster_info info = {0};
+    *plan = (struct policy_plan){.wanted = wanted,
+                                 .flags = flags,
+                                 .current = policy_of_cluster(connection),
+                                 .result = policy_of_cluster(connection)};
+    int rc = kho_cluster(connection->client, &info);
+    if (rc != 0)
+        return ops_fail(error, rc, "%s", ops_strerror(rc));
+    plan->map_hash = info.map_hash;
+    if (rules_counts(&map).level == KHO_SECURITY_OFF && wanted->grant_count + wanted->limit_count +
+                                                                wanted->auditor_count +
+                                                                wanted->revocation_count >
+                                                            0)
+        return ops_fail(
+            error, KHO_EUNSIGNED,
+            "the policy has grants, limits, auditors or revocations, but " POLICY_NOT_SECURED);
+    for (size_t i = 0; rc == 0 && i < wanted->collection_count; i++)
+        rc = merge_collection(plan, wanted->collections[i], map.replicas, error);
+    if (rc != 0)
+        return rc;
+    merge_grants(plan);
+    merge_cluster_wide(plan);
+    struct entries before, after;
+    before.items = policy_entries(&plan->current, &before.count);
+    after.items = policy_entries(&plan->result, &after.count);
+    rc = list_changes(plan, before, after, error);
+    list_left(plan, after);
+    free(before.items);
+    free(after.items);
+    size_t known = plan->current.revocation_count;
+    if (rc == 0 && plan->result.revocation_count > known)
+        rc = revocations_check_unused(connection, plan->result.revocations + known,
+                                      plan->result.revocation_count - known, error);
+    return rc;
+}
+
+void policy_plan_fini(struct policy_plan *plan)
+{
+    free(plan->steps);
+    policy_fini(&plan->current);
+    policy_fini(&plan->result);
+}
+
+/* --- Applying --------------------------------------------------------------------------------- */
+
+static int plan_commit(const struct policy_plan *plan, struct connection *connection,
+                       struct ops_error *error)
+{
+    struct kho_policy policy = plan->result;
+    const char *previous = "";
+    bool changed;
+    /* An outdated map cannot show that nothing has to change. */
+    if (plan->change_count == 0 && connection->refresh_error != 0)
+        return ops_fail(error, connection->refresh_error, "cannot confirm the policy: %s",
+                        ops_strerror(connection->refresh_error));
+    if (plan->change_count == 0)
+        return 0;
+    policy.collections = NULL;
+    policy.collection_count = 0;
+    for (size_t i = 0; i < plan->change_count; i++) {
+        const struct policy_entry *entry = &plan->steps[i].entry;
+        if (entry->subject > POLICY_SETTING || strcmp(entry->collection, previous) == 0)
+            continue;
+        previous = entry->collection;
+        *ARRAY_PUSH(policy.collections, policy.collection_count) =
+            *policy_collection(&plan->result, previous);
+    }
+    const struct kho_security_change change = {
+        .action = KHO_SECURITY_POLICY, .policy = &policy, .map_hash = plan->map_hash};
+    int rc = policy_commit(connection, change, &changed, error);
+    free(policy.collections);
+    return rc;
+}
+
+/* Returns true if `shown` has every change of `plan`. */
+static bool plan_covers(const struct policy_plan *shown, const struct policy_plan *plan)
+{
+    for (size_t i = 0; i < plan->change_count; i++) {
+        const struct policy_change *step = &plan->steps[i];
+        const struct policy_change *same =
+            bsearch(step, shown->steps, shown->change_count, sizeof *step, step_compare);
+        if (same == NULL || same->action != step->action ||
+            strcmp(same->before, step->before) != 0 ||
+            strcmp(same->entry.value, step->entry.value) != 0)
+            return false;
+    }
+    return true;
+}
+
+/* Plans and commits until no other change of the map comes in between. `shown` may be NULL. */
+static int plan_and_commit(struct connection *connection, const struct kho_policy *wanted,
+                           unsigned flags, const struct policy_plan *shown, struct ops_error *error)
+{
+    int rc;
+    bool covered = true;
+    do {
+        struct policy_plan plan;
+        rc = policy_plan_init(&plan, connection, wanted, flags, error);
+        covered = rc != 0 || shown == NULL || plan_covers(shown, &plan);
+        if (rc == 0 && covered)
+            rc = plan_commit(&plan, connection, error);
+        policy_plan_fini(&plan);
+    } while (rc == KHO_ECHANGED);
+    if (!covered)
+        return ops_fail(error, KHO_ECHANGED,
+                        "another admin has changed the policy meanwhile, so the plan is outdated; "
+                        "run the command again");
+    return rc;
+}
+
+int policy_plan_apply(const struct policy_plan *plan, struct connection *connection,
+                      struct ops_error *error)
+{
+    int rc = plan_commit(plan, connection, error);
+    return rc == KHO_ECHANGED ? plan_and_commit(connection, plan->wanted, plan->flags, plan, error)
+                              : rc;
+}
+
+int policy_apply(struct connection *connection, const struct kho_policy *wanted, unsigned flags,
+                 struct ops_error *error)
+{
+    return plan_and_commit(connection, wanted, flags, NULL, error);
+}
