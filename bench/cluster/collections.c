@@ -199,13 +199,13 @@ static int drop_collection(const struct collections *collections, const char *na
     int error = connection_open(&connection, collections->seeds, collections->certs);
     if (error == 0) {
         connection->deadline_ms = DROP_DEADLINE_MS;
-        error = collection_drop(connection, name, NULL);
+        error = collection_drop(connection, name, true, NULL);
     }
     connection_close(connection);
     if (error == 0 || error == KHO_ENOCOLLECTION)
         return 0;
     return fail("cannot drop the benchmark collection '%s': %s; remove it later with 'kho "
-                "collection drop %s'",
+                "collection drop %s --permanent'",
                 name, kho_strerror(error), name);
 }
 

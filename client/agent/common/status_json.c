@@ -328,6 +328,8 @@ static void add_measurements(json_t *json, const struct snapshot *snapshot)
     ADD_COUNT(json, snapshot, partitions);
     ADD_COUNT(json, snapshot, replicas);
     add(json, "collections", count(snapshot->collections.count));
+    add(json, "trash_collections", count(snapshot->trash.collections));
+    add(json, "trash_bytes", count_if(snapshot->has_contents, snapshot->trash.bytes));
     add(json, "authority", text(snapshot_authority_name(snapshot)));
     add(json, "in_etcd", json_boolean(snapshot->authority == NULL));
     ADD_COUNT(json, snapshot, zones);

@@ -216,6 +216,11 @@ static void add_cluster(struct scope scope, const struct snapshot *snapshot)
     if (snapshot->has_contents)
         add(scope, "kho_cluster_differing_partitions", snapshot_partitions_differing(snapshot),
             "Partitions whose replicas differed at the last comparison.");
+    add(scope, "kho_trash_collections", snapshot->trash.collections,
+        "Dropped and replaced collections that can still be brought back.");
+    if (snapshot->has_contents)
+        add(scope, "kho_trash_size_bytes", snapshot->trash.bytes,
+            "The size of the records in the trash before compression.");
     if (snapshot->probe.outcome != PROBE_UNTESTED)
         add(scope, "kho_probe_success", snapshot->probe.outcome == PROBE_PASSED,
             "1 if the last probe's write and read succeeded.");

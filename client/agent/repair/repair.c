@@ -5,8 +5,9 @@
  * starts when the pause after the previous one ends (schedule.h), or at once if a node's status has
  * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
  *
- * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h). In a
- * secured cluster, the daemon also signs the map again before its signer expires.
+ * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h). The
+ * daemon deletes the collections whose time in the trash is over (trash.h). In a secured cluster,
+ * it also signs the map again before its signer expires.
  *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
  * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
@@ -37,6 +38,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/trash.h"
 #include "client/ops/repair/repair_run.h"
 #include "client/ops/repair/replace_node.h"
 
@@ -90,6 +92,9 @@ struct repaird {
     /* Expiry. */
     struct expiry expiry;
     uint64_t next_expiry_ms; /* when the next pass starts */
+    /* The trash. */
+    struct kho_map_collection overdue; /* the entry that is being deleted, if its id is not 0 */
+    int deletion_status;               /* the last result, so that a failure is logged once */
     /* Renewal of the map's signature. */
     bool renewing;
     int renewal_status; /* the last result, so that a failure is logged once */
@@ -204,6 +209,34 @@ static const char *map_change_error(int status)
     return status == KHO_EDENIED ? ETCD_DENIED : kho_strerror(status);
 }
 
+/* --- The trash -------------------------------------------------------------------------------- */
+
+static void on_trash_deleted(struct kho *client, int status, void *arg)
+{
+    struct repaird *repaird = arg;
+    struct kho_map_collection *entry = &repaird->overdue;
+    (void)client;
+    if (status == 0 || (status != repaird->deletion_status && !repaird->stopping))
+        logger_event(
+            status == 0 ? LEVEL_INFO : LEVEL_ERROR, "trash_deleted", status,
+            json_pack("{s:s, s:s}", "entry", entry->name, "collection", entry->former_name),
+            "the time of %s ('%s') in the trash is over: %s", entry->name, entry->former_name,
+            status == 0 ? "deleted" : map_change_error(status));
+    repaird->deletion_status = status;
+    entry->id = 0;
+}
+
+/* Starts to delete the oldest entry of the trash, if it is due. Call it after a health check. */
+static void delete_overdue_trash(struct repaird *repaird)
+{
+    struct kho_map_collection *entry = &repaird->overdue;
+    if (repaird->role == ROLE_ACTIVE && !repaird->stopping && entry->id == 0 &&
+        trash_find_overdue(repaird->connection, repaird->options.collection, entry) &&
+        kho_collection_delete(repaird->connection->client, entry->name, REQUEST_TIMEOUT_MS,
+                              on_trash_deleted, repaird) != 0)
+        entry->id = 0;
+}
+
 /* --- The map's signature ---------------------------------------------------------------------- */
 
 static void on_renewal(struct kho *client, int status, void *arg)
@@ -281,6 +314,7 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
             repaird->health.nodes[i].status != 0 || report->node_health[i].can_write;
     publish_record(repaird);
     start_expiry(repaird);
+    delete_overdue_trash(repaird);
     renew_signature(repaird);
 }
 
@@ -620,7 +654,8 @@ const struct job_type repair_job = {
                 .details = "The job compares the digests (checksums) of all replicas periodically, "
                            "and logs a line when a repair starts and when it ends. If several run, "
                            "only the lease holder repairs. It also deletes expired records once "
-                           "per hour, as 'kho expire' does. It needs an admin's certificate.\n\n"
+                           "per hour, as 'kho expire' does, and collections after 7 days in the "
+                           "trash. It needs an admin's certificate.\n\n"
                            "--auto-replace moves the partitions of a lost node to a standby node "
                            "or, if there is none, to the other nodes. Its timer restarts when the "
                            "job starts, and whenever the job cannot reach a majority of the nodes.",

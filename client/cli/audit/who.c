@@ -203,6 +203,8 @@ static bool time_option(const struct args *args, const char *name, bool last, ui
     uint64_t ago_ms, now_ms = (uint64_t)time(NULL) * 1000;
     if (text == NULL)
         return true;
+    if (units_is_ambiguous_period(text))
+        return args_fail(args, "--%s: '%.20s' " UNITS_AMBIGUOUS_PERIOD, name, text);
     if (units_parse_duration(text, &ago_ms)) {
         *ret_ms = now_ms - kho_min(ago_ms, now_ms);
         return true;

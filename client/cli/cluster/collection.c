@@ -1,11 +1,10 @@
-/* collection.c: the commands `collection create`, `set`, `rename`, `drop` and `ls`.
+/* collection.c: the commands `collection create`, `set` and `ls`. trash.c has those that rename or
+ * drop a collection.
  *
  * The replica count and the separator of a collection determine how its records are stored, so they
  * cannot be changed. Instead, the admin copies the records to a new collection, which then takes
  * over the name with `rename --take-over`. */
-#include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
@@ -15,6 +14,7 @@
 #include "client/cli/output/table.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/harm.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
 
@@ -29,8 +29,10 @@ static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
         return true;
     if (!args_size(args, "quota", ret_bytes))
         return false;
-    if (*ret_bytes == 0 || *ret_bytes > INT64_MAX) {
-        report_message("--quota takes a size above 0, such as 20G, or 'off', not '%s'", quota);
+    /* A smaller number has most likely lost its unit. */
+    if (*ret_bytes < 1024 || *ret_bytes > INT64_MAX) {
+        report_message("--quota takes a size of at least 1K, such as 20G, or 'off', not '%s'",
+                       quota);
         return false;
     }
     return true;
@@ -88,6 +90,18 @@ static bool parse_layout(const struct args *args, struct kho_collection_info *se
     return true;
 }
 
+/* Prints the result of `create` or `set`. It spells out a retention, whose unit is easy to mistype.
+ */
+static int print_settings_result(const struct kho_collection_info *settings)
+{
+    struct small_text period;
+    if (settings->retention_s != 0)
+        report_message("the records of '%s' are deleted %s after they were written", settings->name,
+                       period_words(settings->retention_s, &period));
+    print_json_result(json_pack("{s:s}", "collection", settings->name), false);
+    return EXIT_OK;
+}
+
 static int create_run(const struct args *args)
 {
     struct kho_collection_info settings = {.name = args->words[0]};
@@ -100,12 +114,12 @@ static int create_run(const struct args *args)
     if (connection == NULL)
         return code;
     struct ops_error error;
+    bool existed = connection_has_collection(connection, settings.name);
     int rc = collection_create(connection, &settings, args_flag(args, "if-missing"), &error);
+    if (existed)
+        settings.retention_s = 0; /* it was not applied, so it must not be reported */
     connection_close(connection);
-    if (rc != 0)
-        return report_failure(&error);
-    print_json_result(json_pack("{s:s}", "collection", settings.name), false);
-    return EXIT_OK;
+    return rc == 0 ? print_settings_result(&settings) : report_failure(&error);
 }
 
 static int set_run(const struct args *args)
@@ -117,6 +131,8 @@ static int set_run(const struct args *args)
         return EXIT_USAGE;
     if (refuse_reserved_collection(settings.name))
         return EXIT_USAGE;
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     if (which == 0) {
         report_message("nothing to set; give --quota, --audit, --compression, --retention, "
                        "--expiry or --keep-deletes");
@@ -125,123 +141,30 @@ static int set_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
+    char harm[HARM_TEXT_SIZE];
+    if (!args_flag(args, "yes") &&
+        harm_of_settings(connection, settings.name, &settings, which, &terminal_observer, harm) &&
+        !confirm(args, "%s", harm)) {
+        connection_close(connection);
+        return EXIT_USAGE;
+    }
     struct ops_error error;
     int rc = collection_set(connection, &settings, which, &error);
     connection_close(connection);
-    if (rc != 0)
-        return report_failure(&error);
-    print_json_result(json_pack("{s:s}", "collection", settings.name), false);
-    return EXIT_OK;
-}
-
-/* --- Rename ----------------------------------------------------------------------------------- */
-
-static int rename_run(const struct args *args)
-{
-    const char *name = args->words[0], *to = args->words[1];
-    int code;
-    if (refuse_reserved_collection(name) || refuse_reserved_collection(to))
-        return EXIT_USAGE;
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection == NULL)
-        return code;
-    struct ops_error error;
-    int rc = collection_rename(connection, name, to, args_flag(args, "take-over"), &error);
-    connection_close(connection);
-    if (rc == -EALREADY)
-        report_message("%s", error.message);
-    else if (rc != 0)
-        return report_failure(&error);
-    bool changed = rc == 0 && strcmp(name, to) != 0;
-    if (!changed)
-        report_unchanged();
-    print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changed), false);
-    return EXIT_OK;
-}
-
-/* --- Drop ------------------------------------------------------------------------------------- */
-
-/* Returns true if the user confirms at the terminal, or has given --yes. */
-static bool confirm_drop(const struct args *args, const char *name,
-                         const struct collection_size *size)
-{
-    struct small_text records, bytes;
-    char reply[8];
-    if (args_flag(args, "yes"))
-        return true;
-    human_count(size->records, &records);
-    human_bytes(size->bytes, &bytes);
-    if (!isatty(STDIN_FILENO)) {
-        report_message("%s has %s record%s (including tombstones) and a total size of %s, which "
-                       "would be permanently deleted; add --yes to drop it",
-                       name, records.text, plural(size->records), bytes.text);
-        return false;
-    }
-    fprintf(stderr,
-            "%s has %s record%s (including tombstones) and a total size of %s.\nDrop it "
-            "permanently? [y/N] ",
-            name, records.text, plural(size->records), bytes.text);
-    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
-        return true;
-    report_message("nothing was dropped");
-    return false;
-}
-
-static void print_dropped(const struct args *args, const char *name,
-                          const struct collection_size *size)
-{
-    bool plan = args_flag(args, "plan");
-    struct small_text records, bytes;
-    if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s, s:b, s:I, s:I}", "collection", name, "planned", plan,
-                                    "records", (json_int_t)size->records, "bytes",
-                                    (json_int_t)size->bytes),
-                          false);
-    else
-        printf("%s: %s record%s (including tombstones), %s in total\n",
-               plan ? "would drop" : "dropped", human_count(size->records, &records),
-               plural(size->records), human_bytes(size->bytes, &bytes));
-}
-
-static int drop_run(const struct args *args)
-{
-    const char *name = args->words[0];
-    struct collection_size size = {.records = 0};
-    int code;
-    if (refuse_reserved_collection(name))
-        return EXIT_USAGE;
-    /* Check the role first. Otherwise the nodes would deny the record count that precedes the drop,
-     * and their error would name the roles that may count, instead of the one that may drop. */
-    if (!args_flag(args, "plan") && !certs_role_check(args, "certs", ROLES_ADMIN))
-        return EXIT_DENIED;
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection == NULL)
-        return code;
-    struct ops_error error;
-    int rc = collection_plan_drop(connection, name, &size, &error);
-    bool plan = args_flag(args, "plan");
-    if (rc == 0 && plan && (rc = connection_plan_status(connection, &terminal_observer)) != 0)
-        ops_fail(&error, rc, "%s: %s", name, kho_strerror(rc));
-    bool proceed = rc == 0 && (plan || confirm_drop(args, name, &size));
-    if (proceed && !plan)
-        rc = collection_drop(connection, name, &error);
-    connection_close(connection);
-    if (rc == KHO_ENOCOLLECTION) {
-        if (!args_flag(args, "if-exists")) {
-            report_message("collection '%s' is not in the cluster map", name);
-            report_unchanged();
-        }
-        if (args_flag(args, "json"))
-            print_dropped(args, name, &size);
-        return EXIT_OK;
-    }
-    if (rc != 0 || !proceed)
-        return rc != 0 ? report_failure(&error) : EXIT_USAGE;
-    print_dropped(args, name, &size);
-    return EXIT_OK;
+    return rc == 0 ? print_settings_result(&settings) : report_failure(&error);
 }
 
 /* --- List ------------------------------------------------------------------------------------- */
+
+static const char *const state_names[] = {[KHO_COLLECTION_LIVE] = "live",
+                                          [KHO_COLLECTION_FILLING] = "filling",
+                                          [KHO_COLLECTION_TRASHED] = "trashed",
+                                          [KHO_COLLECTION_MIRRORED] = "mirrored"};
+
+static bool is_listed(const struct kho_collection_info *info, bool all)
+{
+    return all || (!collection_is_reserved(info->name) && info->state != KHO_COLLECTION_FILLING);
+}
 
 static uint32_t keep_deletes_s(const struct kho_collection_info *info)
 {
@@ -266,17 +189,18 @@ static json_t *collection_json(const struct kho_collection_info *info)
                                                : json_integer((json_int_t)info->quota_bytes));
     json_object_set_new(json, "audit", json_boolean(!info->unaudited));
     json_object_set_new(json, "compression", json_string(compression_names[info->compression]));
+    json_object_set_new(json, "state", json_string(state_names[info->state]));
     return json;
 }
 
 /* The table of collections shows each of these columns only if some collection has a value other
  * than the default in it. Without them, the table fits into 80 characters. */
 struct optional_columns {
-    bool quota, audit, compression;
+    bool quota, audit, compression, state;
 };
 
 static struct optional_columns collection_table_init(struct table *table,
-                                                     const struct kho_cluster_info *info)
+                                                     const struct kho_cluster_info *info, bool all)
 {
     const char *titles[TABLE_COLUMNS_MAX] = {"COLLECTION", ">ID",    ">REPLICAS",   "SEPARATOR",
                                              "RETENTION",  "EXPIRY", "KEEP-DELETES"};
@@ -284,8 +208,11 @@ static struct optional_columns collection_table_init(struct table *table,
     struct optional_columns shown = {false};
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
+        if (!is_listed(one, all))
+            continue;
+        shown.state |= one->state != KHO_COLLECTION_LIVE;
         shown.quota |= one->quota_bytes != 0;
-        shown.audit |= one->unaudited && !collection_is_reserved(one->name);
+        shown.audit |= one->unaudited != 0;
         shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
     }
     if (shown.quota)
@@ -294,6 +221,8 @@ static struct optional_columns collection_table_init(struct table *table,
         titles[count++] = "AUDIT";
     if (shown.compression)
         titles[count++] = "COMPRESSION";
+    if (shown.state)
+        titles[count++] = "STATE";
     table_init(table, titles, count);
     return shown;
 }
@@ -317,16 +246,18 @@ static void table_add_collection(struct table *table, const struct kho_collectio
         table_add(table, info->unaudited ? "off" : "on");
     if (shown.compression)
         table_add(table, compression_names[info->compression]);
+    if (shown.state)
+        table_add(table, state_names[info->state]);
 }
 
-static void print_collections(const struct kho_cluster_info *info, bool json)
+static void print_collections(const struct kho_cluster_info *info, bool all, bool json)
 {
     json_t *list = json ? abort_if_null(json_array()) : NULL;
     struct table table;
-    struct optional_columns shown = collection_table_init(&table, info);
+    struct optional_columns shown = collection_table_init(&table, info, all);
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
-        if (collection_is_reserved(one->name))
+        if (!is_listed(one, all))
             continue;
         if (json)
             json_array_append_new(list, collection_json(one));
@@ -349,7 +280,7 @@ static int collection_ls_run(const struct args *args)
         return code;
     int rc = kho_cluster(connection->client, &info);
     if (rc == 0)
-        print_collections(&info, args_flag(args, "json"));
+        print_collections(&info, args_flag(args, "all"), args_flag(args, "json"));
     else
         report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
@@ -376,6 +307,7 @@ static const struct option_spec create_options[] = {
     {"compression", "lz4|zstd",
      "How small records are compressed in the background (default: lz4). With zstd they take less "
      "disk space, and reading them from the disk takes more CPU time."},
+    YES_OPTION,
     {NULL, NULL, NULL},
 };
 
@@ -398,11 +330,13 @@ const struct command command_collection_set = {
     .words = "collection set",
     .arguments = "NAME",
     .summary = "Change the settings of a collection.",
-    .details = "Settings that are not given keep their values; 'kho collection ls' shows them. "
-               "A retention also applies to the records that already exist. The repair daemon "
-               "deletes expired records once per hour. A year has 365.25 days.\n\n"
-               "After a change of --compression, each node rewrites its small records once, while "
-               "its load is low.",
+    .details =
+        "Settings that are not given keep their values; 'kho collection ls' shows them. "
+        "A retention also applies to the records that already exist. If it would delete some at "
+        "once, or if a quota is already exceeded, the command asks first. The repair daemon "
+        "deletes expired records once per hour. A year has 365.25 days.\n\n"
+        "After a change of --compression, each node rewrites its small records once, while "
+        "its load is low.",
     .examples = "kho collection set permits --retention 5y\n"
                 "kho collection set permits --compression zstd\n"
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"
@@ -413,58 +347,17 @@ const struct command command_collection_set = {
     .run = set_run,
 };
 
-static const struct option_spec rename_options[] = {
-    {"take-over", NULL,
-     "If a collection named NEW exists, first rename that one to NEW.ID, where ID is its number in "
-     "'kho collection ls'."},
+static const struct option_spec ls_options[] = {
+    {"all", NULL, "Also list kho's own collections, the trash, and those that are being filled."},
     {NULL, NULL, NULL},
 };
 
-const struct command command_collection_rename = {
-    .words = "collection rename",
-    .arguments = "OLD NEW",
-    .summary = "Rename a collection.",
-    .details =
-        "The rename is atomic: a service that reads NEW switches in one step to the records of "
-        "OLD. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
-        "The replica count and the separator of a collection cannot be changed. Instead, create "
-        "another collection, stop the writers, copy the records with 'kho export --format records' "
-        "and 'kho import', and rename the copy with --take-over.",
-    .examples = "kho collection rename drafts notes\n"
-                "kho collection rename notes-v2 notes --take-over",
-    .options = rename_options,
-    .words_min = 2,
-    .words_max = 2,
-    .run = rename_run,
-};
-
-static const struct option_spec drop_options[] = {
-    {"plan", NULL, "Show what would be deleted, and change nothing."},
-    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
-    {"if-exists", NULL, "Print no message if the collection does not exist."},
-    {NULL, NULL, NULL},
-};
-
-const struct command command_collection_drop = {
-    .words = "collection drop",
-    .arguments = "NAME",
-    .summary = "Permanently delete a collection and its records.",
-    .details =
-        "Services that still use the collection get the error ENOCOLLECTION. The nodes free its "
-        "space in the background; an unreachable node does so when it is back. If the command is "
-        "interrupted, run it again. It also succeeds if the collection does not exist.",
-    .examples = "kho collection drop drafts --plan\n"
-                "kho collection drop drafts --yes",
-    .options = drop_options,
-    .words_min = 1,
-    .words_max = 1,
-    .run = drop_run,
-};
 const struct command command_collection_ls = {
     .words = "collection ls",
     .arguments = "",
     .summary = "List the collections.",
     .examples = "kho collection ls",
+    .options = ls_options,
     .words_min = 0,
     .words_max = 0,
     .run = collection_ls_run,

@@ -12,6 +12,7 @@
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
 #include "client/cli/security/policy_print.h"
@@ -227,6 +228,8 @@ static int show_file(const struct args *args, const char *name)
 
 static int save_map(const struct args *args, const char *export_file, const void *bytes, size_t len)
 {
+    if (!confirm_overwrite(args, export_file))
+        return EXIT_USAGE;
     int rc = atomic_file_write(export_file, bytes, len);
     if (rc != 0)
         report_error(rc, "%s: %s", export_file, kho_strerror(rc));
@@ -269,6 +272,7 @@ static int map_run(const struct args *args)
 
 static const struct option_spec map_options[] = {
     {"export", "FILE", "Save a copy of the map to FILE."},
+    {"yes", NULL, "With --export: overwrite an existing FILE without asking."},
     {NULL, NULL, NULL},
 };
 

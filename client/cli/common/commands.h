@@ -20,6 +20,9 @@
     X(command_collection_ls, NULL)                                                                 \
     X(command_collection_rename, NULL)                                                             \
     X(command_collection_drop, NULL)                                                               \
+    X(command_collection_undrop, NULL)                                                             \
+    X(command_trash_ls, NULL)                                                                      \
+    X(command_trash_empty, NULL)                                                                   \
     X(command_backup, "Backup and mirror")                                                         \
     X(command_restore, NULL)                                                                       \
     X(command_mirror, NULL)                                                                        \

@@ -4,8 +4,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/cli/output/print.h"
@@ -105,4 +107,34 @@ bool refuse_reserved_collection(const char *name)
         return false;
     report_failure(&error);
     return true;
+}
+
+bool confirm(const struct args *args, const char *format, ...)
+{
+    char effect[OPS_MESSAGE_MAX], reply[8];
+    va_list list;
+    if (args_flag(args, "yes"))
+        return true;
+    va_start(list, format);
+    vsnprintf(effect, sizeof effect, format, list);
+    va_end(list);
+    if (!isatty(STDIN_FILENO)) {
+        report_message("%s; add --yes to proceed", effect);
+        return false;
+    }
+    fflush(stdout);
+    fprintf(stderr, "kho: %s.\nProceed? [y/N] ", effect);
+    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
+        return true;
+    report_message("nothing was changed");
+    return false;
+}
+
+bool confirm_overwrite(const struct args *args, const char *path)
+{
+    struct stat file;
+    struct small_text size;
+    return stat(path, &file) != 0 || !S_ISREG(file.st_mode) || file.st_size == 0 ||
+           confirm(args, "the existing file %s (%s) would be overwritten", path,
+                   human_bytes((uint64_t)file.st_size, &size));
 }

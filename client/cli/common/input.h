@@ -1,4 +1,5 @@
-/* input.h: reads keys and values from an argument, a file or standard input. */
+/* input.h: reads keys and values from an argument, a file or standard input, and asks for
+ * confirmation. */
 #ifndef KHO_CLIENT_CLI_COMMON_INPUT_H
 #define KHO_CLIENT_CLI_COMMON_INPUT_H
 
@@ -27,5 +28,18 @@ void input_fini(struct input *input);
 /* Prints an error and returns true if the collection is reserved. A command that would change the
  * collection then exits with EXIT_USAGE. */
 bool refuse_reserved_collection(const char *name);
+
+/* States the effect of a destructive step, and returns true if the user confirms it at the terminal
+ * or has given --yes. Otherwise the command exits with EXIT_USAGE. `format` is a sentence without a
+ * full stop. The command must have YES_OPTION. */
+bool confirm(const struct args *args, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Calls confirm() if `path` is a regular file that is not empty, and otherwise returns true. */
+bool confirm_overwrite(const struct args *args, const char *path);
+
+#define YES_OPTION                                                                                 \
+    {                                                                                              \
+        "yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."  \
+    }
 
 #endif

@@ -22,6 +22,7 @@
 #include "client/agent/common/target_args.h"
 #include "client/cli/cluster/map.h"
 #include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/health/snapshot_take.h"
@@ -162,6 +163,8 @@ static int bundle_run(const struct args *args)
             name);
         return EXIT_OTHER;
     }
+    if (!to_stdout && args->word_count > 0 && !confirm_overwrite(args, name))
+        return EXIT_USAGE;
     struct ops_error error;
     struct target target;
     struct snapshot *snapshot;
@@ -182,6 +185,9 @@ static int bundle_run(const struct args *args)
     return rc == 0 ? EXIT_OK : EXIT_OTHER;
 }
 
+static const struct option_spec bundle_options[] = {
+    {"yes", NULL, "Overwrite an existing FILE without asking."}, {NULL, NULL, NULL}};
+
 const struct command command_debug_bundle = {
     .words = "debug bundle",
     .arguments = "[FILE|-]",
@@ -195,6 +201,7 @@ const struct command command_debug_bundle = {
                "cluster, and waits for a slow node until --deadline.",
     .examples = "kho debug bundle\n"
                 "kho debug bundle report.json --deadline 2s",
+    .options = bundle_options,
     .words_min = 0,
     .words_max = 1,
     .run = bundle_run,

@@ -414,6 +414,16 @@ static void print_clean(const struct snapshot *snapshot)
                   human_count(tombstones, &count), plural(tombstones));
 }
 
+static void print_trash(const struct snapshot *snapshot)
+{
+    struct small_text count, bytes;
+    if (snapshot->trash.collections > 0)
+        PRINT_ROW(
+            "Trash", "%s collection%s, %s; see 'kho trash ls'",
+            human_count(snapshot->trash.collections, &count), plural(snapshot->trash.collections),
+            snapshot->has_contents ? human_bytes(snapshot->trash.bytes, &bytes) : "not measured");
+}
+
 static void print_live(const struct probe_result *probe)
 {
     const char *code = status_code_name(probe->status);
@@ -587,6 +597,7 @@ void snapshot_print(const struct snapshot *snapshot, bool details, bool why)
     print_correct(snapshot);
     print_complete(snapshot);
     print_clean(snapshot);
+    print_trash(snapshot);
     print_live(&snapshot->probe);
     print_repair_job(snapshot);
     print_backups(snapshot);

@@ -212,6 +212,42 @@ static int resolve_key(struct connection *connection, struct request *request, c
     return 0;
 }
 
+struct length_lookup {
+    struct waited_status waited;
+    size_t value_len;
+};
+
+static void length_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct length_lookup *lookup = arg;
+    (void)count;
+    lookup->value_len = results[0].status == 0 ? results[0].value_len : 0;
+    waited_status_cb(client, results[0].status, &lookup->waited);
+}
+
+/* An empty value is often the output of a command that has failed, or an unset variable. Asks
+ * before it replaces a record. Returns 0, or an exit code after printing an error. */
+static int confirm_empty_value(struct connection *connection, const struct request *request,
+                               const struct kho_item *item)
+{
+    const struct kho_item key = {.key = item->key, .key_len = item->key_len};
+    const char *name = request->args->words[1];
+    struct length_lookup lookup = {.value_len = 0};
+    struct small_text size;
+    if (item->value_len > 0 || item->condition == KHO_IF_ABSENT || args_flag(request->args, "yes"))
+        return 0;
+    int rc = kho_stat(connection->client, request->collection, &key, 1, connection->deadline_ms,
+                      length_cb, &lookup, NULL);
+    rc = connection_await(connection, rc, &lookup.waited);
+    if (rc != 0 && rc != KHO_ENOTFOUND)
+        return report_error(rc, "%s/%s: %s", request->collection, name, ops_strerror(rc));
+    return lookup.value_len == 0 ||
+                   confirm(request->args, "%s/%s: the value is empty, and would replace one of %s",
+                           request->collection, name, human_bytes(lookup.value_len, &size))
+               ? 0
+               : EXIT_USAGE;
+}
+
 /* Connects, runs `call` on the items and returns an exit code. `arguments` holds each item's key as
  * it was typed, for resolve_key(). If it is NULL, the keys are used as they are. */
 static int send_request(struct request *request, records_call call, const char *const *arguments,
@@ -225,6 +261,8 @@ static int send_request(struct request *request, records_call call, const char *
         return code;
     for (size_t i = 0; arguments != NULL && i < count; i++) {
         code = resolve_key(connection, request, arguments[i], &items[i]);
+        if (code == 0 && call == kho_put)
+            code = confirm_empty_value(connection, request, &items[i]);
         if (code != 0) {
             connection_close(connection);
             return code;
@@ -455,8 +493,16 @@ static int get_run(const struct args *args)
     "the text or --escaped for the 16 bytes. To create a text key, add --literal."
 
 static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
-static const struct option_spec put_options[] = {IF_VERSION, IF_ABSENT, EXPIRES,           ESCAPED,
-                                                 LITERAL,    TOKEN,     {NULL, NULL, NULL}};
+static const struct option_spec put_options[] = {
+    IF_VERSION,
+    IF_ABSENT,
+    EXPIRES,
+    ESCAPED,
+    LITERAL,
+    TOKEN,
+    {"yes", NULL, "Replace a record with an empty value without asking."},
+    {NULL, NULL, NULL},
+};
 static const struct option_spec del_options[] = {IF_VERSION, IF_ABSENT, ESCAPED,
                                                  LITERAL,    TOKEN,     {NULL, NULL, NULL}};
 static const struct option_spec append_options[] = {

@@ -103,30 +103,6 @@ static void expire_progress(struct expiry *expiry)
     ops_progress(&terminal_observer, expiry->idle ? NULL : &progress);
 }
 
-static void nodes_responded(struct kho *client, int status, const struct kho_node_status *nodes,
-                            size_t count, void *arg)
-{
-    (void)nodes;
-    (void)count;
-    waited_status_cb(client, status, arg);
-}
-
-/* Runs one pass. Returns 0, or why it could not start. */
-static int expire_wait(struct connection *connection, struct expiry *expiry)
-{
-    struct waited_status waited = {.done = false};
-    if (expiry->only != NULL && !connection_has_collection(connection, expiry->only))
-        return KHO_ENOCOLLECTION;
-    /* Query the nodes first, because expiry needs the nodes' time, which their responses carry. */
-    int rc = kho_status(connection->client, connection->deadline_ms, nodes_responded, &waited);
-    if (rc != 0)
-        return rc;
-    connection_wait(connection, &waited.done);
-    rc = expiry_start(expiry);
-    connection_wait(connection, &expiry->idle);
-    return rc;
-}
-
 static void expire_print(const struct args *args, const struct expiry *expiry)
 {
     const struct expiry_result *result = &expiry->result;
@@ -160,7 +136,7 @@ static int expire_command(const struct args *args)
     if (connection == NULL)
         return code;
     expiry_init(&expiry, connection);
-    int rc = expire_wait(connection, &expiry);
+    int rc = expiry_run(&expiry);
     expiry_fini(&expiry);
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)

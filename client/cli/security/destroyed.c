@@ -3,8 +3,8 @@
  * Receipts of erasures rely on this declaration, and it cannot be undone. The command therefore
  * needs an argument that selects exactly one directory, and a confirmation. */
 #include <string.h>
-#include <unistd.h>
 
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/security/policy_print.h"
 
@@ -29,26 +29,12 @@ static unsigned lost_find(const struct kho_map *map, const char *word,
     return count;
 }
 
-/* Returns true if the user confirms at the terminal, or has given --yes. */
 static bool confirm_destroyed(const struct args *args, const char *id, const char *node)
 {
-    char reply[8];
-    if (args_flag(args, "yes"))
-        return true;
-    if (!isatty(STDIN_FILENO)) {
-        report_message("receipts of erasures will rely on this; add --yes if nobody can read data "
-                       "directory %s of node %s any more",
-                       id, node);
-        return false;
-    }
-    fprintf(stderr,
-            "Receipts of erasures will rely on this declaration, and it cannot be undone.\n"
-            "Has data directory %s of node %s been destroyed? [y/N] ",
-            id, node);
-    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
-        return true;
-    report_message("nothing was changed");
-    return false;
+    return confirm(args,
+                   "receipts of erasures will rely on the declaration that nobody can read data "
+                   "directory %s of node %s any more, and it cannot be undone",
+                   id, node);
 }
 
 static int destroyed_commit(const struct args *args, struct connection *connection,
@@ -90,7 +76,7 @@ static int destroyed_run(const struct args *args)
 }
 
 static const struct option_spec destroyed_options[] = {
-    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
+    YES_OPTION,
     {NULL, NULL, NULL},
 };
 

@@ -75,6 +75,8 @@ static bool parse_until(const char *text, uint64_t *ret_until_s)
     if (is_date || has_form(text, "9999-99-99 99:99:99")) {
         if (!local_time_s(text, is_date, &until_s))
             problem = "does not exist in the calendar; the order is year, month, day";
+    } else if (units_is_ambiguous_period(text)) {
+        problem = UNITS_AMBIGUOUS_PERIOD;
     } else if (text[strspn(text, "0123456789")] != '\0' && units_parse_duration(text, &period_ms)) {
         until_s = now_s + (int64_t)(period_ms / 1000);
     } else {
@@ -89,23 +91,6 @@ static bool parse_until(const char *text, uint64_t *ret_until_s)
         report_message("--until '%s' %s", text, problem);
     *ret_until_s = (uint64_t)until_s;
     return problem == NULL;
-}
-
-/* Formats the time until `until_s`. Units are spelled out, because "3m" could mean months. */
-static const char *time_left_text(uint64_t until_s, struct small_text *text)
-{
-    static const struct {
-        const char *name;
-        uint64_t seconds;
-    } units[] = {{"year", YEAR_S}, {"day", DAY_S}, {"hour", 3600}, {"minute", 60}, {"second", 1}};
-    uint64_t now_s = (uint64_t)time(NULL), left_s = until_s > now_s ? until_s - now_s : 0;
-    size_t i = 0;
-    while (i + 1 < KHO_COUNT_OF(units) && left_s < 2 * units[i].seconds)
-        i++;
-    uint64_t count = (left_s + units[i].seconds / 2) / units[i].seconds;
-    snprintf(text->text, sizeof text->text, "%llu %s%s", (unsigned long long)count, units[i].name,
-             plural(count));
-    return text->text;
 }
 
 /* Prints a note if `service` is the admin's own name: the change does not affect the admin. */
@@ -149,7 +134,7 @@ static int grant_commit(const struct args *args, struct connection *connection,
         printf("granted %s on '%s' to %s for '%s' until %s (%s from now)\n", args->words[2],
                collection, grant->service, grant->purpose,
                clock_time(grant->until_s * 1000, true, &until),
-               time_left_text(grant->until_s, &left));
+               period_words(grant->until_s - kho_min(grant->until_s, (uint64_t)time(NULL)), &left));
     else
         printf("removed the grant of %s on '%s'\n", grant->service, collection);
     return EXIT_OK;
@@ -269,7 +254,7 @@ static const struct option_spec grant_add_options[] = {
     {"purpose", "TEXT", "Why the service gets access: up to 48 characters, without spaces."},
     {"until", "DATE|TIME",
      "The last day of the grant, or its end as '2030-12-31 18:00:00', both in local time; or its "
-     "duration, in which m means minutes."},
+     "duration, such as 90d."},
     {NULL, NULL, NULL},
 };
 
@@ -284,8 +269,8 @@ const struct command command_grant_add = {
                "write\tRead, and also put and delete.\n"
                "erase\tDelete records without seeing their values.\n\n"
                "Both options are required. A grant for the same service, collection and purpose is "
-               "replaced. A grant stays with its collection if that is renamed, and ends if it is "
-               "dropped.",
+               "replaced. A grant stays with its collection if that is renamed, and goes into the "
+               "trash with it.",
     .examples = "kho grant add registry people list,write --purpose registration --until 5y\n"
                 "kho grant add tax people read --purpose assessment --until 2030-12-31",
     .options = grant_add_options,

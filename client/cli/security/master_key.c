@@ -4,12 +4,12 @@
  * key_file.c makes the changes. */
 
 #include <strings.h>
-#include <unistd.h>
 
 #include <openssl/crypto.h>
 #include <string.h>
 
 #include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
 #include "client/ops/encryption/key_file.h"
@@ -85,26 +85,6 @@ static int ls_run(const struct args *args)
     return report_keys(args, false);
 }
 
-/* Returns true if the user confirms at the terminal, or has given --yes. */
-static bool confirm_removal(const struct args *args, const char *id)
-{
-    static const char warning[] = "any data that still needs it would be permanently lost";
-    char reply[8];
-    if (args_flag(args, "yes"))
-        return true;
-    if (!isatty(STDIN_FILENO)) {
-        report_message("key %s was not removed; check that no node or backup needs it, and then "
-                       "add --yes, because %s",
-                       id, warning);
-        return false;
-    }
-    fprintf(stderr, "Without key %s, %s.\nRemove it? [y/N] ", id, warning);
-    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
-        return true;
-    report_message("nothing was removed");
-    return false;
-}
-
 static int remove_key(const struct args *args, const struct keyring *keyring)
 {
     const char *path = args->words[0];
@@ -114,7 +94,10 @@ static int remove_key(const struct args *args, const struct keyring *keyring)
         if (strcasecmp(id_text(&keyring->keys[i], &id), args->words[1]) != 0)
             continue;
         /* Do not ask for confirmation for the first key: key_file_remove() refuses to remove it. */
-        if (i > 0 && !confirm_removal(args, id.text))
+        if (i > 0 && !confirm(args,
+                              "any data of a node or a backup that still needs key %s would be "
+                              "permanently lost",
+                              id.text))
             return EXIT_USAGE;
         return key_file_remove(path, &keyring->keys[i].key, &error) == 0 ? EXIT_OK
                                                                          : report_failure(&error);
@@ -135,7 +118,7 @@ static int rm_run(const struct args *args)
 }
 
 static const struct option_spec rm_options[] = {
-    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
+    YES_OPTION,
     {NULL, NULL, NULL},
 };
 

@@ -5,6 +5,7 @@
 #include "client/agent/common/key_options.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/transfer/common.h"
@@ -61,7 +62,8 @@ static int export_command(const struct args *args)
             "%s: an export is not compressed; export to - with --format, and pipe that into gzip",
             file);
     options.format = transfer_format(args, file, &options.delimiter);
-    if (options.format == NULL || !args_size(args, "memory", &options.memory))
+    if (options.format == NULL || !args_size(args, "memory", &options.memory) ||
+        (to_file && !confirm_overwrite(args, file)))
         return EXIT_USAGE;
     if (key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
@@ -98,6 +100,7 @@ static const struct option_spec export_options[] = {
     {"memory", "SIZE",
      "Memory limit (default: 512M). The export slows down if this is less than 30 bytes times the "
      "number of records in one shard of a node."},
+    {"yes", NULL, "Overwrite an existing FILE without asking."},
     KEY_OPTIONS("Encrypt the output with the first of"),
     {NULL, NULL, NULL},
 };

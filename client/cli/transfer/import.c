@@ -259,6 +259,7 @@ static int import_command(const struct args *args)
         !parse_format_options(args, &options))
         return EXIT_USAGE;
     options.store_all = args_flag(args, "all");
+    options.replace = args_flag(args, "yes");
     options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "allow-duplicates");
     if (key_options_load(args, &options.keyring, &error) != 0)
@@ -295,7 +296,8 @@ static const struct option_spec import_options_table[] = {
     {"rate", "N", "Import at most N records per second."},
     BULK_RATE_OPTION,
     {"batch", "N", "Records per call (default: 1000)."},
-    {"all", NULL, "Store every record without checking whether the cluster already has it."},
+    {"yes", NULL, "Replace the records that the collection has with a different value."},
+    {"all", NULL, "Store every record, and replace any existing one, without comparing them."},
     {"erased", "DIR", "Leave out the keys that the receipts in DIR have erased."},
     {"erased-from", "NAME", "Use the receipts of this collection (default: COLLECTION)."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
@@ -319,7 +321,8 @@ const struct command command_import = {
         "several records have the same key, only the last is kept. In both cases the exit code is "
         "6.\n\n"
         "Records that the cluster already has with the same value are skipped, so a second "
-        "run resumes an interrupted one. The import uses up to 48 bytes of memory per key.",
+        "run resumes an interrupted one. A record with a different value is replaced only with "
+        "--yes. The import uses up to 48 bytes of memory per key.",
     .examples = "kho import people people.csv --key id --dry-run\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",

@@ -150,3 +150,14 @@ void dataset_drop(struct client *client, struct map_update *change, struct map_u
     collection->state = KHO_COLLECTION_TRASHED;
     collection->trashed_s = time_s;
 }
+
+bool dataset_is_predecessor(const struct map *map, uint32_t id, uint32_t of)
+{
+    struct map_collection old, other;
+    if (id == of || !map_find_collection(map, id, &old) || !map_find_collection(map, of, &other) ||
+        old.state != KHO_COLLECTION_TRASHED || old.kind != other.kind)
+        return false;
+    const char *name = other.state == KHO_COLLECTION_TRASHED ? other.former_name : other.name;
+    return strcmp(old.former_name, name) == 0 ||
+           (old.dataset == other.dataset && old.kind == KHO_COLLECTION_ORDINARY);
+}

@@ -24,4 +24,8 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
                   struct map_collection *collection, bool permanently);
 
+/* Returns true if the collection `id` is in the trash, and would come back as a predecessor of the
+ * collection `of`. A grant that is withdrawn from `of` must be withdrawn from it too. */
+bool dataset_is_predecessor(const struct map *map, uint32_t id, uint32_t of);
+
 #endif

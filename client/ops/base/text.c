@@ -65,11 +65,24 @@ const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
 const char *period_text(uint32_t seconds, struct small_text *text)
 {
     static const struct unit units[] = {
-        {"y", YEAR_S}, {"d", DAY_S}, {"h", 3600}, {"m", 60}, {"s", 1}};
+        {"y", YEAR_S}, {"d", DAY_S}, {"h", 3600}, {"min", 60}, {"s", 1}};
     const struct unit *unit = units;
     while (seconds % unit->factor != 0)
         unit++;
     snprintf(text->text, sizeof text->text, "%u%s", (unsigned)(seconds / unit->factor), unit->name);
+    return text->text;
+}
+
+const char *period_words(uint64_t seconds, struct small_text *text)
+{
+    static const struct unit units[] = {
+        {"year", YEAR_S}, {"day", DAY_S}, {"hour", 3600}, {"minute", 60}, {"second", 1}};
+    const struct unit *unit = units;
+    while (unit->factor > 1 && seconds < 2 * unit->factor)
+        unit++;
+    uint64_t count = (seconds + unit->factor / 2) / unit->factor;
+    snprintf(text->text, sizeof text->text, "%llu %s%s", (unsigned long long)count, unit->name,
+             plural(count));
     return text->text;
 }
 

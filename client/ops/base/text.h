@@ -33,6 +33,8 @@ const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text);
 enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
 /* Formats a duration exactly, in the largest unit that divides it: "90s", "36h", "5y". */
 const char *period_text(uint32_t seconds, struct small_text *text);
+/* Formats a rounded period with its unit spelled out: "6 minutes", "5 years". */
+const char *period_words(uint64_t seconds, struct small_text *text);
 
 /* Appends a name to the list "a,b". The list starts as NULL, and its owner frees it. */
 void name_list_add(char **list, const char *name);

@@ -2,9 +2,7 @@
 #include "client/ops/cluster/collection.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/topology.h"
@@ -39,6 +37,11 @@ int collection_create(struct connection *connection, const struct kho_collection
         return 0;
     if (rc == KHO_ECOLLECTIONEXISTS)
         rc = connection_final_status(connection, rc);
+    if (rc == KHO_ETOOLARGE)
+        return ops_fail(error, rc,
+                        "%s: the cluster map is full; it holds at most 1,024 collections, "
+                        "including those that 'kho trash empty' deletes",
+                        settings->name);
     if (rc == -EINVAL && settings->replicas > 0)
         return ops_fail(
             error, rc,
@@ -55,45 +58,6 @@ int collection_set(struct connection *connection, const struct kho_collection_in
                                 waited_status_cb, &waited);
     rc = connection_final_status(connection, connection_await(connection, rc, &waited));
     return describe(settings->name, rc, error);
-}
-
-/* Returns true if the collection `name` got its name through `rename --take-over`. The evidence is
- * an older collection called NAME.ID, where ID is that older collection's id. */
-static bool was_taken_over(struct connection *connection, const char *name)
-{
-    struct kho_cluster_info info;
-    uint32_t id = connection_collection_id(connection, name);
-    if (kho_cluster(connection->client, &info) != 0)
-        return false;
-    for (size_t i = 0; i < info.collection_count; i++) {
-        const struct kho_collection_info *older = &info.collections[i];
-        char displaced[128];
-        snprintf(displaced, sizeof displaced, "%s.%u", name, older->id);
-        if (older->id < id && strcmp(older->name, displaced) == 0)
-            return true;
-    }
-    return false;
-}
-
-int collection_rename(struct connection *connection, const char *name, const char *to,
-                      bool take_over, struct ops_error *error)
-{
-    struct waited_status waited = {.done = false};
-    int rc = kho_collection_rename(connection->client, name, to, take_over, connection->deadline_ms,
-                                   waited_status_cb, &waited);
-    rc = connection_final_status(connection, connection_await(connection, rc, &waited));
-    if (rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to) &&
-        (!take_over || was_taken_over(connection, to)))
-        return ops_fail(
-            error, -EALREADY,
-            "collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
-            name, to);
-    if (rc == KHO_ECOLLECTIONEXISTS)
-        return ops_fail(error, rc,
-                        "a collection named %s already exists; add --take-over to rename that one "
-                        "out of the way",
-                        to);
-    return describe(rc == KHO_ECOLLECTIONNAME ? to : name, rc, error);
 }
 
 struct measurement {
@@ -123,6 +87,13 @@ int collection_verify(struct connection *connection, const char *name,
     return connection_await(connection, rc, &measurement.waited);
 }
 
+struct collection_size collection_measure(struct connection *connection, const char *name)
+{
+    struct kho_verify_result sum = {0};
+    (void)collection_verify(connection, name, &sum);
+    return (struct collection_size){sum.records, sum.bytes};
+}
+
 static int describe_drop(const struct connection *connection, const char *name, int status,
                          struct ops_error *error)
 {
@@ -144,10 +115,11 @@ int collection_plan_drop(struct connection *connection, const char *name,
     return describe_drop(connection, name, rc, error);
 }
 
-int collection_drop(struct connection *connection, const char *name, struct ops_error *error)
+int collection_drop(struct connection *connection, const char *name, bool permanently,
+                    struct ops_error *error)
 {
     struct waited_status waited = {.done = false};
-    int rc = kho_collection_drop(connection->client, name, connection->deadline_ms,
-                                 waited_status_cb, &waited);
+    int rc = (permanently ? kho_collection_delete : kho_collection_drop)(
+        connection->client, name, connection->deadline_ms, waited_status_cb, &waited);
     return describe_drop(connection, name, connection_await(connection, rc, &waited), error);
 }

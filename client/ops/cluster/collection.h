@@ -1,4 +1,4 @@
-/* collection.h: creates, changes, renames and drops collections.
+/* collection.h: creates, changes, measures and drops collections.
  *
  * The caller has called connection_refresh(). Each function returns 0, or the error of libkho after
  * it has passed through connection_final_status(). */
@@ -13,9 +13,6 @@ int collection_create(struct connection *connection, const struct kho_collection
 /* Changes the settings of a collection that `which` selects, as in kho_collection_set(). */
 int collection_set(struct connection *connection, const struct kho_collection_info *settings,
                    unsigned which, struct ops_error *error);
-/* Renames a collection. Returns -EALREADY if it appears to have been renamed already. */
-int collection_rename(struct connection *connection, const char *name, const char *to,
-                      bool take_over, struct ops_error *error);
 
 /* Compares the replicas of a collection, or of all if `name` is NULL, and adds the numbers of
  * records, bytes and faulty partitions to `sum`. Returns the status of kho_verify(). */
@@ -26,9 +23,13 @@ int collection_verify(struct connection *connection, const char *name,
 struct collection_size {
     uint64_t records, bytes;
 };
-/* Counts what a drop would delete. */
+/* Measures a collection. Whatever cannot be reached counts as 0. */
+struct collection_size collection_measure(struct connection *connection, const char *name);
+/* Counts what a drop would remove. */
 int collection_plan_drop(struct connection *connection, const char *name,
                          struct collection_size *ret_size, struct ops_error *error);
-int collection_drop(struct connection *connection, const char *name, struct ops_error *error);
+/* Moves a collection to the trash, or deletes it if `permanently` is set. */
+int collection_drop(struct connection *connection, const char *name, bool permanently,
+                    struct ops_error *error);
 
 #endif

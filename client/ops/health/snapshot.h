@@ -132,6 +132,10 @@ struct snapshot {
     LIST_OF(const char *) critical_zones;
     LIST_OF(struct snapshot_node) nodes;
     LIST_OF(struct snapshot_collection) collections; /* without the reserved ones */
+    struct {
+        uint64_t collections;
+        uint64_t bytes; /* before compression; zero unless has_contents is set */
+    } trash;
     bool has_contents;
     double contents_s; /* seconds_now() when the contents were measured */
     struct snapshot_rebalance rebalance;

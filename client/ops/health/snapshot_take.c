@@ -176,6 +176,8 @@ static void digests_cb(struct kho *client, int status, const struct kho_verify_r
         if (collection != NULL)
             collection->contents = (struct collection_contents){
                 results[i].records, results[i].bytes, results[i].partitions_differing};
+        else if (strncmp(results[i].collection, KHO_TRASH_PREFIX, strlen(KHO_TRASH_PREFIX)) == 0)
+            snapshot->trash.bytes += results[i].bytes;
     }
 }
 
@@ -184,6 +186,7 @@ static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *pre
                            uint32_t interval_ms)
 {
     if (previous == NULL || !previous->has_contents ||
+        previous->trash.collections != snapshot->trash.collections ||
         (seconds_now() - previous->contents_s) * 1000 >= interval_ms)
         return false;
     LIST_EACH (collection, snapshot->collections)
@@ -191,6 +194,7 @@ static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *pre
             return false;
     LIST_EACH (collection, snapshot->collections)
         collection->contents = snapshot_collection(previous, collection->name)->contents;
+    snapshot->trash = previous->trash;
     snapshot->contents_s = previous->contents_s;
     snapshot->has_contents = true;
     return true;

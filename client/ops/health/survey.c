@@ -85,6 +85,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         snapshot->authority = snapshot_node(snapshot, info->authority);
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *from = &info->collections[i];
+        snapshot->trash.collections += from->state == KHO_COLLECTION_TRASHED;
         if (collection_is_reserved(from->name))
             continue;
         struct snapshot_collection *collection = LIST_PUSH(snapshot->collections);
@@ -114,7 +115,7 @@ static void copy_rules(struct snapshot_security *security, const struct kho_map 
         snprintf(one.collection, sizeof one.collection, "%s",
                  rules_collection_name(map, one.grant.collection, &storage));
         one.ends_at_ms = time_ms(one.grant.until_s);
-        if (one.ends_at_ms > now_ms)
+        if (one.ends_at_ms > now_ms && storage.state != KHO_COLLECTION_TRASHED)
             *LIST_PUSH(security->grants) = one;
     }
     for (uint32_t i = 0; i < rules_counts(map).limit_count; i++)

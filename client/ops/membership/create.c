@@ -1,8 +1,12 @@
 /* create.c: see create.h. */
 #include "client/ops/membership/create.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <internal/base/base.h>
 #include <uv.h>
@@ -40,6 +44,24 @@ struct creation {
     int result;
 };
 
+/* Gives an existing map file a second name, because it may be another cluster's only copy. Returns
+ * 0 or -errno. */
+static int keep_old_map(const struct creation *creation)
+{
+    struct stat old;
+    if (stat(creation->map_file, &old) != 0 || !S_ISREG(old.st_mode))
+        return 0;
+    int rc = -EEXIST;
+    for (unsigned number = 1; rc == -EEXIST; number++) {
+        char *name = ops_format("%s.%u", creation->map_file, number);
+        rc = linkat(AT_FDCWD, creation->map_file, AT_FDCWD, name, AT_SYMLINK_FOLLOW) ? -errno : 0;
+        if (rc == 0)
+            ops_warn(creation->observer, "the previous %s is kept as %s", creation->map_file, name);
+        free(name);
+    }
+    return rc;
+}
+
 static void init_cb(int status, const char *message, const void *map, size_t map_len, void *arg)
 {
     struct creation *creation = arg;
@@ -51,7 +73,9 @@ static void init_cb(int status, const char *message, const void *map, size_t map
         ops_warn(creation->observer,
                  "the cluster was created, but a node did not receive the map: %s",
                  cause(status, message));
-    int rc = atomic_file_write(creation->map_file, map, map_len);
+    int rc = keep_old_map(creation);
+    if (rc == 0)
+        rc = atomic_file_write(creation->map_file, map, map_len);
     creation->result = rc == 0;
     if (rc != 0)
         ops_warn(creation->observer,

@@ -8,6 +8,7 @@
 
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/cluster/trash.h"
 
 const struct policy_right policy_rights[] = {{"read", KHO_RIGHT_READ},
                                              {"list", KHO_RIGHT_LIST},
@@ -112,19 +113,6 @@ int policy_commit(struct connection *connection, struct kho_security_change chan
     return 0;
 }
 
-/* Returns true if the map has a grant that the removal of `wanted` would end. */
-static bool has_grant(const struct kho_map *map, const struct kho_grant *wanted)
-{
-    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
-        struct kho_grant grant;
-        kho_map_grant(map, i, &grant);
-        if (grant.collection == wanted->collection && strcmp(grant.service, wanted->service) == 0 &&
-            (wanted->purpose[0] == '\0' || strcmp(grant.purpose, wanted->purpose) == 0))
-            return true;
-    }
-    return false;
-}
-
 /* Fails because there is no such grant, and lists those that may have been meant. */
 static int no_grant(const struct kho_map *map, const struct kho_grant *wanted,
                     const char *collection, struct ops_error *error)
@@ -151,6 +139,9 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
     struct kho_grant *grant = &change->grant;
     bool removes = change->action == KHO_SECURITY_REMOVE_GRANT;
     grant->collection = connection_collection_id(connection, collection);
+    struct kho_map_collection dropped;
+    if (grant->collection == 0 && removes && trash_find(connection, collection, &dropped))
+        grant->collection = dropped.id;
     if (grant->collection == 0) {
         int status = connection_final_status(connection, KHO_ENOCOLLECTION);
         if (status == KHO_ENOCOLLECTION && strcmp(collection, HEALTH_COLLECTION) == 0)
@@ -159,11 +150,7 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
             return ops_fail(error, status, "%s is missing; a CSV import creates it", collection);
         return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
     }
-    struct kho_map map = policy_map(connection);
-    if (removes && connection->refresh_error == 0 && rules_counts(&map).level != KHO_SECURITY_OFF &&
-        !has_grant(&map, grant))
-        return no_grant(&map, grant, collection, error);
     int rc = policy_commit(connection, *change, ret_changed, error);
-    map = policy_map(connection);
+    struct kho_map map = policy_map(connection);
     return rc == 0 && removes && !*ret_changed ? no_grant(&map, grant, collection, error) : rc;
 }

@@ -52,8 +52,9 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     }
     for (size_t i = 0; i < info.collection_count; i++) {
         const struct kho_collection_info *one = &info.collections[i];
-        if (one->id >= id && one->state == KHO_COLLECTION_LIVE &&
-            one->kind != KHO_COLLECTION_HOLD && (one->retention_s != 0 || one->expiry) &&
+        const struct kho_collection_info *rules = expiry->assumed != NULL ? expiry->assumed : one;
+        if (one->id >= id && rules->state == KHO_COLLECTION_LIVE &&
+            (rules->retention_s != 0 || rules->expiry) &&
             (expiry->only == NULL || strcmp(one->name, expiry->only) == 0))
             return one;
     }
@@ -131,7 +132,8 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
         expiry->page_bytes += record->key_len + record->value_len;
         if (record->status != 0)
             count_failure(expiry, record->status);
-        else if (is_expired(settings, record, expiry->time_ms))
+        else if (is_expired(expiry->assumed != NULL ? expiry->assumed : settings, record,
+                            expiry->time_ms))
             items[expired++] = (struct kho_item){.key = record->key,
                                                  .key_len = record->key_len,
                                                  .condition = KHO_IF_VERSION,
@@ -223,11 +225,12 @@ void expiry_fini(struct expiry *expiry)
     expiry_cancel(expiry);
     connection_wait(expiry->connection, &expiry->idle);
     uv_close((uv_handle_t *)&expiry->timer, NULL);
+    connection_sleep(expiry->connection, 0); /* the loop uses the timer until it has closed it */
 }
 
 int expiry_start(struct expiry *expiry)
 {
-    KHO_ASSERT(expiry->idle);
+    KHO_ASSERT(expiry->idle && (expiry->assumed == NULL || expiry->dry_run));
     if (find_collection(expiry, 0) == NULL)
         return -ENOENT;
     int status = kho_cluster_time(expiry->connection->client, &expiry->time_ms);
@@ -240,6 +243,29 @@ int expiry_start(struct expiry *expiry)
     expiry->scan_ended = true;
     uv_timer_start(&expiry->timer, on_timer, 0, 0);
     return 0;
+}
+
+static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    (void)nodes;
+    (void)count;
+    waited_status_cb(client, status, arg);
+}
+
+int expiry_run(struct expiry *expiry)
+{
+    struct connection *connection = expiry->connection;
+    struct waited_status waited = {.done = false};
+    if (expiry->only != NULL && !connection_has_collection(connection, expiry->only))
+        return KHO_ENOCOLLECTION;
+    int rc = kho_status(connection->client, connection->deadline_ms, on_status, &waited);
+    if (rc != 0)
+        return rc;
+    connection_wait(connection, &waited.done);
+    rc = expiry_start(expiry);
+    connection_wait(connection, &expiry->idle);
+    return rc;
 }
 
 void expiry_cancel(struct expiry *expiry)

@@ -27,6 +27,8 @@ struct expiry {
     const char *only;          /* the one collection to examine, or NULL for all; borrowed */
     uint64_t bytes_per_second; /* as in struct kho_repair_options */
     bool dry_run;              /* count the expired records, but delete none */
+    /* NULL, or for a dry run of `only`, the settings to assume instead of its own; borrowed. */
+    const struct kho_collection_info *assumed;
     /* Is called after each page, and once more when the pass has ended and `idle` is true. */
     void (*report)(struct expiry *expiry);
     void *owner;
@@ -46,7 +48,7 @@ struct expiry {
     kho_call_id call;
 };
 
-/* Prepares a zeroed struct, which must live until the connection is closed. */
+/* Prepares a zeroed struct, which must live until expiry_fini() has returned. */
 void expiry_init(struct expiry *expiry, struct connection *connection);
 /* Cancels a running pass, and waits for its end. */
 void expiry_fini(struct expiry *expiry);
@@ -54,6 +56,9 @@ void expiry_fini(struct expiry *expiry);
 /* Starts a pass. The nodes must have responded recently (kho_cluster_time()). Returns 0, -ENOENT if
  * no collection has records that can expire, or an error of kho_cluster_time(). */
 int expiry_start(struct expiry *expiry);
+/* Queries the nodes for their time, runs a pass and waits for its end. It returns like
+ * expiry_start(), or KHO_ENOCOLLECTION if `only` does not exist. */
+int expiry_run(struct expiry *expiry);
 /* Makes a running pass end soon, with KHO_ECANCELED. */
 void expiry_cancel(struct expiry *expiry);
 

@@ -100,10 +100,14 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
     bool first_stop = batch_error_stops_import(slot->status) && !im->stopping;
     bool refuses_expiry = slot->status == KHO_ENOEXPIRY;
     struct ops_error failure;
-    ops_fail(&failure, slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
-             (unsigned long long)slot->line,
-             key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
+    bool differs = slot->status == KHO_ECHANGED;
+    ops_fail(&failure, differs ? OPS_EUSAGE : slot->status, "%s:%llu: %s: %s%s",
+             im->options->splitter.source, (unsigned long long)slot->line,
+             key_escape(batch->bytes + slot->key, slot->key_len, &key),
+             differs ? "the collection has a different record with this key"
+                     : kho_strerror(slot->status),
              !first_stop      ? ""
+             : differs        ? "; the import stops here; add --yes to replace such records"
              : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
                               : "; the import stops here; run it again to continue");
     im->stopping |= first_stop;
@@ -303,6 +307,7 @@ static bool skip_erased(struct import *im)
  * must wait. */
 static bool add_to_batch(struct import *im)
 {
+    uint64_t repeated = im->counts.repeated;
     int decision = skip_erased(im) ? 0 : resolve_duplicate(im);
     if (decision < 0) {
         im->waits_for_batches = true;
@@ -320,6 +325,9 @@ static bool add_to_batch(struct import *im)
     if (im->options->drop_expiry)
         im->record.expires_s = 0;
     batch_add(im->current, &im->record, number);
+    /* The record of a repeated key replaces one that this import has stored. */
+    im->current->slots[im->current->count - 1].may_replace =
+        im->options->replace || im->counts.repeated > repeated;
     im->throttled_records++;
     if (batch_full(im->current))
         send_current(im);

@@ -18,9 +18,10 @@ struct import_options {
     uint64_t rate;          /* records per second; 0: unlimited */
     uint64_t batch;         /* records per call */
     bool store_all;         /* write every record, without checking whether it is already stored */
-    bool drop_expiry;       /* store the records without their expiry times */
-    bool allow_duplicates;  /* a repeated key is not an error */
-    bool create;            /* create the collection if it is missing */
+    bool replace;     /* replace stored records that differ, instead of stopping at the first */
+    bool drop_expiry; /* store the records without their expiry times */
+    bool allow_duplicates; /* a repeated key is not an error */
+    bool create;           /* create the collection if it is missing */
     /* Returns true for a record that was erased and must be left out; NULL is allowed. */
     bool (*is_erased)(void *arg, const void *key, size_t key_len);
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for

@@ -107,6 +107,8 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         slot->state = SLOT_WAITING;
         if (status == 0 && same_content(batch, slot, &results[i]))
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
+        else if (status == 0 && !slot->may_replace)
+            status = KHO_ECHANGED;
         needs_get |= slot->state == SLOT_SAME_HASH;
         /* A record that is absent, different or damaged keeps waiting, and is written by the
          * put. */

@@ -33,6 +33,7 @@ struct slot {
     uint64_t line;
     enum slot_state state;
     int status;
+    bool may_replace; /* the record may replace a different one */
     bool has_token;
     struct kho_token token;
 };
@@ -62,7 +63,8 @@ bool batch_full(const struct batch *batch);
 /* Fills `items` from the slots that wait for the current step. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
 /* Applies the results of a stat or a get, and selects the next step. A record that the cluster
- * already has with the same value is marked SLOT_SKIPPED, and is not written. */
+ * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
+ * another value fails with KHO_ECHANGED, unless `may_replace` is set. */
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put. A write that is in doubt waits for a retry with its token. If that
  * finds that it was not applied, it is repeated without the token. There are up to BATCH_TRIES_MAX

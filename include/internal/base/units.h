@@ -113,6 +113,16 @@ static inline bool units_parse_duration(const char *text, uint64_t *ret_ms)
     return true;
 }
 
+/* Returns true for a text such as "6m". It means minutes, but where long periods are usual, its
+ * author may have meant months. UNITS_AMBIGUOUS_PERIOD completes a message that names the text. */
+static inline bool units_is_ambiguous_period(const char *text)
+{
+    uint64_t ms;
+    return units_parse_duration(text, &ms) && strcmp(text + strspn(text, "0123456789. "), "m") == 0;
+}
+#define UNITS_AMBIGUOUS_PERIOD                                                                     \
+    "could mean minutes or months; write minutes like 6min, and months in days, like 183d"
+
 /* Formats a count with thousands separators: "63,666". */
 static inline const char *units_format_count(uint64_t count, char *ret_text)
 {

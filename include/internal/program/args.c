@@ -335,6 +335,9 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
 bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s)
 {
     uint64_t ms = 0;
+    if (args_flag(args, name) && units_is_ambiguous_period(args_text(args, name)))
+        return args_fail(args, "%s: '%.20s' " UNITS_AMBIGUOUS_PERIOD, args_source(args, name),
+                         args_text(args, name));
     if (!convert_duration(args, name, "a duration such as 30d or 5y,", minimum_s * UINT64_C(1000),
                           100 * YEAR_MS, &ms))
         return false;

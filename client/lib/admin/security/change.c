@@ -6,6 +6,7 @@
 #include "client/lib/admin/security/change.h"
 
 #include "client/lib/admin/admin_call.h"
+#include "client/lib/admin/dataset.h"
 #include "client/lib/admin/security/policy_edit.h"
 
 #define SECURITY_POLL_NS (20 * CLIENT_MS_NS)
@@ -72,6 +73,28 @@ static int security_record_keys(struct client *client, struct map_update_parts *
     return 0;
 }
 
+/* Removes the matching grants from the collection's predecessors in the trash, so that they cannot
+ * come back. Removes them from the collection itself too if `own` is set. Returns 0, or -EALREADY
+ * if there is none. */
+static int security_remove_grant(const struct map *map, const struct kho_grant *wanted, bool own,
+                                 struct map_update_parts *parts)
+{
+    struct map_security *s = &parts->parts.security;
+    int status = -EALREADY;
+    for (uint32_t i = s->grant_count; i-- > 0;) {
+        struct kho_grant grant;
+        map_grant(s, i, &grant);
+        bool covered = (own && grant.collection == wanted->collection) ||
+                       dataset_is_predecessor(map, grant.collection, wanted->collection);
+        if (!covered || strcmp(grant.service, wanted->service) != 0 ||
+            (wanted->purpose[0] != '\0' && strcmp(grant.purpose, wanted->purpose) != 0))
+            continue;
+        entries_remove(parts->entries.grants, &s->grant_count, i, MAP_GRANT);
+        status = 0;
+    }
+    return status;
+}
+
 static int security_grant(const struct map *map, const struct kho_grant *grant,
                           struct map_update_parts *parts)
 {
@@ -79,24 +102,11 @@ static int security_grant(const struct map *map, const struct kho_grant *grant,
     if (map_collection_by_id(map, grant->collection) < 0)
         return KHO_ENOCOLLECTION;
     map_grant_encode(grant, entry);
-    return entries_put(parts->entries.grants, &parts->parts.security.grant_count, entry,
-                       sizeof entry, MAP_GRANT_KEY);
-}
-
-static int security_remove_grant(const struct kho_grant *wanted, struct map_update_parts *parts)
-{
-    struct map_security *s = &parts->parts.security;
-    int status = -EALREADY;
-    for (uint32_t i = s->grant_count; i-- > 0;) {
-        struct kho_grant grant;
-        map_grant(s, i, &grant);
-        if (strcmp(grant.service, wanted->service) != 0 || grant.collection != wanted->collection ||
-            (wanted->purpose[0] != '\0' && strcmp(grant.purpose, wanted->purpose) != 0))
-            continue;
-        entries_remove(parts->entries.grants, &s->grant_count, i, MAP_GRANT);
-        status = 0;
-    }
-    return status;
+    /* The grant replaces one that is in the trash, which may have more rights. */
+    int replaced = security_remove_grant(map, grant, false, parts);
+    int status = entries_put(parts->entries.grants, &parts->parts.security.grant_count, entry,
+                             sizeof entry, MAP_GRANT_KEY);
+    return replaced == 0 ? 0 : status;
 }
 
 static int security_limit(const struct kho_limit *wanted, struct map_update_parts *parts)
@@ -159,7 +169,7 @@ static int security_edit(struct client *client, struct map_update *change,
     case KHO_SECURITY_GRANT:
         return security_grant(&client->map, &wanted->grant, parts);
     case KHO_SECURITY_REMOVE_GRANT:
-        return security_remove_grant(&wanted->grant, parts);
+        return security_remove_grant(&client->map, &wanted->grant, true, parts);
     case KHO_SECURITY_LIMIT:
         return security_limit(&wanted->limit, parts);
     case KHO_SECURITY_REVOKE:

@@ -1,0 +1,146 @@
+/* rename.c: see rename.h.
+ *
+ * Old contents must not bring an erased record back. The ledgers are therefore applied before the
+ * switch, and once more after it, for the erasures that ran meanwhile. */
+#include "client/ops/collection/rename.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "client/ops/cluster/trash.h"
+#include "client/ops/erasure/ledger.h"
+
+static int check_movable(const struct kho_collection_info *collection, struct ops_error *error)
+{
+    if (collection->kind != KHO_COLLECTION_ORDINARY)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s belongs to a legal hold or an erasure ledger, so it cannot be renamed, "
+                        "replaced or brought back",
+                        collection->name);
+    if (collection->state == KHO_COLLECTION_FILLING)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s is incomplete; finish the restore or the mirror that is filling it, or "
+                        "drop it",
+                        collection->name);
+    return 0;
+}
+
+int rename_check(struct connection *connection, const struct rename *rename,
+                 struct ops_error *error)
+{
+    const struct kho_collection_info *from = connection_collection(connection, rename->from);
+    const struct kho_collection_info *holder = connection_collection(connection, rename->to);
+    struct kho_map_collection replaced;
+    if (from == NULL) {
+        int status = connection_final_status(connection, KHO_ENOCOLLECTION);
+        bool done = holder != NULL &&
+                    (!rename->take_over ||
+                     (trash_find(connection, rename->to, &replaced) && replaced.id < holder->id));
+        if (status == KHO_ENOCOLLECTION && done)
+            return ops_fail(error, -EALREADY,
+                            "collection '%s' does not exist, but '%s' does; assuming that it was "
+                            "already renamed",
+                            rename->from, rename->to);
+        return ops_fail(error, status, "%s: %s", rename->from, ops_strerror(status));
+    }
+    int rc = check_movable(from, error);
+    if (rc != 0 || holder == NULL || holder == from)
+        return rc;
+    if (!rename->take_over)
+        return ops_fail(error, KHO_ECOLLECTIONEXISTS,
+                        "a collection named %s already exists; choose another name, or add "
+                        "--take-over to move that one to the trash",
+                        rename->to);
+    return check_movable(holder, error);
+}
+
+/* Returns true if some collection of the data set is in use. */
+static bool dataset_in_use(const struct connection *connection, uint64_t dataset)
+{
+    struct kho_cluster_info info;
+    bool in_use = false;
+    for (size_t i = 0; kho_cluster(connection->client, &info) == 0 && i < info.collection_count;
+         i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        in_use |= one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
+                  (one->state == KHO_COLLECTION_LIVE || one->state == KHO_COLLECTION_MIRRORED);
+    }
+    return in_use;
+}
+
+/* Returns the data set that a collection joins if it gets this name, or 0 if there is none. */
+static uint64_t dataset_of_name(const struct connection *connection, const char *name)
+{
+    const struct kho_collection_info *holder = connection_collection(connection, name);
+    struct kho_map_collection dropped;
+    if (holder != NULL)
+        return holder->dataset;
+    return trash_find(connection, name, &dropped) && !dataset_in_use(connection, dropped.dataset)
+               ? dropped.dataset
+               : 0;
+}
+
+/* Adds the entries of both data sets to the ledger, and applies it to the collection `name`. */
+static int apply_ledgers(struct ledger *ledger, struct connection *connection,
+                         const uint64_t datasets[2], const char *name,
+                         const struct ops_observer *observer, struct ops_error *error)
+{
+    uint64_t erased = 0;
+    struct small_text count;
+    int rc = ledger_load(ledger, connection, datasets[0], error);
+    if (rc == 0 && datasets[1] != 0 && datasets[1] != datasets[0])
+        rc = ledger_load(ledger, connection, datasets[1], error);
+    if (rc == 0)
+        rc = ledger_apply(ledger, connection, name, observer, &erased, error);
+    if (erased > 0)
+        ops_warn(observer, "removed %s record%s that had been erased", human_count(erased, &count),
+                 plural(erased));
+    return rc;
+}
+
+static int switch_name(struct connection *connection, const struct rename *rename,
+                       struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,
+                                   connection->deadline_ms, waited_status_cb, &waited);
+    rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+    return rc == 0
+               ? 0
+               : ops_fail(error, rc, "%s: %s", rc == KHO_ENOCOLLECTION ? rename->from : rename->to,
+                          ops_strerror(rc));
+}
+
+/* Applies the ledgers again. If the collection has left its data set, it gets a copy of the ledger.
+ * The switch stands even if that fails, so a failure is only a warning. */
+static void finish_switch(struct ledger *ledger, struct connection *connection,
+                          const uint64_t datasets[2], const struct rename *rename)
+{
+    struct ops_error error;
+    int rc = apply_ledgers(ledger, connection, datasets, rename->to, rename->observer, &error);
+    const struct kho_collection_info *renamed = connection_collection(connection, rename->to);
+    if (rc == 0 && ledger->count > 0 && renamed != NULL && renamed->dataset != datasets[0])
+        rc = ledger_store(ledger, connection, renamed->dataset, &error);
+    if (rc != 0)
+        ops_warn(rename->observer,
+                 "warning: '%s' is in use, but repeat any erasure that ran during this command: %s",
+                 rename->to, error.message);
+}
+
+int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error)
+{
+    const struct kho_collection_info *from = connection_collection(connection, rename->from);
+    if (from == NULL)
+        return ops_no_collection(error, rename->from);
+    const uint64_t datasets[2] = {from->dataset, dataset_of_name(connection, rename->to)};
+    if (from->state != KHO_COLLECTION_TRASHED && datasets[1] == 0)
+        return switch_name(connection, rename, error);
+    struct ledger ledger = {.count = 0};
+    int rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
+    if (rc == 0)
+        rc = switch_name(connection, rename, error);
+    if (rc == 0)
+        finish_switch(&ledger, connection, datasets, rename);
+    ledger_fini(&ledger);
+    return rc;
+}

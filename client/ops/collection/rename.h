@@ -1,0 +1,26 @@
+/* rename.h: gives a collection a name: a rename, a take-over, or a return from the trash.
+ *
+ * The caller has called connection_refresh(). An interrupted call may be repeated. */
+#ifndef KHO_CLIENT_OPS_COLLECTION_RENAME_H
+#define KHO_CLIENT_OPS_COLLECTION_RENAME_H
+
+#include "client/ops/cluster/connection.h"
+
+struct rename {
+    const char *from; /* the collection's present name, which may be kho.trash.ID */
+    const char *to;
+    bool take_over; /* move a collection that is named `to` to the trash */
+    const struct ops_observer *observer;
+};
+
+/* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it appears to
+ * be done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
+ * is incomplete, a hold or a ledger. */
+int rename_check(struct connection *connection, const struct rename *rename,
+                 struct ops_error *error);
+/* Renames the collection as kho_collection_rename() does, after rename_check() has returned 0. If
+ * the collection comes from the trash or succeeds another, the erased records are first removed
+ * from it. Returns 0, or an error of libkho. */
+int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error);
+
+#endif
