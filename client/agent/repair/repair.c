@@ -301,6 +301,17 @@ static void publish_record(struct repaird *repaird)
     }
 }
 
+/* A node with an outdated map still allows withdrawn access, so it must not wait for a repair. The
+ * refresh fetches the newest map, and makes the client relay it to the nodes that are behind. */
+static void deliver_map(struct repaird *repaird, const struct kho_health_report *report)
+{
+    bool differs = false;
+    for (size_t i = 0; i < report->node_count; i++)
+        differs |= report->nodes[i].status == 0 && report->nodes[i].epoch != report->epoch;
+    if (differs && !repaird->stopping)
+        (void)kho_map_refresh(repaird->connection->client, TICK_MS, NULL, NULL);
+}
+
 static void process_report(struct repaird *repaird, const struct kho_health_report *report)
 {
     if (node_watch_update(&repaird->health, report->nodes, report->node_count, now_ms(repaird))) {
@@ -312,6 +323,7 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
     for (size_t i = 0; i < report->node_count; i++)
         repaird->writes_accepted &=
             repaird->health.nodes[i].status != 0 || report->node_health[i].can_write;
+    deliver_map(repaird, report);
     publish_record(repaird);
     start_expiry(repaird);
     delete_overdue_trash(repaird);

@@ -90,7 +90,7 @@ static int rename_collection(const struct args *args, struct connection *connect
         report_message("the previous '%s' stays in the trash for 7 days, as " KHO_TRASH_PREFIX "%u",
                        to, replaced);
     print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changes), false);
-    return EXIT_OK;
+    return replaced != 0 ? report_withdrawal(connection) : EXIT_OK;
 }
 
 static int rename_connected(const struct args *args, struct connection *connection)
@@ -125,7 +125,7 @@ static int undrop_connected(const struct args *args, struct connection *connecti
         return EXIT_USAGE;
     int code = rename_collection(args, connection, entry.name, to);
     const struct kho_collection_info *back = connection_collection(connection, to);
-    if (code != EXIT_OK || back == NULL)
+    if ((code != EXIT_OK && code != EXIT_DEGRADED) || back == NULL)
         return code;
     if (!args_flag(args, "json"))
         printf("brought %s back as '%s'\n", entry.name, to);
@@ -133,7 +133,7 @@ static int undrop_connected(const struct args *args, struct connection *connecti
         report_message("the retention applies again, so records older than %s are deleted within "
                        "an hour",
                        period_words(back->retention_s, &period));
-    return EXIT_OK;
+    return code;
 }
 
 static int undrop_command(const struct args *args)
@@ -179,7 +179,7 @@ static int drop_connected(const struct args *args, struct connection *connection
         printf("%s: %s\n", plan ? "would drop" : "dropped", size_text(size, &text));
     if (rc == 0 && !plan && !permanently && !args_flag(args, "json"))
         printf("For 7 days, 'kho collection undrop %s' brings it back.\n", name);
-    return EXIT_OK;
+    return rc == 0 && !plan ? report_withdrawal(connection) : EXIT_OK;
 }
 
 static int drop_command(const struct args *args)

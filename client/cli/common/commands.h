@@ -59,6 +59,8 @@
     X(command_auditor_rm, NULL)                                                                    \
     X(command_auditor_ls, NULL)                                                                    \
     X(command_limit, NULL)                                                                         \
+    X(command_policy_export, NULL)                                                                 \
+    X(command_policy_apply, NULL)                                                                  \
     X(command_key_add, "Encryption at rest")                                                       \
     X(command_key_ls, NULL)                                                                        \
     X(command_key_rm, NULL)                                                                        \

@@ -31,7 +31,7 @@ static int auditor_commit(const struct args *args, struct connection *connection
         policy_json_result(connection, json_pack("{s:s}", "auditor", name), changed);
     else
         print_changed(connection, name, change->action == KHO_SECURITY_ADD_AUDITOR);
-    return EXIT_OK;
+    return change->action == KHO_SECURITY_ADD_AUDITOR ? EXIT_OK : report_withdrawal(connection);
 }
 
 static int auditor_change(const struct args *args, struct kho_security_change change)

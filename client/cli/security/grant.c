@@ -108,6 +108,22 @@ static void note_own_name(const struct connection *connection, const char *servi
 
 /* --- Grants ----------------------------------------------------------------------------------- */
 
+/* Returns true if `wanted` would replace a grant that has another right or a later end. */
+static bool grant_narrows(struct connection *connection, const char *collection,
+                          const struct kho_grant *wanted)
+{
+    uint32_t id = connection_collection_id(connection, collection);
+    struct kho_map map = policy_map(connection);
+    for (uint32_t i = 0; i < rules_counts(&map).grant_count; i++) {
+        struct kho_grant old;
+        kho_map_grant(&map, i, &old);
+        if (old.collection == id && strcmp(old.service, wanted->service) == 0 &&
+            strcmp(old.purpose, wanted->purpose) == 0)
+            return (old.rights & ~wanted->rights) != 0 || old.until_s > wanted->until_s;
+    }
+    return false;
+}
+
 /* Commits the change of a grant on the collection that the command names. Returns an exit code. */
 static int grant_commit(const struct args *args, struct connection *connection,
                         struct kho_security_change *change)
@@ -115,6 +131,7 @@ static int grant_commit(const struct args *args, struct connection *connection,
     const struct kho_grant *grant = &change->grant;
     const char *collection = args->words[1];
     bool adds = change->action == KHO_SECURITY_GRANT, changed;
+    bool withdraws = !adds || grant_narrows(connection, collection, grant);
     struct small_text until, left;
     struct ops_error error;
     if (policy_commit_grant(connection, change, collection, &changed, &error) != 0)
@@ -137,7 +154,7 @@ static int grant_commit(const struct args *args, struct connection *connection,
                period_words(grant->until_s - kho_min(grant->until_s, (uint64_t)time(NULL)), &left));
     else
         printf("removed the grant of %s on '%s'\n", grant->service, collection);
-    return EXIT_OK;
+    return withdraws ? report_withdrawal(connection) : EXIT_OK;
 }
 
 static int grant_change(const struct args *args, struct kho_security_change change)
@@ -288,10 +305,9 @@ const struct command command_grant_rm = {
     .words = "grant rm",
     .arguments = "SERVICE COLLECTION",
     .summary = "Remove a service's grants on a collection.",
-    .details =
-        "The change also applies to the connections that are open. A node that is "
-        "unreachable applies it once a client has given it the new map. If there is no such grant, "
-        "the command fails, and lists the grants of the service and of the collection.",
+    .details = "The change also applies to the connections that are open. The command exits with 8 "
+               "if a node has not received it. If there is no such grant, "
+               "the command fails, and lists the grants of the service and of the collection.",
     .examples = "kho grant rm tax people\n"
                 "kho grant rm tax people --purpose assessment",
     .options = grant_rm_options,

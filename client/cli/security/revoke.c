@@ -84,12 +84,13 @@ static int revoke_all(const struct args *args, struct connection *connection,
     }
     /* After an error, suggest no further revocations, because they would fail in the same way. */
     json_t *remaining = code == EXIT_OK ? report_remaining(args, &revoker) : NULL;
+    bool withdraws = json_array_size(revoked) > 0;
     policy_json_result(connection,
                        json_pack("{s:o, s:o, s:o*}", "revoked", revoked, "skipped", skipped,
                                  "remaining", remaining),
                        changed);
     revoker_fini(&revoker);
-    return code;
+    return withdraws ? more_serious_exit_code(code, report_withdrawal(connection)) : code;
 }
 
 static int revoke_run(const struct args *args)

@@ -274,6 +274,8 @@ static int setting_entry_parse(struct kho_collection_info *collection, const cha
     if (collection_is_reserved(collection->name))
         return ops_fail(error, OPS_EUSAGE, "kho chooses the settings of %s; list only grants here",
                         collection->name);
+    if (setting->type == TYPE_PERIOD && units_is_ambiguous_period(text))
+        return ops_fail(error, OPS_EUSAGE, "'%s' " UNITS_AMBIGUOUS_PERIOD, text);
     uint64_t number = setting_parse(setting, text);
     if (strcmp(text, setting->unset) == 0)
         number = 0;

@@ -15,11 +15,11 @@ def members(clusters):
     return members
 
 
-def miss(members, *args):
+def miss(members, *args, expect=0):
     """Makes a change while node c is down."""
     _, _, c = members
     c.kill()
-    members.kho(*args)
+    members.kho(*args, expect=expect)
     c.start()
 
 
@@ -28,7 +28,7 @@ def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
     miss(members, "collection", "create", "young")
     result = run(KHO, "--cluster", c.address, "collection", "rename", "young", "older")
     assert "nothing to do" not in result.text, "the collection is renamed: %s" % result
-    miss(members, "collection", "drop", "older", "--yes")
+    miss(members, "collection", "drop", "older", "--yes", expect=8)
     run(KHO, "--cluster", c.address, "collection", "create", "older")
     run(KHO, "--cluster", c.address, "collection", "create", "older", expect=6)
 
@@ -90,7 +90,7 @@ def test_the_map_of_a_minority_does_not_prove_that_a_collection_exists(members):
     epoch = members.status()["a"]["epoch"]
     wait_for("c has the map", lambda: members.status()["c"]["epoch"] == epoch)
     c.kill()
-    members.kho("collection", "drop", "older", "--yes")
+    members.kho("collection", "drop", "older", "--yes", expect=8)
     a.kill()
     b.kill()
     c.start()

@@ -1,0 +1,176 @@
+/* policy.c: `kho policy export` and `kho policy apply`, which keep the whole policy in a file.
+ *
+ * `apply` reads the whole file before it contacts the cluster, shows the plan, asks if the plan is
+ * destructive, and commits it in one change of the map. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/common/input.h"
+#include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
+#include "client/cli/security/plan_print.h"
+#include "client/cli/security/policy_file.h"
+#include "client/cli/security/policy_print.h"
+#include "client/ops/policy/harm.h"
+
+static int export_run(const struct args *args)
+{
+    int code;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    if (connection->refresh_error != 0)
+        report_message("the policy may be outdated: %s", ops_strerror(connection->refresh_error));
+    struct kho_policy policy = policy_of_cluster(connection);
+    char *text = NULL;
+    size_t len = 0;
+    FILE *out = abort_if_null(open_memstream(&text, &len));
+    policy_file_write(out, &policy);
+    if (fclose(out) != 0)
+        exit_out_of_memory();
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s, s:I}", "policy", text, "epoch",
+                                    (json_int_t)policy_map(connection).epoch),
+                          false);
+    else
+        print_bytes(text, len);
+    free(text);
+    policy_fini(&policy);
+    connection_close(connection);
+    return EXIT_OK;
+}
+
+/* States a destructive effect. Returns true if the command is a dry run, or the user confirms. */
+static bool accept_effect(const struct args *args, const char *effect)
+{
+    if (!args_flag(args, "plan"))
+        return confirm(args, "%s", effect);
+    report_message("%s", effect);
+    return true;
+}
+
+/* Returns false if the plan has a destructive effect that the user does not confirm. */
+static bool accept_effects(const struct args *args, struct connection *connection,
+                           const struct policy_plan *plan)
+{
+    char harm[HARM_TEXT_SIZE];
+    if (args_flag(args, "yes") && !args_flag(args, "plan"))
+        return true;
+    for (size_t i = 0; i < plan->result.collection_count; i++) {
+        const struct kho_collection_info *next = &plan->result.collections[i];
+        if (harm_of_settings(connection, next->name, next,
+                             KHO_SET_RETENTION | KHO_SET_EXPIRY | KHO_SET_QUOTA, &terminal_observer,
+                             harm) &&
+            !accept_effect(args, harm))
+            return false;
+    }
+    return plan->current.grant_count == 0 || plan->result.grant_count > 0 ||
+           accept_effect(args, "the file has no grants, so every service would lose its access");
+}
+
+static int apply_plan(const struct args *args, struct connection *connection,
+                      const struct policy_plan *plan)
+{
+    bool dry = args_flag(args, "plan"), json = args_flag(args, "json");
+    struct ops_error error;
+    if (!json)
+        plan_print(stdout, plan);
+    if (!print_flush())
+        return EXIT_OTHER;
+    if (!accept_effects(args, connection, plan))
+        return EXIT_USAGE;
+    int rc = dry ? connection_plan_status(connection, &terminal_observer)
+                 : policy_plan_apply(plan, connection, &error);
+    if (rc != 0)
+        return dry ? report_error(rc, "%s", ops_strerror(rc)) : report_failure(&error);
+    size_t count = plan->change_count;
+    if (json)
+        policy_json_result(connection,
+                           json_pack("{s:b, s:I, s:o}", "planned", dry, "changes",
+                                     (json_int_t)count, "steps", plan_json(plan)),
+                           !dry && count > 0);
+    else if (count == 0)
+        printf("nothing to change\n");
+    else
+        printf("%s %zu change%s\n", dry ? "would apply" : "applied", count, plural(count));
+    /* Even a run without changes checks the nodes, because an earlier one may have missed some. */
+    return dry ? EXIT_OK : report_withdrawal(connection);
+}
+
+static int apply_file(const struct args *args, const struct policy_file *file)
+{
+    int code;
+    if (!args_flag(args, "plan") && !certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    struct policy_plan plan;
+    struct ops_error error;
+    int rc = policy_plan_init(&plan, connection, &file->policy,
+                              POLICY_REPLACE_CLUSTER_WIDE | POLICY_REPLACE_GRANTS, &error);
+    if (plan.refused.word != NULL)
+        ops_fail(&error, rc, "%s, line %d: %s", args->words[0],
+                 policy_file_line(file, &plan.refused), error.message);
+    code = rc == 0 ? apply_plan(args, connection, &plan) : report_failure(&error);
+    policy_plan_fini(&plan);
+    connection_close(connection);
+    return code;
+}
+
+static int apply_run(const struct args *args)
+{
+    const char *path = args->words[0];
+    FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+    if (in == NULL)
+        return report_error(OPS_EUSAGE, "cannot read %s: %s", path, strerror(errno));
+    struct policy_file file;
+    struct ops_error error;
+    int rc = policy_file_read(&file, in, path, &error);
+    if (in != stdin)
+        fclose(in);
+    int code = rc == 0 ? apply_file(args, &file) : report_failure(&error);
+    policy_file_fini(&file);
+    return code;
+}
+
+const struct command command_policy_export = {
+    .words = "policy export",
+    .arguments = "",
+    .summary = "Print the collections and all rules as a policy file.",
+    .details = "The file has the collections with their settings, the grants, limits, auditors, "
+               "revocations and holds. Its order is stable, so it can be kept in version control.",
+    .examples = "kho policy export > policy.conf",
+    .run = export_run,
+};
+
+static const struct option_spec apply_options[] = {
+    {"plan", NULL, "Show the difference, and change nothing."},
+    YES_OPTION,
+    {NULL, NULL, NULL},
+};
+
+const struct command command_policy_apply = {
+    .words = "policy apply",
+    .arguments = "FILE",
+    .summary = "Make the cluster match a policy file.",
+    .details =
+        "All changes take effect at once. Grants, limits and auditors that the file lacks are "
+        "removed. The command never drops a collection, lifts a hold or undoes a revocation. "
+        "With - as FILE, it reads standard input.\n\n"
+        "The section [cluster] has the lines 'auditor = NAME', 'limit = SERVICE ops=N bytes=SIZE' "
+        "and "
+        "'revoke = FINGERPRINT until=DATE'. A section [collection NAME] has the lines "
+        "'grant = SERVICE purpose=TEXT rights=RIGHTS until=DATE', and the settings audit, "
+        "compression, "
+        "expiry, keep-deletes, quota, replicas, retention and separator, as in 'kho collection "
+        "create'. "
+        "An omitted setting gets its default. Dates are in UTC. The last line is [end].",
+    .examples = "kho policy apply policy.conf --plan\n"
+                "kho policy apply policy.conf",
+    .options = apply_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = apply_run,
+};

@@ -1,0 +1,181 @@
+/* policy_file.c: see policy_file.h.
+ *
+ * inih parses the entries. The sections are handled while the lines are read, because inih would
+ * truncate a long name, and would not report a section without entries. */
+#include "client/cli/security/policy_file.h"
+
+#include <errno.h>
+#include <ini.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+
+/* --- Writing ---------------------------------------------------------------------------------- */
+
+/* Returns true if the file has a section for a collection. `next` is the entry after it, or NULL.
+ */
+static bool has_section(const struct policy_entry *entry, const struct policy_entry *next)
+{
+    if (strcmp(entry->value, "filling") == 0 || strcmp(entry->word, "ledger") == 0)
+        return false;
+    return strcmp(entry->word, "hold") == 0 || (next != NULL && next->subject != POLICY_COLLECTION);
+}
+
+void policy_file_write(FILE *out, const struct kho_policy *policy)
+{
+    size_t count;
+    struct policy_entry *entries = policy_entries(policy, &count);
+    bool shown = true;
+    fputs("# The policy of a kho cluster; see 'kho help policy apply'. Times are in "
+          "UTC.\n\n[cluster]\n",
+          out);
+    for (size_t i = 0; i < count; i++) {
+        const struct policy_entry *entry = &entries[i];
+        if (entry->subject == POLICY_COLLECTION)
+            shown = has_section(entry, i + 1 < count ? entry + 1 : NULL);
+        if (shown && entry->subject == POLICY_COLLECTION)
+            fprintf(out, "\n[%s %s]\n", entry->word, entry->collection);
+        else if (shown)
+            fprintf(out, "%s = %s%s%s\n", entry->word, entry->key,
+                    entry->key[0] != '\0' && entry->value[0] != '\0' ? " " : "", entry->value);
+    }
+    fputs("\n[end]\n", out);
+    free(entries);
+}
+
+/* --- Reading ---------------------------------------------------------------------------------- */
+
+struct reader {
+    struct policy_file *file;
+    FILE *in;
+    struct kho_collection_info *collection; /* that of the current section, or NULL */
+    bool ended;
+    int line;
+    int status; /* 0, or the error in `line` */
+    struct ops_error *error;
+};
+
+static int line_of(const struct policy_file *file, const struct policy_entry *entry)
+{
+    for (size_t i = 0; i < file->line_count; i++)
+        if (policy_entry_compare(&file->lines[i].entry, entry) == 0)
+            return file->lines[i].number;
+    return 0;
+}
+
+static int line_add(struct reader *reader, const struct policy_entry *entry)
+{
+    struct policy_file *file = reader->file;
+    int first = line_of(file, entry);
+    if (first != 0)
+        return ops_fail(reader->error, OPS_EUSAGE, "this repeats line %d; keep only one of them",
+                        first);
+    *ARRAY_PUSH(file->lines, file->line_count) = (struct policy_line){*entry, reader->line};
+    return 0;
+}
+
+static int section_open(struct reader *reader, const char *line)
+{
+    struct policy_entry entry = {.subject = POLICY_COLLECTION};
+    struct kho_collection_info info = {.name = entry.collection, .separator = -1};
+    char word[16] = "";
+    int len = 0;
+    reader->collection = NULL;
+    reader->ended = strcmp(line, "[end]") == 0;
+    if (reader->ended || strcmp(line, "[cluster]") == 0)
+        return 0;
+    bool valid = sscanf(line, "[%15[a-z] %64[a-z0-9._-]]%n", word, entry.collection, &len) == 2 &&
+                 line[len] == '\0';
+    if (valid && strcmp(word, "hold") == 0 && collection_is_reserved(info.name))
+        info.kind = KHO_COLLECTION_HOLD;
+    else if (valid && strcmp(word, "trash") == 0 && collection_is_reserved(info.name))
+        info.state = KHO_COLLECTION_TRASHED;
+    else if (!valid || strcmp(word, "collection") != 0)
+        return ops_fail(reader->error, OPS_EUSAGE,
+                        "invalid section %s: write [cluster] or [collection NAME], with up to 64 "
+                        "of a-z 0-9 . _ - as the name",
+                        line);
+    else if (strcmp(info.name, HEALTH_COLLECTION) == 0)
+        info.unaudited = 1;
+    else if (strcmp(info.name, LAYOUT_COLLECTION) != 0 &&
+             reserved_check(info.name, reader->error) != 0)
+        return OPS_EUSAGE;
+    reader->collection = policy_add_collection(&reader->file->policy, &info);
+    return line_add(reader, &entry);
+}
+
+/* Gives inih the next line without its indentation, which would continue the previous value. */
+static char *line_cb(char *to, int size, void *arg)
+{
+    struct reader *reader = arg;
+    char *line = NULL;
+    size_t capacity = 0;
+    ssize_t len = reader->status == 0 ? getline(&line, &capacity, reader->in) : -1;
+    if (len >= 0) {
+        bool has_nul = strlen(line) != (size_t)len;
+        while (len > 0 && strchr(" \t\r\n", line[len - 1]) != NULL)
+            line[--len] = '\0';
+        const char *start = line + strspn(line, " \t");
+        bool is_comment = *start == '\0' || *start == '#' || *start == ';';
+        reader->line++;
+        snprintf(to, (size_t)size, "%s\n", is_comment || *start == '[' ? "" : start);
+        if (has_nul || (!is_comment && strlen(start) + 3 > (size_t)size))
+            reader->status =
+                ops_fail(reader->error, OPS_EUSAGE,
+                         "this is not a line of text with at most %d characters", size - 3);
+        else if (!is_comment && reader->ended)
+            reader->status = ops_fail(reader->error, OPS_EUSAGE, "this follows [end]; move it up");
+        else if (*start == '[')
+            reader->status = section_open(reader, start);
+    }
+    free(line);
+    return len >= 0 && reader->status == 0 ? to : NULL;
+}
+
+static int entry_cb(void *arg, const char *section, const char *word, const char *text)
+{
+    struct reader *reader = arg;
+    struct policy_entry entry;
+    (void)section;
+    reader->status = policy_entry_parse(&reader->file->policy, reader->collection, word, text,
+                                        &entry, reader->error);
+    if (reader->status == 0)
+        reader->status = line_add(reader, &entry);
+    return 1;
+}
+
+int policy_file_read(struct policy_file *file, FILE *in, const char *path, struct ops_error *error)
+{
+    struct reader reader = {.file = file, .in = in, .error = error};
+    *file = (struct policy_file){0};
+    int line = ini_parse_stream(line_cb, &reader, entry_cb, &reader);
+    if (ferror(in) || line < 0)
+        return ops_fail(error, OPS_EUSAGE, "cannot read %s: %s", path, strerror(errno));
+    if (line > 0)
+        return ops_fail(error, OPS_EUSAGE, "%s, line %d: invalid syntax; write \"name = value\"",
+                        path, line);
+    if (reader.status != 0)
+        return ops_fail(error, reader.status, "%s, line %d: %s", path, reader.line, error->message);
+    if (!reader.ended)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s, line %d: the file ends without [end], so it may be truncated; if it "
+                        "is complete, add that line",
+                        path, reader.line + 1);
+    return 0;
+}
+
+void policy_file_fini(struct policy_file *file)
+{
+    policy_fini(&file->policy);
+    free(file->lines);
+}
+
+int policy_file_line(const struct policy_file *file, const struct policy_entry *entry)
+{
+    struct policy_entry section = {.subject = POLICY_COLLECTION};
+    memcpy(section.collection, entry->collection, sizeof section.collection);
+    int line = line_of(file, entry);
+    return line != 0 ? line : line_of(file, &section);
+}

@@ -1,0 +1,205 @@
+"""An admin keeps the policy in a file, and learns which nodes have missed a withdrawal of access."""
+
+import os
+import time
+
+import pytest
+
+from harness import AGENT, KHO, Program, path, run, wait_for
+
+GRANT = "grant = application purpose=test rights=list,write until=2090-12-31\n"
+LONG_NAME = "n" * 64
+PEOPLE = "[collection people]\nseparator = /\nretention = 5y\n" + GRANT
+POLICY = """[cluster]
+auditor = main
+limit = tax ops=5000 bytes=20M
+
+[collection kho.health]
+grant = backup purpose=backup rights=write until=2090-01-01T12:00:00Z
+
+[collection %s]
+
+%s[end]
+""" % (LONG_NAME, PEOPLE)
+
+
+@pytest.fixture
+def cluster(clusters):
+    """A secured cluster in which a service may use the collection `records`."""
+    return clusters.loopback()
+
+
+def apply(cluster, text, *options, **expectations):
+    with open(path("policy.conf"), "w") as file:
+        file.write(text)
+    return cluster.kho("policy", "apply", "policy.conf", *options, **expectations)
+
+
+def export(cluster):
+    return cluster.kho("policy", "export").out.decode()
+
+
+def epoch(cluster):
+    return cluster.kho("policy", "export", "--json").json()["epoch"]
+
+
+def ids(cluster):
+    return {one["name"]: one["id"] for one in cluster.kho("collection", "ls", "--json").json()["collections"]}
+
+
+def as_service(cluster, *args, **expectations):
+    return cluster.kho(*args, "--certs", cluster.service, **expectations)
+
+
+@pytest.mark.guard
+def test_file_takes_effect_in_one_change_and_a_second_run_changes_nothing(cluster):
+    before = epoch(cluster)
+    old_grant = export(cluster).split("grant = ")[1].split("\n")[0]
+    plan = [
+        "add    auditor main",
+        "add    limit tax ops=5000 bytes=20M",
+        "add    collection kho.health",
+        "add    kho.health: grant backup purpose=backup rights=write until=2090-01-01T12:00:00Z",
+        "add    collection " + LONG_NAME,
+        "add    collection people",
+        "add    people: retention 5y",
+        "add    people: separator /",
+        "add    people: grant application purpose=test rights=list,write until=2090-12-31",
+        "remove records: grant " + old_grant,
+        "leave  collection records: the policy lacks it, but only 'kho collection drop' drops a collection"]
+    assert apply(cluster, POLICY, "--plan").text.splitlines() == plan + ["would apply 10 changes"]
+    apply(cluster, POLICY, "--certs", cluster.service, expect=10)
+    assert epoch(cluster) == before, "neither a plan nor a service changes the map"
+    assert apply(cluster, POLICY).text.splitlines() == plan + ["applied 10 changes"]
+    as_service(cluster, "put", "people", "1/name", "Lan")
+    as_service(cluster, "put", "records", "key", "value", expect=10)
+    for text in POLICY, export(cluster):
+        result = apply(cluster, text, "--json").json()
+        assert (result["changed"], result["changes"], result["epoch"]) == (False, 0, before + 1)
+
+    highest = ids(cluster)["people"]
+    assert highest == before + 3, "the ids have run ahead of the epoch"
+    cluster.kho("collection", "drop", "people", "--permanent", "--yes")
+    cluster.kho("collection", "create", "later")
+    assert ids(cluster)["later"] == highest + 1, "the id of a dropped collection is not used again"
+
+
+def test_example_of_the_guide_applies(cluster):
+    with open(os.path.join(os.path.dirname(__file__), "../../../node/doc/policy.md")) as guide:
+        example = guide.read().split("```ini")[1].split("```")[0]
+    assert apply(cluster, example, "--json").json()["changes"] == 10
+
+
+def test_invalid_file_names_its_line_and_changes_nothing(cluster):
+    before = epoch(cluster)
+    for text, line, cause in (
+            ("", 1, "may be truncated"),
+            (PEOPLE, 5, "may be truncated"),
+            ("[end]\n" + PEOPLE, 2, "follows [end]"),
+            (PEOPLE + "retension = 1y\n[end]", 5, "unknown setting 'retension'"),
+            (PEOPLE + "retention = 1y\n[end]", 5, "repeats line 3"),
+            (PEOPLE + GRANT.replace("list,", "") + "[end]", 5, "repeats line 4"),
+            (PEOPLE + PEOPLE + "[end]", 5, "repeats line 1"),
+            (PEOPLE + "audit\n[end]", 5, "invalid syntax"),
+            (PEOPLE + "audit = \0off\n[end]", 5, "not a line of text"),
+            (PEOPLE.replace("5y", "6m") + "[end]", 3, "minutes or months"),
+            (PEOPLE.replace("5y", "0s") + "[end]", 3, "retention takes off or"),
+            (PEOPLE.replace("2090-12-31", "1y") + "[end]", 4, "no duration"),
+            (PEOPLE.replace("2090-12-31", "2090-02-30") + "[end]", 4, "until=DATE"),
+            (GRANT + "[end]", 1, "auditor, limit or revoke"),
+            ("[collection People]\n[end]", 1, "invalid section"),
+            ("[collection %sn]\n[end]" % LONG_NAME, 1, "invalid section"),
+            ("[collection kho.mine]\n[end]", 1, "reserved"),
+            ("[collection kho.health]\nretention = 1d\n[end]", 2, "only grants"),
+            (PEOPLE + "replicas = 4\n[end]", 5, "exceed the cluster's 3"),
+            (PEOPLE + "[collection records]\nseparator = /\n[end]", 6, "cannot be changed")):
+        message = apply(cluster, text, "--json", expect=2).json()["message"]
+        assert message.startswith("policy.conf, line %d: " % line) and cause in message, message
+    assert epoch(cluster) == before
+
+
+def test_destructive_file_needs_confirmation(cluster):
+    cluster.kho("put", "records", "key", "value")
+    time.sleep(2.5)
+    before, exported = epoch(cluster), export(cluster)
+    expiring = exported.replace("retention = off", "retention = 1s")
+    for options, code in (("--plan",), 0), ((), 2):
+        assert "delete 1 of the 1 records" in apply(cluster, expiring, *options, expect=code).text
+    assert "every service would lose its access" in apply(cluster, "[end]\n", expect=2).text
+    assert epoch(cluster) == before
+    assert "change records: retention off -> 1s" in apply(cluster, expiring, "--yes").text
+
+
+def test_revocations_stay_and_nobody_is_locked_out(cluster):
+    def fingerprint(certs):
+        return run(KHO, "cert", "show", certs, "--json").json()["certificates"][0]["fingerprint"]
+
+    def revoking(certs):
+        return exported.replace("[cluster]\n", "[cluster]\nrevoke = %s until=2090-01-01\n" % fingerprint(certs))
+
+    exported = export(cluster)
+    assert "would lock you out" in apply(cluster, revoking(os.environ["KHO_CERTS"]), expect=6).text
+    options = cluster.members[1].security
+    assert "node b is using" in apply(cluster, revoking(options[options.index("--certs") + 1]), expect=6).text
+    apply(cluster, revoking(cluster.service))
+    assert apply(cluster, exported).text.splitlines() == [
+        "leave  revoke %s: a revocation cannot be undone" % fingerprint(cluster.service), "nothing to change"]
+    cluster.kho("get", "records", "key", expect=10)
+
+
+def test_grants_in_the_trash_follow_the_file(cluster):
+    cluster.kho("collection", "drop", "records", "--yes")
+    exported = export(cluster)
+    assert "[trash kho.trash.2]\ngrant = application" in exported
+    assert apply(cluster, exported).text == "nothing to change\n"
+    assert apply(cluster, exported.replace("application", "intruder"), "--yes", "--json").json()["changes"] == 1
+    cluster.kho("collection", "undrop", "records")
+    assert cluster.kho("grant", "ls", "--json").json()["grants"] == []
+
+
+def test_racing_admins_never_mix_their_files(cluster):
+    files = {}
+    for name in "one", "two", "three":
+        files[name] = "[collection records]\n%s[end]\n" % GRANT.replace("application", name)
+        with open(path(name), "w") as file:
+            file.write(files[name])
+    admins = [Program(KHO, "--cluster", cluster.cluster, "policy", "apply", name) for name in files]
+    codes = dict(zip(files, (admin.wait(expect=None).code for admin in admins)))
+    grant, = cluster.kho("grant", "ls", "--json").json()["grants"]
+    assert set(codes.values()) <= {0, 9} and codes[grant["service"]] == 0, codes
+
+
+def test_insecure_cluster_takes_only_collections(clusters):
+    cluster = clusters.loopback("a", secure=False)  # An insecure cluster cannot enforce a grant.
+    assert "not secured" in apply(cluster, POLICY, expect=10).text
+    apply(cluster, PEOPLE.replace(GRANT, "") + "[end]")
+    assert sorted(ids(cluster)) == ["people", "records"]
+
+
+@pytest.mark.guard
+def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(cluster):
+    for name in "new", "old", "dropped":
+        cluster.kho("collection", "create", name)
+    cluster.kho("auditor", "add", "main")
+    away = cluster.members[2]
+    away.stop()
+    cluster.grant("tax", "records", "read,write")
+    grant = "grant", "add", "tax", "records", "--purpose", "test", "--until"
+    cluster.kho(*grant, "2y", "read,write,list")
+    with open(path("policy.conf"), "w") as file:
+        file.write(export(cluster))
+    for command in (("policy", "apply", "policy.conf"), (*grant, "3y", "read"), (*grant, "1d", "read"),
+                    ("grant", "rm", "tax", "records"), ("auditor", "rm", "main"),
+                    ("collection", "drop", "dropped", "--yes"),
+                    ("collection", "rename", "new", "old", "--take-over"),
+                    ("collection", "undrop", "old", "--take-over"), ("cert", "revoke", cluster.service)):
+        result = cluster.kho(*command, "--json", expect=8).json()
+        assert (result["code"], result["unreached"]) == ("EUNHEALTHY", ["c"]), command
+    assert "have not received it: c;" in cluster.kho("cert", "revoke", cluster.service, expect=8).text
+
+    daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, "--interval", "1h")
+    time.sleep(1)
+    away.start()
+    wait_for("the delivery of the map", lambda: "revoked" in away.log(), within=10)
+    daemon.stop()
+    cluster.kho("cert", "revoke", cluster.service)
